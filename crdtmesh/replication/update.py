@@ -97,6 +97,11 @@ class Update:
         """All entries, the first one first."""
         return [(self.key, self.operations), *self.others]
 
+    @property
+    def only_looks(self) -> bool:
+        """Whether it changes nothing: an agreed value is confirmed by it, and written again where that is needed."""
+        return not self.operations and not self.is_batch
+
     def leaving(self, beside: Sequence[Part]) -> "Update":
         """The same update with something else beside its entries."""
         return Update(

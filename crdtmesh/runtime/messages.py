@@ -59,7 +59,10 @@ RESTORE: Final = "\x1frestore"
 CALLS: Final = "\x1fcalls"
 """Asks a node what it alone knows of kept calls."""
 
-COMMANDS: Final = frozenset({STOP, MESSAGE, CONFLICT, CALLS})
+CONFIRM: Final = "\x1fconfirm"
+"""Has the owner of an actor confirm its opaque state under the actor's own ballot; the reply is the state's value."""
+
+COMMANDS: Final = frozenset({STOP, MESSAGE, CONFLICT, CALLS, CONFIRM})
 """Names of what nodes ask of each other beside calls (`commands`). Not printable, so no action has them."""
 
 

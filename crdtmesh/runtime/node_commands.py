@@ -1,4 +1,4 @@
-"""Commands between nodes: stop an actor, restore a revision, pass a channel's message on, tell of a wrong declaration.
+"""Commands between nodes: stop an actor, restore or confirm its state, pass a message on, tell of a wrong declaration.
 
 They travel as calls with names that no action can have, so they share the calls' queues, deadlines and replies, and a
 node that does not know one refuses it as an unknown action. Only nodes are taken at their word: a client that calls
@@ -9,10 +9,14 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Final
 
-from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.update import Update
+from crdtmesh.runtime.address import ActorAddress, state_key
+from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, Outcome
 from crdtmesh.runtime.messages import (
     CALLS,
+    CONFIRM,
     CONFLICT,
     MESSAGE,
     RESTORE,
@@ -67,6 +71,7 @@ class Commands:
             MESSAGE: workflows.message_came,
             CONFLICT: self._conflict_came,
             CALLS: calls.asked,
+            CONFIRM: self._confirm_here,
         }
 
     def take(self, turn: Turn, now_ns: int) -> None:
@@ -137,6 +142,12 @@ class Commands:
 
         extra = CallExtra({}, None)
         self._workflows.call(actor, RESTORE, "", str(revision).encode(), extra, now_ns=now_ns, done=told)
+
+    def _confirm_here(self, turn: Turn, actor: ActorAddress, now_ns: int) -> None:
+        """Looks at an opaque state for a reader at another node, behind the calls that wait for its actor."""
+        update = Update(EntryKey(actor.system, state_key(actor), OPAQUE_TYPE), ())
+        turn.kind, turn.update = TurnKind.UPDATE, update
+        self._router.place_update(turn, update, now_ns=now_ns)
 
     # --- definitions
 

@@ -12,7 +12,7 @@ from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import LevelUnreached
 from crdtmesh.replication.agreement.registers import VERSION_BYTES
-from crdtmesh.replication.levels import Level
+from crdtmesh.replication.levels import MAJORITY, Level
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.agreed_values import current
@@ -65,7 +65,7 @@ async def read_confirmed(
     """What a register reads as after it was joined from a level; None for nothing.
 
     A value that was written under a ballot is told only if so many voters have promised no higher one: else another
-    node may write without it. Then a ballot is taken here, and the value is written again.
+    node may write without it. Then the value is written again.
 
     Raises:
         CommitLost, LevelUnreached: nothing can be told.
@@ -76,13 +76,28 @@ async def read_confirmed(
     try:
         await engine.questions.confirm(key, ballot, level, timeout_ns=timeout_ms * _MS_NS)
     except LevelUnreached as error:
-        if not error.is_overtaken:
-            raise
-        reply = await pending.update(Update(key, (), timeout_ms=timeout_ms))
-        if isinstance(reply, CallFailure):
-            raise LevelUnreached(error.acks, error.needed) from None
-        return values.plain_from_value(values_pb2.Value.FromString(reply[1]))[1]
+        written = await written_again(engine, pending, key, error, timeout_ms=timeout_ms)
+        return values.plain_from_value(values_pb2.Value.FromString(written))[1]
     return found
+
+
+async def written_again(
+    engine: Engine, pending: PendingCalls, key: EntryKey, error: LevelUnreached, *, timeout_ms: int
+) -> bytes:
+    """Has a value written again that was not confirmed since its ballot is overtaken; gives it as a `Value`.
+
+    The owner of the value's actor writes it, else this node under a ballot of its own. This node has it afterwards.
+
+    Raises:
+        CommitLost, LevelUnreached: nothing can be told.
+    """
+    if not error.is_overtaken:
+        raise error
+    reply = await pending.update(Update(key, (), timeout_ms=timeout_ms))
+    if isinstance(reply, CallFailure):
+        raise LevelUnreached(error.acks, error.needed) from None
+    await engine.questions.read_at(key, MAJORITY, timeout_ns=timeout_ms * _MS_NS)
+    return reply[1]
 
 
 async def confirmed_page(

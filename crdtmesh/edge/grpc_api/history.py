@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
+from crdtmesh.edge.grpc_api.agreed import written_again
 from crdtmesh.edge.grpc_api.context import Context, timeout_ms_of
 from crdtmesh.edge.grpc_api.failures import Failed
 from crdtmesh.edge.unary_calls import PendingCalls
@@ -12,7 +13,6 @@ from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import LevelUnreached
 from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.update import Update
 from crdtmesh.replication.watch.subscription import Selection
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.agreed_values import current
@@ -20,7 +20,6 @@ from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.history.blocks import BLOCK
 from crdtmesh.runtime.history.reading import Page, beginning_of, events_after
-from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
 EVENTS_MAX: Final = 4_096
@@ -90,11 +89,7 @@ async def _confirmed(
         try:
             await engine.questions.confirm(key, ballot, MAJORITY, timeout_ns=timeout_ms * _MS_NS)
         except LevelUnreached as error:
-            # Another activation may go on without them: a ballot is taken, and the value written again.
-            if not error.is_overtaken:
-                raise
-            if isinstance(await pending.update(Update(key, (), timeout_ms=timeout_ms)), CallFailure):
-                raise LevelUnreached(error.acks, error.needed) from None
+            await written_again(engine, pending, key, error, timeout_ms=timeout_ms)
         else:
             return page
 

@@ -271,18 +271,21 @@ class Followers:
         ballot = current(self._replica.written(source))[1]
         assert ballot is not None, "events are written under ballots only"
 
+        def has_gone_on() -> bool:
+            return current(self._replica.written(source))[1] != ballot
+
+        def written_again(answer: CallFailure | str) -> None:
+            is_on_its_way = not isinstance(answer, CallFailure) and not has_gone_on()
+            self._ended(task, _UNCONFIRMED if is_on_its_way else answer)
+
         def go_on(is_confirmed: bool) -> None:
             if is_confirmed:
                 self._tell(task, page, asked_under)
-                return
-            if current(self._replica.written(source))[1] != ballot:
-                self._ended(task, "")  # another activation has gone on: look at what it has
-            elif self.problems.get(task) != _UNCONFIRMED.message:
-                # One has begun, and confirms them with its first answer. A ballot taken here would end that call.
-                self.problems[task] = _UNCONFIRMED.message
-                self._ended(task, _UNCONFIRMED)
-            else:
-                self._write_again(task)
+            elif has_gone_on():
+                self._ended(task, "")  # look at what the later activation has
+            else:  # another activation might go on without these events, unless the value is written again
+                update = Update(source, (), timeout_ms=ASK_TIMEOUT_NS // 1_000_000, wants_value=False)
+                self._workflows.change(update, (), now_ns=self._kernel.now_ns, done=written_again)
 
         self._replica.acknowledge(
             self._ticket(go_on),
@@ -293,11 +296,6 @@ class Followers:
             now_ns=self._kernel.now_ns,
             ballots={source: ballot},
         )
-
-    def _write_again(self, task: Task) -> None:
-        """Takes a ballot for a value that nobody confirms: another activation might go on without its events."""
-        update = Update(task.source, (), timeout_ms=ASK_TIMEOUT_NS // 1_000_000, wants_value=False)
-        self._workflows.change(update, (), now_ns=self._kernel.now_ns, done=lambda answer: self._ended(task, answer))
 
     # --- calls
 

@@ -27,7 +27,7 @@ from crdtmesh.runtime.address import ActorAddress, address_of, state_key
 from crdtmesh.runtime.definition import READ_ACTIONS, STATE_TYPE_PREFIX, ActorDefinition, StateKind, check_name
 from crdtmesh.runtime.errors import ErrorCode, Outcome, RegistrationRefused
 from crdtmesh.runtime.kept_calls import KeptCall
-from crdtmesh.runtime.messages import COMMANDS, RESTORE, UNHEARD_TIMEOUT_MS, CallExtra
+from crdtmesh.runtime.messages import COMMANDS, CONFIRM, RESTORE, UNHEARD_TIMEOUT_MS, CallExtra
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
@@ -181,8 +181,11 @@ class Router:
             busy = self._lifecycle.by_key.get(other)
             if busy is not None and busy.in_flight:
                 activation = busy
+        keys = self._turns.own_work.agreed_keys(update)
+        if update.only_looks and self._is_left_to_owner(turn, is_agreed=bool(keys)):
+            return
         agreed: list[Activation] = []
-        for each in self._turns.own_work.agreed_keys(update):
+        for each in keys:
             own = self._lifecycle.by_key.get(each) or self._lifecycle.keep(each, now_ns=now_ns)
             if own is None:
                 self._refuse_activation(turn)
@@ -195,6 +198,34 @@ class Router:
             self._turns.own_work.apply(turn, update, None, now_ns=now_ns, wall_ms=self._kernel.wall_ms)
         else:
             self.enqueue(activation, turn, now_ns=now_ns)
+
+    def _is_left_to_owner(self, turn: Turn, *, is_agreed: bool) -> bool:
+        """Sends a look at an actor's opaque state to the actor's owner; False where it is for this node to answer.
+
+        Readers look when nobody confirms a value, most often since an activation has just begun and not written yet. A
+        ballot that was taken here would overtake that one, and end a call whose caller did nothing wrong.
+        """
+        caller, address = turn.caller, turn.call[1]
+        if caller is not None and caller.peer is not None:
+            if not is_agreed:
+                words = f"node {self._placement.node} has not got the state of actor {address} yet"
+                self._replies.fail(turn, ErrorCode.NO_HOST, Outcome.NOT_APPLIED, words)
+            return not is_agreed
+        if caller is None or turn.tried or not is_agreed or not self._kernel.keeps_work:
+            return False
+        place = self._placement.where(
+            address,
+            state=StateKind.OPAQUE,
+            is_available=False,
+            has_local_host=self._hosts.has_host(address),
+            offering=self._remote_offers.nodes(address),
+            reachable=self._routes.reachable,
+        )
+        if place.site is not Site.PEER:
+            return False
+        turn.call = (*turn.call[:2], CONFIRM, *turn.call[3:])
+        self._routes.route(turn, self._routes.peer(place.peer))
+        return True
 
     def await_rights(self, turn: Turn, now_ns: int) -> None:
         """Has an update tried again that lacks rights which this node is about to take back."""

@@ -56,7 +56,7 @@ class Cause(NamedTuple):
 def cause_of(turn: Turn) -> Cause:
     """What is told with the changes that a turn makes."""
     call = turn.call
-    return Cause(turn.caller, call[0], call[2], call[6])
+    return Cause(turn.caller, call[0], call[2] if turn.update is None else "", call[6])
 
 
 class Results:

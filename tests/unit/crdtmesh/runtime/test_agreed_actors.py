@@ -6,6 +6,7 @@ from typing import Any
 from crdtmesh.crdts.operations import Operation
 from crdtmesh.levels import OPERATION_METADATA
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.update import Update
 from crdtmesh.runtime import opaque_state as opaque
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.agreed_values import current
@@ -73,6 +74,21 @@ class Cluster:
                         target = self.nodes[push.peer]
                         target.replica.receive(push.payload, name, now_ns=target.now_ns, wall_ms=target.wall_ms)
                         is_moving = True
+                calls, node.calls_to_peers = node.calls_to_peers, []
+                for call in calls:
+                    target = self.nodes[call.peer]
+                    target.runtime.at(target.now_ns, target.wall_ms).peer_message(name, call.payload)
+                    is_moving = True
+
+    def leave_to(self, owner: str) -> None:
+        """Has one node alone offer the till, and the others know that."""
+        for name, node in self.nodes.items():
+            node.runtime.keep_calls(are_kept=True, is_work_kept=True)
+            if name != owner:
+                node.lose(self.hosts[name])
+                node.runtime.remote_offers_changed({owner: self.nodes[owner].runtime.offers()})
+                node.runtime.peer_up(owner)
+                self.nodes[owner].runtime.peer_up(name)
 
     def advance(self, ms: int) -> None:
         for node in self.nodes.values():
@@ -118,6 +134,38 @@ def test_write_of_an_activation_that_was_overtaken_in_a_cut_is_told_not_to_count
     mesh.advance(1_000)
     assert (ErrorCode.PEER_LOST, Outcome.NOT_APPLIED) == mesh.nodes["a"].failure(lost)[1:3]
     assert ["12", "12", "12"] == [mesh.seen(name) for name in "abc"]
+
+
+def look(mesh: Cluster, name: str) -> int:
+    """What a read at a majority does when nobody confirms the value that it has found."""
+    node = mesh.nodes[name]
+    node.calls += 1
+    node.runtime.at(node.now_ns, node.wall_ms).update(CALLER, node.calls, Update(TILL_KEY, ()))
+    mesh.deliver()
+    return node.calls
+
+
+def test_reader_at_another_node_waits_for_the_first_call_of_an_activation_and_does_not_end_it() -> None:
+    mesh = Cluster()
+    mesh.leave_to("a")
+    mesh.add("a", "1")
+    mesh.nodes["a"].lose(mesh.hosts["a"])
+    mesh.hosts["a"] = mesh.nodes["a"].connect(DEFINITION)
+    call = mesh.call("a")
+    read = look(mesh, "b")
+    mesh.advance(3_000)
+    answer(mesh.hosts["a"], "2")
+    mesh.advance(1_000)
+    assert b"12" == mesh.nodes["a"].reply(call).payload
+    assert b"b'12'" in mesh.nodes["b"].reply(read).payload
+
+
+def test_reader_confirms_a_state_itself_that_its_owner_has_not_got() -> None:
+    mesh = Cluster()
+    mesh.cut("ab", "ac")
+    mesh.add("b", "1")
+    mesh.leave_to("a")
+    assert b"b'1'" in mesh.nodes["b"].reply(look(mesh, "b")).payload
 
 
 def test_write_that_is_told_not_to_count_is_not_brought_back_by_an_actor_that_resolves() -> None:

@@ -191,8 +191,7 @@ def begun_anew() -> tuple[Cluster, Host, int]:
     """A source at a whose second activation has a call, and whose event b can't ask about; b's follower; the call."""
     source = definition(TILL, is_stateful=True, state_type="shop.Till", history_ms=86_400_000)
     mesh = Cluster(source)
-    for node in mesh.nodes.values():
-        node.runtime.keep_calls(are_kept=True, is_work_kept=True)
+    mesh.leave_to("a")
     follower = mesh.nodes["b"].connect(sales("till"))
     mesh.call("a")
     mesh.hold("ba", "bc")
@@ -209,8 +208,9 @@ def test_a_call_of_a_source_that_began_anew_is_not_ended_by_its_followers() -> N
     mesh.advance(1_000)
     mesh.release("ba")
     mesh.release("bc")
-    mesh.advance(1)
-    answer(mesh.hosts["a"], "", ())
+    for _ in range(8):  # the handler takes its time
+        mesh.advance(1_000)
+    answer(mesh.hosts["a"], "2")
     mesh.advance(1_000)
     assert mesh.nodes["a"].reply(call)
     mesh.advance(1)
@@ -220,6 +220,7 @@ def test_a_call_of_a_source_that_began_anew_is_not_ended_by_its_followers() -> N
 def test_events_of_a_source_whose_node_is_gone_are_told_all_the_same() -> None:
     mesh, follower, _ = begun_anew()
     mesh.cut("ab", "ac")
+    mesh.nodes["b"].runtime.peer_down("a")
     mesh.release("bc")
     assert [] == follower.take()
     for _ in range(15):
