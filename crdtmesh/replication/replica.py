@@ -14,6 +14,7 @@ from typing import Any, Final, TypeVar
 from mypy_extensions import mypyc_attr
 
 from crdtmesh.crdts.clock import HybridClock
+from crdtmesh.crdts.context import CausalContext
 from crdtmesh.crdts.counter_bounded import BOUNDED_COUNTER
 from crdtmesh.crdts.dots import Dot
 from crdtmesh.crdts.errors import InsufficientRights
@@ -576,6 +577,14 @@ class Replica:
         """Whether all events from one to another are applied that a node has made in the shard of this key."""
         shard = self._systems.find_for(key)
         return shard is not None and covers(shard.applied, first, last)
+
+    def awaits_between(self, key: EntryKey, first: Dot, last: Dot) -> bool:
+        """Whether a repair is going to bring some of these events: a linked peer has them, and this node has not."""
+        shard = self._systems.find_for(key)
+        if shard is None:
+            return False
+        missing = CausalContext.of_bounds(shard.table, [first, last + 1]).difference(shard.applied)
+        return self._exchange.trimmer.is_at_a_peer(shard, missing)
 
     def types_of(self, system: str, key: str) -> list[str]:
         """The types of all entries under a key, also of empty ones."""

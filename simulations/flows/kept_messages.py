@@ -31,6 +31,7 @@ from simulations.flows.endpoint import ErrandEndpoint, Nodes
 from simulations.flows.history import Errand, Part
 from simulations.runs.plan import MessagePlan
 from simulations.world.clocks import MachineClock
+from simulations.world.faults import DRIFT_PPM_MAX
 from simulations.world.hosts import HandlerFailed
 from simulations.world.node import SimulatedNode
 from simulations.world.scheduler import MILLISECOND_NS, Scheduler, SeedStreams
@@ -47,6 +48,9 @@ SET: Final = "ORSet"
 REJECTED_EVERY: Final = {BILLS: 50, POST: 5}
 
 LOOK_NS: Final = 200 * MILLISECOND_NS
+
+# How long a message waits for an earlier one at least, at a node whose clock runs fast.
+WAITED_NS: Final = MISSING_NS_MAX * 1_000_000 // (1_000_000 + DRIFT_PPM_MAX)
 
 
 @dataclass(frozen=True, slots=True)
@@ -236,7 +240,7 @@ class MessageWork(Workload):
             if each.actor != DESK.name or each.number not in published or each.number not in first:
                 continue
             before = last.get((each.node, each.run))
-            has_waited = first[each.number][1].at_ns - each.at_ns >= MISSING_NS_MAX
+            has_waited = first[each.number][1].at_ns - each.at_ns >= WAITED_NS
             if before is not None and first[before.number][0] > first[each.number][0] and not has_waited:
                 found.append(f"{BILLS} took message {each.number} of {each.node} before {before.number}")
             last[each.node, each.run] = each

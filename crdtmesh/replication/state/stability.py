@@ -73,6 +73,11 @@ class Trimmer:
             copy = self._copies[name] = shard.revision, shard.applied.copy()
         self.reported(peer, shard, copy[1])
 
+    def is_at_a_peer(self, shard: Shard, events: CausalContext) -> bool:
+        """Whether a peer with a link has told that it has some of these events."""
+        reports = self._reports.get((shard.system, shard.number), {})
+        return any(self._seen.get(peer) and not events.isdisjoint(applied) for peer, applied in reports.items())
+
     def floor(self, shard: Shard) -> CausalContext:
         """The events that all members have applied, up to the first gaps; none while a member has not told."""
         members = self._members(shard.system)

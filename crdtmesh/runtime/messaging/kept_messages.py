@@ -6,7 +6,7 @@ as it makes all that are kept. Where nobody has a host of the actor its blocks j
 
 A group in order gets one message at a time, in the order of their places. The next one waits while this node lacks an
 earlier event of the node that published it: a message may come by a push, and the one before it by a repair. It waits
-no longer than a repair takes: an event of a node that lost its disk may be nowhere any more.
+for as long as a peer with a link has that event, and else for a while: one of a node that lost its disk may be nowhere.
 """
 
 from collections import deque
@@ -284,7 +284,8 @@ class KeptMessages:
     def _lacks_earlier(self, block: EntryKey, dot: Dot, now_ns: int) -> bool:
         """Whether to wait for an event that the publisher's node has made before this one, in the same shard.
 
-        Asked when a message comes, and when it is the next one. It waits for `MISSING_NS_MAX` from when it came.
+        Asked when a message comes, and when it is the next one. For an event that no peer has it waits for
+        `MISSING_NS_MAX` from when it came.
         """
         source = block.system, self._replica.shard_of(block), dot >> DOT_BITS
         before = self._complete.get(source, dot >> DOT_BITS << DOT_BITS)
@@ -298,7 +299,9 @@ class KeptMessages:
                 late.append((now_ns, dot))
             elif late[-1][1] < dot:
                 late[-1] = late[-1][0], dot
-            while late and late[0][0] + MISSING_NS_MAX <= now_ns:
+            while late and late[0][0] + LOOK_AGAIN_NS + MISSING_NS_MAX <= now_ns:
+                if self._replica.awaits_between(block, before + 1, late[0][1]):
+                    break
                 before = max(before, late.popleft()[1])
             if not late:
                 del self._late[source]

@@ -17,7 +17,20 @@ from crdtmesh.runtime.messaging.message_blocks import MESSAGES_MAX
 from crdtmesh.runtime.opaque_state import OpaqueState
 from crdtmesh.runtime.schedule.scheduler import REJECTED_MAX
 from crdtmesh.runtime.workflow import Broadcast, Workflow
-from tests.unit.crdtmesh.runtime.mesh import ECHO, LIST, STOCK, STOCK_KEY, SYSTEM, TYPE_URL, Host, Node, definition
+from tests.unit.crdtmesh.runtime.mesh import (
+    ECHO,
+    LIST,
+    STOCK,
+    STOCK_KEY,
+    SYSTEM,
+    TYPE_URL,
+    Host,
+    Node,
+    definition,
+    deliver,
+    link,
+    unlink,
+)
 
 BILLS = ActorAddress(SYSTEM, "bills")
 TILL = ActorAddress(SYSTEM, "till")
@@ -155,6 +168,47 @@ def test_a_backlog_is_made_in_the_order_in_which_it_was_published() -> None:
         bills.queue.clear()
         bills.answer([(turn.number, TYPE_URL, b"", ())], [])
     assert payloads == came
+
+
+def overtaken() -> tuple[Node, Node, Host]:
+    """A publisher; a listener in order that has got its second message, and not the first one; the listener's host."""
+    publisher, listener = keeping("a"), keeping("b")
+    shop, bills = publisher.connect(*SHOP), listener.connect(listening(in_order=frozenset({"echo"})))
+    link(publisher, listener)
+    for payload in (b"first", b"second"):
+        publisher.pushes.clear()
+        publish(publisher, shop, payload)
+        publisher.advance(50)
+    deliver(publisher, listener)
+    return publisher, listener, bills
+
+
+def test_a_message_in_order_waits_for_an_earlier_one_however_long_its_repair_takes() -> None:
+    publisher, listener, bills = overtaken()
+    for _ in range(30):
+        listener.advance(1_000)
+        publisher.advance(1_000)
+        for source, target in ((listener, publisher), (publisher, listener)):
+            pushes, source.pushes = source.pushes, []
+            for push in pushes:
+                if b"first" not in push.payload:
+                    target.replica.receive(push.payload, source.name, now_ns=target.now_ns, wall_ms=target.wall_ms)
+            target.flush()
+    assert [] == bills.take()
+    for _ in range(15):
+        listener.advance(1_000)
+        publisher.advance(1_000)
+        deliver(publisher, listener)
+    assert [b"first"] == [turn.payload for turn in bills.take()]
+
+
+def test_a_message_in_order_goes_on_without_an_earlier_one_that_nobody_within_reach_has() -> None:
+    publisher, listener, bills = overtaken()
+    unlink(publisher, listener)
+    listener.advance(14_999)
+    assert [] == bills.take()
+    listener.advance(1_000)
+    assert [b"second"] == [turn.payload for turn in bills.take()]
 
 
 def test_an_actor_that_does_not_listen_any_more_gets_none() -> None:
