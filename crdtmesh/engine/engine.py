@@ -29,6 +29,7 @@ from crdtmesh.engine.watch_streams import WatchStreams
 from crdtmesh.links.frames import Channel
 from crdtmesh.observability import logs
 from crdtmesh.persistence.base import Record
+from crdtmesh.replication.aside import Aside
 from crdtmesh.replication.outputs import (
     CaughtUp,
     Changed,
@@ -38,7 +39,6 @@ from crdtmesh.replication.outputs import (
     Reconciled,
     SendTo,
     TicketEvent,
-    WorkWanted,
 )
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.watch.watches import Watches, WatchOptions, WatchTicket
@@ -246,9 +246,9 @@ class Engine:
             self.replica.receive(payload, peer, now_ns=self._clock_ns(), wall_ms=self._wall_ms())
             self.wake()
 
-    def _worked_out(self, wanted: WorkWanted, done: asyncio.Future[None]) -> None:
+    def _worked_out(self, aside: Aside, done: asyncio.Future[None]) -> None:
         """A thread is done with something long. If it raised, the loop logs that, as of any task."""
-        self.replica.worked(wanted.job, now_ns=self._clock_ns(), wall_ms=self._wall_ms())
+        self.replica.worked(aside, now_ns=self._clock_ns(), wall_ms=self._wall_ms())
         self.wake()
 
     def persisted(self, seq: int, error: str | None) -> None:
@@ -429,8 +429,8 @@ class Engine:
                 self._tickets.take(event)
             elif isinstance(event, TicketEvent):
                 self._answered(event)
-            elif isinstance(event, WorkWanted):
-                self._apart(event.job.work).add_done_callback(partial(self._worked_out, event))
+            elif isinstance(event, Aside):
+                self._apart(event.work).add_done_callback(partial(self._worked_out, event))
             else:
                 self._reports.replica_event(event)
                 if isinstance(event, CaughtUp | Reconciled):

@@ -54,13 +54,13 @@ class Questions:
             async with self._long_updates:
                 for row in self._replica.unmeasured(update):
                     await self._apart(row.work)
-                    row.done()
+                    row.use()
                 long = self._replica.begin_long(update, wall_ms=self._wall_ms())
                 if long is None:
                     return
                 await self._apart(long.work)
-                if long.is_current:
-                    update.worked_out = long
+                long.use()
+                if update.worked_out is long:
                     return
 
     async def read_at(self, key: EntryKey, level: Level, *, timeout_ns: int) -> ReadAt:

@@ -1,8 +1,7 @@
 """Long joins: deltas are joined with copies of their entries beside the loop.
 
-To join 4,096 changes with a long map takes a tenth of a second, in which a node would answer nobody. So its driver may
-have that done in a thread. If the entries are still the same when the deltas are to be applied, the results take their
-place; else the deltas are joined once more.
+This is the second step of a long message. If the entries are still the same when the deltas are to be applied, the
+results take their place; else the deltas are joined once more.
 """
 
 from collections.abc import Iterable

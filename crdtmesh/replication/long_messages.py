@@ -1,10 +1,8 @@
 """Long messages of peers: read and joined beside the loop, then applied in their turn.
 
-To read a push of 100,000 elements takes a good part of a second, in which a node would answer nobody, and to join it
-with a long entry as long again. So its driver may have that done in a thread: the replica gives it a `LongMessage` for
-each step, which comes back when its `work` is done. Long messages about one shard are applied in the order in which
-they came. All others are taken as they come, but for pushes of the same peer that change the entry of the long one:
-they wait behind it, so that nobody sees a later change without the earlier one.
+Reading and joining are two steps, and for each the `LongMessage` goes out as an `Aside`. Long messages about one shard
+are applied in the order in which they came. All others are taken as they come, but for pushes of the same peer that
+change the entry of the long one: they wait behind it, so that nobody sees a later change without the earlier one.
 """
 
 from collections.abc import Callable, Mapping
@@ -18,9 +16,9 @@ from crdtmesh.crdts.dots import ReplicaTable
 from crdtmesh.crdts.errors import CodecError, CrdtError, ReplicaTableFull
 from crdtmesh.crdts.scalars import HEADER_SIZES, Scalar, unpack_message
 from crdtmesh.replication import messages as wire
+from crdtmesh.replication.aside import Aside
 from crdtmesh.replication.long_joins import LongJoin
 from crdtmesh.replication.options import MESSAGE_BYTES_MAX
-from crdtmesh.replication.outputs import WorkWanted
 from crdtmesh.replication.state.events import EntryName
 from crdtmesh.replication.state.rows import context_of_foreign
 from crdtmesh.replication.state.shard import NOTHING_READY, Ready, Shard
@@ -53,7 +51,7 @@ _READ: Final[Mapping[wire.Kind, Callable[[Reader], Any]]] = {
 _HEAD_BYTES: Final = 16 * 1024
 
 
-class LongMessage:
+class LongMessage(Aside):
     """A push or a repair, while it is read and joined.
 
     Args:
@@ -121,13 +119,13 @@ class LongMessage:
         self.is_known = all(each in self.system.table for each in self._ids)
 
     def work(self) -> None:
-        """Reads or joins the message; changes nothing that others see."""
+        """Reads or joins the message."""
         if self.join is not None:
             self.join.work()
         elif self.result is None:
             self._read()
 
-    def done(self) -> None:
+    def use(self) -> None:
         """Gives the message back, as its step is done."""
         self._take_back(self)
 
@@ -193,7 +191,7 @@ class LongMessages:
         apply: takes a message of which a step is done, see `take_back`.
     """
 
-    def __init__(self, systems: Systems, tell: Callable[[WorkWanted], None], *, bytes_min: int) -> None:
+    def __init__(self, systems: Systems, tell: Callable[[Aside], None], *, bytes_min: int) -> None:
         self._bytes_min: Final = bytes_min
         self.resumed: LongMessage | None = None
         self.apply: Callable[[LongMessage], None]
@@ -213,7 +211,7 @@ class LongMessages:
             return False
         message = LongMessage(frame, source, self._systems.draft(frame.system), self.apply)
         self._messages.append(message)
-        self._tell(WorkWanted(message))
+        self._tell(message)
         return True
 
     def _has_room(self, size_bytes: int) -> bool:
@@ -231,7 +229,7 @@ class LongMessages:
         if message is not self._first_like(message):
             message.is_waiting = True
         elif message.begin_join(self._systems.shards):
-            self._tell(WorkWanted(message))
+            self._tell(message)
         else:
             self._messages.pop()
             return False
@@ -248,7 +246,7 @@ class LongMessages:
             message.is_waiting = True
             return []
         if not is_read or (message.error is None and message.begin_join(self._systems.shards)):
-            self._tell(WorkWanted(message))
+            self._tell(message)
             return []
         at = self._messages.index(message)
         del self._messages[at]
@@ -272,7 +270,7 @@ class LongMessages:
         for message in self._messages:
             if message.is_waiting and message is self._first_like(message):
                 message.is_waiting = False
-                self._tell(WorkWanted(message))
+                self._tell(message)
 
     @property
     def ready(self) -> Mapping[EntryName, Ready]:

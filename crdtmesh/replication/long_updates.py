@@ -1,10 +1,7 @@
 """Long updates: worked out beside the loop, on copies of their entries, and joined at once.
 
-A document of 100,000 elements takes a good part of a second to make and to encode, in which a node would answer nobody.
-So its driver may have that done in a thread:
-
 1. `LongUpdate` notes the entries, those beside them included, the next dot and the time, on the loop.
-2. `work` makes the event, the push that tells of it, and the rows of the entries. It changes nothing that others see.
+2. `work` makes the event, the push that tells of it, and the rows of the entries.
 3. The update comes to its turn like any other, and has the `LongUpdate` with it. If entries and dots are as they were
    noted, the event is joined. Otherwise the operations are carried out as if nobody had prepared them.
 
@@ -24,10 +21,10 @@ from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.crdts.mutation import LocalMutation
 from crdtmesh.crdts.operations import Operation
 from crdtmesh.replication import messages
+from crdtmesh.replication.aside import LONG_BYTES_MIN, Aside
 from crdtmesh.replication.state.entry import Entry, EntryView, Snapshot
 from crdtmesh.replication.state.events import Event, KeyDelta
 from crdtmesh.replication.state.large_pieces import DOCUMENT_TYPE
-from crdtmesh.replication.state.long_rows import LONG_ROW_BYTES_MIN
 from crdtmesh.replication.state.rows import write_row
 from crdtmesh.replication.state.shard import Change, Ready, Shard
 from crdtmesh.replication.update import Update
@@ -45,7 +42,7 @@ class _Part(NamedTuple):
     operations: Sequence[Operation]
 
 
-class LongUpdate:
+class LongUpdate(Aside):
     """The event that a long update makes.
 
     Args:
@@ -113,8 +110,13 @@ class LongUpdate:
                 self._own_store, _ = entry.data_type.absorb(seen.store, CausalContext(table), delta)
             is_document = entry.name.type_name == DOCUMENT_TYPE  # whose row is another matter: see `large_pieces`
             row = b"" if is_document else write_row(entry.name, entry.data_type, ready[0], table)
-            self._done.append((entry, ready, row if len(row) > LONG_ROW_BYTES_MIN else b""))
+            self._done.append((entry, ready, row if len(row) > LONG_BYTES_MIN else b""))
         self.event = event
+
+    def use(self) -> None:
+        """Leaves this with the update, unless its entries have changed meanwhile."""
+        if self.is_current:
+            self._update.worked_out = self
 
     @property
     def is_current(self) -> bool:

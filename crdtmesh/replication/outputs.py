@@ -7,6 +7,7 @@ from crdtmesh.crdts.base import Touched
 from crdtmesh.crdts.values import PlainValue
 from crdtmesh.persistence.base import Record
 from crdtmesh.replication.agreement.ballots import Ballot
+from crdtmesh.replication.aside import Aside
 
 
 class EntryKey(NamedTuple):
@@ -242,12 +243,6 @@ class ReadOnly(NamedTuple):
     reason: str
 
 
-class WorkWanted(NamedTuple):
-    """Something is to be worked out, such as a long message: call its `work` in a thread, then `Replica.worked`."""
-
-    job: Any
-
-
 Event = (
     Committed
     | CommitFailed
@@ -262,7 +257,7 @@ Event = (
     | ReplicaIdNeeded
     | RightsWanted
     | Rejected
-    | WorkWanted
+    | Aside
     | ReadOnly
 )
 

@@ -22,6 +22,7 @@ from crdtmesh.crdts.operations import Operation
 from crdtmesh.persistence.base import Loaded, StateRecord
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
 from crdtmesh.replication.anti_entropy.repair import Repairer
+from crdtmesh.replication.aside import Aside
 from crdtmesh.replication.chores import Part, Timer
 from crdtmesh.replication.exchange import Exchange
 from crdtmesh.replication.explain.explanation import Noted
@@ -33,7 +34,7 @@ from crdtmesh.replication.log.commit_barrier import OwnCopy
 from crdtmesh.replication.long_messages import LongMessages
 from crdtmesh.replication.options import PEERS_MAX, ReplicationOptions
 from crdtmesh.replication.outlet import Outlet
-from crdtmesh.replication.outputs import EntryKey, EventRun, Explanation, Outgoing, RightsWanted, WorkWanted
+from crdtmesh.replication.outputs import EntryKey, EventRun, Explanation, Outgoing, RightsWanted
 from crdtmesh.replication.outputs import Event as OutputEvent
 from crdtmesh.replication.push.tree import Gathered
 from crdtmesh.replication.quorum.expiry_polls import Poll, Polls
@@ -215,12 +216,12 @@ class Replica:
         """The link had no room for a `SendTo`: the peer is repaired in one of the next rounds."""
         self._kernel.outbox.refused(peer)
 
-    def worked(self, job: Any, *, now_ns: int, wall_ms: int) -> None:
-        """Takes back a job whose `work` is done; see `WorkWanted`."""
+    def worked(self, aside: Aside, *, now_ns: int, wall_ms: int) -> None:
+        """Takes back an `Aside` whose `work` is done."""
         kernel = self._kernel
-        if kernel.read_only_reason is None:
+        if kernel.read_only_reason is None or not aside.changes_state():
             kernel.now_ns, kernel.wall_ms, self.recent.at_ms = now_ns, wall_ms, wall_ms
-            job.done()
+            aside.use()
 
     def receive(self, payload: bytes, source: str, *, now_ns: int, wall_ms: int) -> None:
         """Takes a payload of a peer; a bad one is `Rejected` and changes nothing."""
@@ -279,9 +280,9 @@ class Replica:
         """Whether to read an entry takes more than some milliseconds, so that it is done in a thread."""
         return 0 < self._kernel.options.apart_bytes_min <= length_of(view)
 
-    def work_apart(self, job: Any) -> None:
-        """Has the driver call the `work` of a job in a thread, and then give it to `worked`."""
-        self._kernel.emit(WorkWanted(job))
+    def work_apart(self, aside: Aside) -> None:
+        """Has the driver do the `work` of an `Aside` in a thread, and then give it to `worked`."""
+        self._kernel.emit(aside)
 
     def expires_ms(self, key: EntryKey) -> int | None:
         """When an entry expires, in milliseconds since 1970; None for never."""

@@ -4,6 +4,7 @@ from collections.abc import Collection, Sequence
 from typing import Final
 
 from crdtmesh.crdts.operations import Operation
+from crdtmesh.replication.aside import Aside
 from crdtmesh.replication.levels import Level
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entry import Snapshot
@@ -36,8 +37,7 @@ class Update:
         answer: is kept with the operation id.
         is_batch: it changes several entries, or an expiry or operation ids outside of turns and agreed writes. These
             two have looked before whether they were done already.
-        worked_out: the `LongUpdate` that did all this beside the loop, put here by who had it done; None for none.
-            That module needs this one, so the type is no closer.
+        worked_out: the `LongUpdate` that did all this beside the loop; None for none.
     """
 
     __slots__ = (
@@ -88,7 +88,7 @@ class Update:
         self.inside: Final = inside
         self.beside: Final = beside
         self.answer: Final = answer
-        self.worked_out: object = None
+        self.worked_out: Aside | None = None
         is_apart = view is None and not is_agreed
         self.is_batch: Final = True if others else is_apart and (operation_id != "" or ttl_ms is not None)
 

@@ -15,6 +15,7 @@ from crdtmesh.crdts.json_document import JSON_DOCUMENT
 from crdtmesh.crdts.operations import Operation
 from crdtmesh.crdts.removals import empties, removal_of, replaces, shrinks
 from crdtmesh.entry_keys import key_text
+from crdtmesh.replication.aside import LONG_BYTES_MIN
 from crdtmesh.replication.errors import LimitExceeded, ReplicationError, SnapshotInUse
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.long_updates import LONG_OPERATIONS_MIN, LongUpdate, view_of
@@ -33,7 +34,7 @@ from crdtmesh.replication.state.entry_sizes import is_measured, length_of, requi
 from crdtmesh.replication.state.events import EntryName, Event
 from crdtmesh.replication.state.expiry import INSIDE_MS, NO_EXPIRY_MS, Expiry, cell_of, checked_ttl, writing
 from crdtmesh.replication.state.large_pieces import DOCUMENT_TYPE
-from crdtmesh.replication.state.long_rows import LONG_ROW_BYTES_MIN, LongRow
+from crdtmesh.replication.state.long_rows import LongRow
 from crdtmesh.replication.state.operation_sizes import size_of
 from crdtmesh.replication.state.shard import Change, Shard
 from crdtmesh.replication.state.systems import require_batch, require_name
@@ -180,7 +181,7 @@ class Updates:
             entry = None if shard is None else shard.entries.find(key[1:])
             if shard is None or entry is None or entry.row or key.type_name == DOCUMENT_TYPE:
                 continue
-            if entry.size_bytes > LONG_ROW_BYTES_MIN and is_measured(entry, size_of(operations)):
+            if entry.size_bytes > LONG_BYTES_MIN and is_measured(entry, size_of(operations)):
                 found.append(LongRow(entry, shard.table))
                 found[-1].begin()
         return found

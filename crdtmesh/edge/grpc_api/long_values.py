@@ -6,8 +6,9 @@ import asyncio
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
+from crdtmesh.replication.aside import LONG_BYTES_MIN
 from crdtmesh.replication.state.entry import EntryView
-from crdtmesh.replication.state.entry_sizes import LONG_BYTES_MIN, length_of
+from crdtmesh.replication.state.entry_sizes import length_of
 from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2, values_pb2
 

@@ -24,6 +24,7 @@ from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import LevelUnreached
 from crdtmesh.entry_keys import page_token
+from crdtmesh.replication.aside import LONG_BYTES_MIN
 from crdtmesh.replication.errors import TokenInvalid
 from crdtmesh.replication.levels import MESH_SYSTEM, Level
 from crdtmesh.replication.options import KEY_BYTES_MAX
@@ -51,9 +52,6 @@ PAGE_BYTES_MAX: Final = 1024 * 1024
 TIMEOUT_DEFAULT_MS: Final = 10_000
 
 MS_NS: Final = 1_000_000
-
-# A longer update is read and worked out in a thread: it takes more than some milliseconds.
-LONG_BYTES_MIN: Final = 16 * 1024
 
 _Tokened = state_pb2.GetStateRequest | state_pb2.UpdateStateRequest | state_pb2.DeleteStateRequest | SwapRequest
 

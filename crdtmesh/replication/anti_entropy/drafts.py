@@ -1,8 +1,7 @@
 """Drafts of messages that repair entries: the content is noted, and encoded at once or in a thread.
 
-To encode 100,000 elements takes a good part of a second, in which a node would answer nobody. So the driver may have a
-draft with a long entry worked out beside the loop, from a copy. Its content is true of the moment when it was made, as
-with every message that was on its way for a while.
+A draft with a long entry is encoded from a copy. Its content is true of the moment when it was made, as with every
+message that was on its way for a while.
 """
 
 from collections.abc import Callable
@@ -11,12 +10,13 @@ from typing import Any, Final
 from crdtmesh.crdts.context import CausalContext
 from crdtmesh.crdts.dots import Dot, ReplicaTable
 from crdtmesh.replication import messages
+from crdtmesh.replication.aside import Aside
 from crdtmesh.replication.options import REPAIR_BYTES_MAX
 from crdtmesh.replication.state.events import EntryState
 from crdtmesh.replication.state.rows import read_row
 
 
-class Draft:
+class Draft(Aside):
     """A REPAIR message that is yet to be encoded.
 
     Args:
@@ -28,10 +28,10 @@ class Draft:
         is_apart: as given.
         asks: for an acknowledgement.
         body: of the message; empty before `work`.
-        done: sends it, where it was encoded in a thread.
+        send: sends it, where it was encoded in a thread.
     """
 
-    __slots__ = ("_repair", "_table", "_theirs", "asks", "body", "done", "is_apart")
+    __slots__ = ("_repair", "_table", "_theirs", "asks", "body", "is_apart", "send")
 
     def __init__(
         self, table: ReplicaTable, theirs: CausalContext, repair: messages.Repair, *, is_apart: bool = False
@@ -42,15 +42,19 @@ class Draft:
         self.is_apart: Final = is_apart
         self.asks: Final = repair.wants_ack
         self.body = b""
-        self.done: Callable[[], None]
+        self.send: Callable[[], None]
 
     def work(self) -> None:
-        """Encodes the message; changes nothing that others see."""
+        """Encodes the message."""
         kept: list[Dot] = []
         repair = self._repair
         entries = tuple(each._replace(store=self._lacking(each, kept)) for each in repair.entries)
         base = repair.base.difference(CausalContext(self._table, kept)) if kept else repair.base
         self.body = messages.encode_repair(self._table, repair._replace(entries=entries, base=base))
+
+    def use(self) -> None:
+        """Sends the message."""
+        self.send()
 
     def cut_down(self) -> bool:
         """Leaves out all entries if they are too large for a message together; whether they are."""

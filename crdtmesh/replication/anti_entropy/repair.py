@@ -49,7 +49,6 @@ from crdtmesh.replication.anti_entropy.vectors import Remembered, VectorMemory, 
 from crdtmesh.replication.chores import Chore
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.options import DIGEST_BYTES, SYSTEMS_MAX
-from crdtmesh.replication.outputs import WorkWanted
 from crdtmesh.replication.push.tree import Relay
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.systems import Systems
@@ -377,8 +376,8 @@ class Repairer:
         while stream.may_send(bytes_max):
             draft = stream.begin(self._kernel.systems.clock.time, bytes_max)
             if draft.is_apart:
-                draft.done = partial(self.on_written, peer, draft)
-                self._kernel.emit(WorkWanted(draft))
+                draft.send = partial(self.on_written, peer, draft)
+                self._kernel.emit(draft)
                 return
             self._send(peer, stream)
         if not stream.sessions:

@@ -23,11 +23,11 @@ from crdtmesh.crdts.context import CausalContext
 from crdtmesh.crdts.dots import Dot
 from crdtmesh.replication import messages
 from crdtmesh.replication.anti_entropy.drafts import Draft
+from crdtmesh.replication.aside import LONG_BYTES_MIN
 from crdtmesh.replication.options import PAYLOAD_BYTES_MAX, REPAIR_BYTES_MAX
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.entry_sizes import length_of, measure
 from crdtmesh.replication.state.events import EntryName, EntryState, covers
-from crdtmesh.replication.state.long_rows import LONG_ROW_BYTES_MIN
 from crdtmesh.replication.state.rows import name_in
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.unknown_types import type_of
@@ -222,7 +222,7 @@ class RepairSession:
         if row is not None and not is_exact:
             return len(row) + around
         entry = self._entry(number)
-        if _MEASURED_ABOVE_BYTES < entry.size_bytes < LONG_ROW_BYTES_MIN or entry.size_bytes > REPAIR_BYTES_MAX:
+        if _MEASURED_ABOVE_BYTES < entry.size_bytes < LONG_BYTES_MIN or entry.size_bytes > REPAIR_BYTES_MAX:
             measure(entry, self.shard.table)
         return self._size(entry, is_exact=is_exact) + len(entry.key.key) + around
 
@@ -231,7 +231,7 @@ class RepairSession:
 
         To count the dots of a long entry takes long: it counts in full, unless that would leave it out.
         """
-        is_long = entry.size_bytes >= LONG_ROW_BYTES_MIN and not is_exact
+        is_long = entry.size_bytes >= LONG_BYTES_MIN and not is_exact
         if entry.size_bytes <= _MEASURED_ABOVE_BYTES or is_long or not self.theirs:
             return entry.size_bytes
         dots = list(entry.data_type.dots(entry.store))

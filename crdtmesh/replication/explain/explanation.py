@@ -8,8 +8,9 @@ from typing import Any, Final
 from crdtmesh.crdts.context import CausalContext
 from crdtmesh.crdts.dots import ReplicaTable
 from crdtmesh.replication.agreement.registers import value_of
+from crdtmesh.replication.aside import LONG_BYTES_MIN
 from crdtmesh.replication.outputs import EntryKey, Explanation, Intervals, Writer
-from crdtmesh.replication.state.entry_sizes import LONG_BYTES_MIN, length_of
+from crdtmesh.replication.state.entry_sizes import length_of
 from crdtmesh.replication.state.events import AnyType
 from crdtmesh.replication.state.systems import Systems, shard_number
 from crdtmesh.replication.state.unknown_types import canonical

@@ -4,11 +4,12 @@ from collections.abc import Hashable
 from typing import Final, NamedTuple
 
 from crdtmesh.replication import messages as wire
+from crdtmesh.replication.aside import Aside
 from crdtmesh.replication.chores import Timer
 from crdtmesh.replication.explain.explanation import Noted
 from crdtmesh.replication.explain.messages import Answer, Question, encode_answer, encode_question
 from crdtmesh.replication.kernel import Kernel
-from crdtmesh.replication.outputs import EntryKey, Explanation, PeerExplained, WorkWanted
+from crdtmesh.replication.outputs import EntryKey, Explanation, PeerExplained
 from crdtmesh.replication.state.systems import System
 
 ASKED_MAX: Final = 64
@@ -53,10 +54,10 @@ class PeerExplainer:
         noted = Noted(self._kernel.systems, question.key._replace(system=system.name))
         answering = _Answering(self._kernel, source, question.number, noted)
         if noted.is_long and self._kernel.options.apart_bytes_min:
-            self._kernel.emit(WorkWanted(answering))
+            self._kernel.emit(answering)
         else:
             answering.work()
-            answering.done()
+            answering.use()
 
     def on_answer(self, source: str, answer: Answer, system: System, _: wire.Frame) -> None:
         """Takes a peer's explanation, if it was asked for it."""
@@ -78,8 +79,8 @@ class PeerExplainer:
         self._kernel.emit(PeerExplained(self._asked.pop(number).ticket, found))
 
 
-class _Answering:
-    """The answer to a peer; for a long entry it is a job for the driver."""
+class _Answering(Aside):
+    """The answer to a peer; for a long entry it is made in a thread."""
 
     __slots__ = ("_body", "_kernel", "_noted", "_number", "_peer")
 
@@ -91,11 +92,11 @@ class _Answering:
         self._body = b""
 
     def work(self) -> None:
-        """Makes the answer; changes nothing that others see."""
+        """Makes the answer."""
         self._noted.work()
         self._body = encode_answer(Answer(self._number, self._noted.found))
 
-    def done(self) -> None:
+    def use(self) -> None:
         """Sends the answer."""
         if self._body:
             self._kernel.tell(self._peer, wire.Kind.EXPLAINED, self._body, self._noted.found.key.system)

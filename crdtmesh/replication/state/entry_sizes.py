@@ -8,6 +8,7 @@ from crdtmesh.crdts.nested import Nested
 from crdtmesh.crdts.stores import KeyedDots
 from crdtmesh.crdts.y_document import Updates
 from crdtmesh.entry_keys import key_text
+from crdtmesh.replication.aside import LONG_BYTES_MIN
 from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.options import (
     DOCUMENT_BYTES_MAX,
@@ -21,9 +22,6 @@ from crdtmesh.replication.state.unknown_types import encoded
 
 _PIECE_BYTES: Final = 12
 """Bytes of a piece of a document beside its update, about."""
-
-LONG_BYTES_MIN: Final = 16 * 1024
-"""A longer entry takes more than some milliseconds to read, so that is done in a thread."""
 
 _PARTS_MAX: Final = 64
 _PART_BYTES: Final = 16

@@ -1,8 +1,7 @@
 """Rows of long entries: written beside the loop, from a copy.
 
-To write the row of 100,000 elements takes a good part of a second, in which a node would answer nobody. And a change of
-one element needs a new one: a checkpoint writes it, and the entry's fingerprint is made of it. So both ask for such a
-row here, and go on with other entries until it is there. The driver has it written in a thread.
+A change of one element needs a new row: a checkpoint writes it, and the entry's fingerprint is made of it. So both ask
+for the row of a long entry here, and go on with other entries until it is there.
 
 A row that the entry has left behind meanwhile is good enough for a checkpoint, whose log goes on from where it began.
 """
@@ -11,19 +10,17 @@ from collections import deque
 from typing import Any, Final
 
 from crdtmesh.crdts.dots import ReplicaTable
-from crdtmesh.replication.outputs import Event, WorkWanted
+from crdtmesh.replication.aside import LONG_BYTES_MIN, Aside
+from crdtmesh.replication.outputs import Event
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.large_pieces import DOCUMENT_TYPE
 from crdtmesh.replication.state.rows import write_row
-
-LONG_ROW_BYTES_MIN: Final = 16 * 1024
-"""A shorter one takes some milliseconds at most."""
 
 # Long updates and long messages wait behind them for the driver's thread. A second one keeps it busy in between.
 _AT_A_TIME: Final = 2
 
 
-class LongRow:
+class LongRow(Aside):
     """The row of an entry as it is when `begin` is called.
 
     Args:
@@ -53,10 +50,10 @@ class LongRow:
         self._version = self.entry.version
 
     def work(self) -> None:
-        """Writes the row; changes nothing that others see."""
+        """Writes the row."""
         self.data = write_row(self.entry.name, self.entry.data_type, self._store, self._table)
 
-    def done(self) -> None:
+    def use(self) -> None:
         """Gives the row to the entry, if that is still the same."""
         self.is_done = True
         self._store = None
@@ -85,7 +82,7 @@ class LongRows:
 
         A Yjs document is no matter of one row.
         """
-        if self._events is None or entry.row or entry.size_bytes < LONG_ROW_BYTES_MIN:
+        if self._events is None or entry.row or entry.size_bytes < LONG_BYTES_MIN:
             return None
         if entry.name.type_name == DOCUMENT_TYPE or entry.is_bottom:
             return None
@@ -104,4 +101,4 @@ class LongRows:
             row = self._waiting.popleft()
             row.begin()
             self._writing += 1
-            self._events.append(WorkWanted(row))
+            self._events.append(row)

@@ -19,10 +19,11 @@ from crdtmesh.crdts.context import CausalContext
 from crdtmesh.crdts.dots import DOT_BITS, Dot
 from crdtmesh.crdts.values import PlainValue
 from crdtmesh.replication.agreement.registers import value_of
+from crdtmesh.replication.aside import LONG_BYTES_MIN
 from crdtmesh.replication.options import CHANGES_BYTES_MAX, ENTRY_BYTES_SOFT
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entry import Entry
-from crdtmesh.replication.state.entry_sizes import LONG_BYTES_MIN, length_of, measure
+from crdtmesh.replication.state.entry_sizes import length_of, measure
 from crdtmesh.replication.state.events import AnyDelta, AnyType
 from crdtmesh.replication.state.operation_ids import SEPARATOR
 

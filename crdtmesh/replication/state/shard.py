@@ -24,6 +24,7 @@ know of. L is the prefix of E below which the index has forgotten which entry a 
 
 Invariants: the dots of entries are in C, E is part of C, L is part of E, and each dot of C above L is in the index. All
 changes go through `update`, `apply_event`, `apply_states`, `take_over` or `put_back`, also those of the log at a start.
+The module is long because these five keep the invariants together, and nothing else may touch E, C and L.
 """
 
 from bisect import bisect_right

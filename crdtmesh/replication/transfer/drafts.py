@@ -5,6 +5,7 @@ from typing import Any, Final, NamedTuple
 
 from crdtmesh.crdts.context import CausalContext
 from crdtmesh.crdts.dots import ReplicaTable
+from crdtmesh.replication.aside import Aside
 from crdtmesh.replication.state.events import AnyType, EntryName, EntryState
 from crdtmesh.replication.state.rows import read_row, write_row
 from crdtmesh.replication.transfer import messages
@@ -18,7 +19,7 @@ class Unwritten(NamedTuple):
     store: Any
 
 
-class StageDraft:
+class StageDraft(Aside):
     """A STAGE message that is yet to be encoded.
 
     Args:
@@ -29,10 +30,10 @@ class StageDraft:
     Attributes:
         is_apart: as given.
         body: of the message; empty before `work`.
-        done: sends it, where it was encoded in a thread.
+        send: sends it, where it was encoded in a thread.
     """
 
-    __slots__ = ("_rows", "_stage", "_table", "body", "done", "is_apart")
+    __slots__ = ("_rows", "_stage", "_table", "body", "is_apart", "send")
 
     def __init__(
         self, table: ReplicaTable, stage: messages.Stage, rows: Sequence[bytes | Unwritten], *, is_apart: bool
@@ -42,13 +43,17 @@ class StageDraft:
         self._rows: Final = rows
         self.is_apart: Final = is_apart
         self.body = b""
-        self.done: Callable[[], None]
+        self.send: Callable[[], None]
 
     def work(self) -> None:
-        """Encodes the message; changes nothing that others see."""
+        """Encodes the message."""
         rows = tuple([each if isinstance(each, bytes) else write_row(*each, self._table) for each in self._rows])
         entries = tuple(map(self._whole, self._stage.entries))
         self.body = messages.encode_stage(self._table, self._stage._replace(entries=entries, rows=rows))
+
+    def use(self) -> None:
+        """Sends the message."""
+        self.send()
 
     def _whole(self, state: EntryState) -> EntryState:
         """An entry with all of its dots: the peer's copy may lack some that its E has."""

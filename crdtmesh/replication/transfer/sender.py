@@ -28,7 +28,6 @@ from crdtmesh.replication.anti_entropy.repair_session import RepairSession
 from crdtmesh.replication.fields import body_of
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.options import MESSAGE_BYTES_MAX
-from crdtmesh.replication.outputs import WorkWanted
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.fingerprints import pack_sums
 from crdtmesh.replication.state.shard import Shard
@@ -389,8 +388,8 @@ class Handovers:
         is_written = head.staging is not None
         while is_written or (not head.is_done and len(head.awaited) < kernel.options.repair_chunks_in_flight):
             if not is_written and (draft := head.stage(kernel.systems.clock.time)).is_apart:
-                draft.done = partial(self.on_written, peer, draft)
-                kernel.emit(WorkWanted(draft))
+                draft.send = partial(self.on_written, peer, draft)
+                kernel.emit(draft)
                 return
             is_written = False
             body = head.staged()

@@ -6,8 +6,9 @@ from typing import Any, Final, NamedTuple
 
 from crdtmesh.crdts.values import PlainValue, encode
 from crdtmesh.crdts.y_document import Y_DOCUMENT, Updates, news
+from crdtmesh.replication.aside import LONG_BYTES_MIN
 from crdtmesh.replication.state.entry import EntryView
-from crdtmesh.replication.state.entry_sizes import LONG_BYTES_MIN, length_of
+from crdtmesh.replication.state.entry_sizes import length_of
 
 # Types whose value is a sequence of distinct elements in the order of their bytes, and types whose value is keyed.
 SETS: Final = frozenset({"GSet", "ORSet", "RWSet", "TwoPhaseSet"})

@@ -16,9 +16,10 @@ from weakref import WeakValueDictionary
 
 from crdtmesh.crdts.y_document import Y_DOCUMENT
 from crdtmesh.errors import MeshError
+from crdtmesh.replication.aside import LONG_BYTES_MIN
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entry import EntryView
-from crdtmesh.replication.state.entry_sizes import LONG_BYTES_MIN, length_of
+from crdtmesh.replication.state.entry_sizes import length_of
 from crdtmesh.replication.watch.differences import SHOWN_BYTES, Comparison, Shown, shown_of, size_of
 from crdtmesh.replication.watch.subscription import (
     Selection,

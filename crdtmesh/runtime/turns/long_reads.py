@@ -1,16 +1,16 @@
 """Reads of long states: written beside the loop, from a copy.
 
-To write what 28,000 elements read as takes up to a second, in which a node would answer nobody. So its driver has that
-done in a thread. The call has its answer then, and shows the state as it was when its turn came.
+The answer shows the state as it was when the turn of its call came.
 """
 
 from collections.abc import Callable
 from typing import Final
 
+from crdtmesh.replication.aside import Aside
 from crdtmesh.replication.state.entry import EntryView
 
 
-class LongRead:
+class LongRead(Aside):
     """What an entry reads as.
 
     Args:
@@ -30,9 +30,13 @@ class LongRead:
         self._answer: bytes | None = None
 
     def work(self) -> None:
-        """Writes it; changes nothing that others see."""
+        """Writes the answer."""
         self._answer = self._write(self._copy)
 
-    def done(self) -> None:
+    def use(self) -> None:
         """Answers."""
         self._tell(self._answer)
+
+    def changes_state(self) -> bool:
+        """No: a caller is told that the disk has failed, as after a short read."""
+        return False

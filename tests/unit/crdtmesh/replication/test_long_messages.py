@@ -9,10 +9,11 @@ from crdtmesh.crdts.operations import Operation
 from crdtmesh.persistence.errors import CorruptRecord
 from crdtmesh.replication import long_messages
 from crdtmesh.replication.anti_entropy.drafts import Draft
+from crdtmesh.replication.aside import Aside
 from crdtmesh.replication.log.checkpoint import ENTRY_KIND
 from crdtmesh.replication.long_messages import LongMessage
 from crdtmesh.replication.options import APART_BYTES_MIN, ReplicationOptions
-from crdtmesh.replication.outputs import EntryKey, WorkWanted
+from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.shard import Shard
 from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, increment, remove
 
@@ -24,18 +25,18 @@ LONG = (Operation("set", (["l"], tuple(range(6_000)))),)
 def come(mesh: Mesh) -> list[LongMessage]:
     """The long messages that came to b, and are to be read."""
     mesh["b"].flush()
-    came = [event.job for event in mesh["b"].of(WorkWanted) if isinstance(event.job, LongMessage)]
+    came = [event for event in mesh["b"].of(Aside) if isinstance(event, LongMessage)]
     mesh["b"].events.clear()
     return came
 
 
 def work_out(mesh: Mesh, name: str) -> None:
     """Does what a node has given out, and has it take what came of it."""
-    jobs = [event.job for event in mesh[name].of(WorkWanted) if not isinstance(event.job, LongMessage)]
+    jobs = [event for event in mesh[name].of(Aside) if not isinstance(event, LongMessage)]
     mesh[name].events.clear()
     for job in jobs:
         job.work()
-        job.done()
+        job.use()
 
 
 def give_back(mesh: Mesh, message: LongMessage) -> None:
@@ -229,18 +230,13 @@ def test_long_entries_of_a_whole_shard_are_written_and_read_beside_the_loop(
             for name in ("encode", "decode", "absorb"):
                 patch.setattr(type(LWW_MAP), name, None)  # nothing of it is done on the loop
             mesh.drain()
-            jobs = [
-                event.job
-                for name in "ab"
-                for event in mesh[name].of(WorkWanted)
-                if not isinstance(event.job, LongMessage)
-            ]
+            jobs = [event for name in "ab" for event in mesh[name].of(Aside) if not isinstance(event, LongMessage)]
             mesh["a"].events.clear()
             given += come(mesh)
             mesh.advance(0.1)
         for job in jobs:
             job.work()
-            job.done()
+            job.use()
         for message in given:
             message.work()
             with monkeypatch.context() as patch:

@@ -159,7 +159,7 @@ def test_long_entry_is_measured_by_a_row_that_was_written_apart() -> None:
     update, replica = Update(LIST, ELEMENTS), mesh["a"].replica
     [row] = replica.unmeasured(update)
     row.work()
-    row.done()
+    row.use()
     assert [] == replica.unmeasured(update)
     assert replica.begin_long(update, wall_ms=mesh.wall_ms) is not None
     found = replica.read(LIST)

@@ -13,6 +13,7 @@ import pytest
 from crdtmesh.crdts.operations import Operation
 from crdtmesh.crdts.values import PlainValue
 from crdtmesh.edge.grpc_api.host_stream import HostStream
+from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
 from crdtmesh.persistence.base import Record
 from crdtmesh.replication.long_updates import LongUpdate
@@ -21,7 +22,8 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import ActorDefinition
-from crdtmesh.runtime.messages import ReplyColumns
+from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.messages import CallFailure, ReplyColumns
 from crdtmesh.runtime.options import RuntimeOptions
 from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
@@ -172,3 +174,12 @@ async def test_long_state_is_read_in_a_thread(bench: Bench) -> None:
     assert b"" == replies[short]
     assert ("ORSet", ELEMENTS) == values.plain_from_value(values_pb2.Value.FromString(replies[long]))
     assert [threading.get_ident()] != bench.writers
+
+
+async def test_reader_of_a_long_state_is_told_that_the_disk_has_failed(bench: Bench) -> None:
+    bench.engine.replica.update(KEY, added(*ELEMENTS), ticket=None, wall_ms=1_000)
+    await bench.engine.committed()
+    bench.engine.persisted(1 << 30, "no space left")
+    told = await PendingCalls(bench.engine).invoke(LIST, "get", type_url="", payload=b"", timeout_ms=5_000, extra=None)
+    assert isinstance(told, CallFailure)
+    assert ErrorCode.STORAGE_FAILED is told.code

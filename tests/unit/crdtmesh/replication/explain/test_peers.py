@@ -7,10 +7,11 @@ import random
 from crdtmesh.crdts.dots import ReplicaTable
 from crdtmesh.crdts.operations import Operation
 from crdtmesh.replication import messages
+from crdtmesh.replication.aside import Aside
 from crdtmesh.replication.explain.messages import Answer, encode_answer, read_answer
 from crdtmesh.replication.explain.peers import ASKED_MAX
 from crdtmesh.replication.options import APART_BYTES_MIN, ReplicationOptions
-from crdtmesh.replication.outputs import EntryKey, Explanation, PeerExplained, Rejected, WorkWanted
+from crdtmesh.replication.outputs import EntryKey, Explanation, PeerExplained, Rejected
 from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, remove
 
 TIMEOUT_NS = 5_000_000_000
@@ -137,10 +138,10 @@ def test_long_entry_is_explained_beside_the_loop_as_it_was() -> None:
         mesh.deliver("a", sent)
     mesh.update("b", LIST, Operation("clear"))
     mesh["b"].flush()
-    [job] = [event.job for event in mesh["b"].of(WorkWanted)]
+    [job] = mesh["b"].of(Aside)
     job.work()
     assert [] == answers(mesh)
-    job.done()
+    job.use()
     mesh["b"].sync()
     for sent in mesh.take_sent("b"):
         mesh.deliver("b", sent)

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from crdtmesh.persistence.base import StateRecord
+from crdtmesh.replication.aside import Aside
 from crdtmesh.replication.log.checkpoint import ENTRY_KIND
 from crdtmesh.replication.options import APART_BYTES_MIN, ReplicationOptions
-from crdtmesh.replication.outputs import EntryKey, WorkWanted
+from crdtmesh.replication.outputs import EntryKey
 from tests.unit.crdtmesh.replication.mesh import Mesh, add
 
 LONG = EntryKey("shop", "long", "ORSet")
@@ -24,10 +25,10 @@ def watched(*, options: ReplicationOptions | None = None) -> Mesh:
     return mesh
 
 
-def wanted(mesh: Mesh) -> list[WorkWanted]:
+def wanted(mesh: Mesh) -> list[Aside]:
     """The rows that were asked for since the last call."""
     mesh["a"].flush()
-    found = mesh["a"].of(WorkWanted)
+    found = mesh["a"].of(Aside)
     mesh["a"].events.clear()
     return found
 
@@ -42,10 +43,10 @@ def test_checkpoint_writes_the_row_of_a_long_entry_when_it_is_there() -> None:
     [asked] = wanted(mesh)
     assert [] == written(mesh)
 
-    asked.job.work()
-    asked.job.done()
+    asked.work()
+    asked.use()
     mesh["a"].sync()
-    assert [asked.job.data] == [row.data for row in written(mesh)]
+    assert [asked.data] == [row.data for row in written(mesh)]
     assert not mesh["a"].replica._outlet.checkpoints.is_running
     mesh.restart("a")
     assert 600 == len(mesh.value("a", LONG))  # type: ignore[arg-type]
@@ -54,11 +55,11 @@ def test_checkpoint_writes_the_row_of_a_long_entry_when_it_is_there() -> None:
 def test_entry_that_changed_while_its_row_was_written_is_whole_after_a_restart() -> None:
     mesh = watched(options=APART)
     [asked] = wanted(mesh)
-    asked.job.work()
+    asked.work()
     mesh.update("a", LONG, add("later"))
-    asked.job.done()
+    asked.use()
     mesh["a"].sync()
-    assert [asked.job.data] == [row.data for row in written(mesh)]
+    assert [asked.data] == [row.data for row in written(mesh)]
     mesh.restart("a")
     assert 601 == len(mesh.value("a", LONG))  # type: ignore[arg-type]
 
@@ -69,8 +70,8 @@ def test_fingerprint_of_a_long_entry_is_made_of_its_row() -> None:
     assert not prints.sum_up(9)
     assert not prints.sum_up(9)
     [asked] = wanted(mesh)
-    asked.job.work()
-    asked.job.done()
+    asked.work()
+    asked.use()
     assert prints.sum_up(9)
     others = usual.shard("a", LONG).fingerprints
     assert others.sum_up(9)
@@ -83,9 +84,9 @@ def test_fingerprint_of_an_entry_that_never_rests_is_made_at_once_in_the_end() -
     tries = 0
     while not prints.sum_up(9):
         [asked] = wanted(mesh)
-        asked.job.work()
+        asked.work()
         mesh.update("a", LONG, add(f"meanwhile {tries}"))
-        asked.job.done()
+        asked.use()
         tries += 1
     assert 4 == tries
 
@@ -99,11 +100,11 @@ def test_entries_that_never_rest_do_not_keep_their_shard_from_being_summed_up() 
         if prints.sum_up(9):
             break
         for asked in wanted(mesh):
-            asked.job.work()
+            asked.work()
             mesh.update("a", LONG, add(f"meanwhile {turn}"))
             if turn > 1:  # so that the two never have their last try together
                 mesh.update("a", OTHER, add(f"meanwhile {turn}"))
-            asked.job.done()
+            asked.use()
     assert prints.is_summed_up
 
 
@@ -120,9 +121,9 @@ def test_entry_that_never_rests_is_hashed_at_once_when_all_others_are() -> None:
         calls += 1
         hashed += not entry.is_unsummed
         for asked in wanted(mesh):
-            asked.job.work()
+            asked.work()
             mesh.update("a", LONG, add(f"meanwhile {calls}"))
-            asked.job.done()
+            asked.use()
         mesh.update("a", LONG, add(f"and {calls}"))
     assert calls >= 10
     assert 0 == hashed
@@ -138,8 +139,8 @@ def test_checkpoint_leaves_the_thread_that_writes_rows_to_others_now_and_then() 
     while batch := wanted(mesh):
         batches.append(len(batch))
         for asked in batch:
-            asked.job.work()
-            asked.job.done()
+            asked.work()
+            asked.use()
         mesh["a"].sync()
     assert 5 == sum(batches)
     assert 2 == max(batches)
@@ -154,9 +155,9 @@ def test_row_that_could_not_be_written_apart_is_written_by_the_checkpoint() -> N
     mesh.update("a", LONG, add("later"))
     mesh.shard("a", LONG).fingerprints.sum_up(9)
     [other] = wanted(mesh)
-    other.job.work()
-    other.job.done()
-    asked.job.done()
+    other.work()
+    other.use()
+    asked.use()
     mesh["a"].sync()
     mesh.restart("a")
     assert 601 == len(mesh.value("a", LONG))  # type: ignore[arg-type]
