@@ -26,6 +26,7 @@ BENCHMARKS: Final = (
     "contracts",
     "remote_call",
     "states",
+    "kept_work",
     "many_actors",
     "spawn_http",
     "node_cores",

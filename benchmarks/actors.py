@@ -13,6 +13,8 @@ ECHOES = tuple(f"echo-{number:04}" for number in range(ACTORS))
 NOTES = tuple(f"note-{number:04}" for number in range(ACTORS))
 JOURNALS = tuple(f"journal-{number:04}" for number in range(ACTORS))
 COUNTERS = tuple(f"counter-{number:04}" for number in range(ACTORS))
+RELAYS = tuple(f"relay-{number:04}" for number in range(ACTORS))
+SHELF = "shelf"
 
 system = System(SYSTEM_NAME)
 
@@ -44,6 +46,17 @@ class Counter:
         return ctx.state.value
 
 
+@system.actor(*RELAYS, state=PNCounter)
+class Relay:
+    """Counts its calls, and has another actor count them, too."""
+
+    @action
+    def relay(self, ctx: Context[PNCounter], counter: str, keep: bool) -> None:
+        """Asks for an effect."""
+        ctx.state.increment()
+        ctx.effect(counter, "increment", 1, keep=keep)
+
+
 @dataclass
 class Text:
     """An opaque state."""
@@ -65,6 +78,16 @@ class Note:
     def read(self, ctx: Context[Text]) -> str:
         """Returns the text."""
         return ctx.state.text
+
+
+@system.actor(SHELF, unnamed=True, state=Text)
+class Shelf(Note):
+    """A template."""
+
+    @action
+    def tick(self, ctx: Context[Text], number: int) -> None:
+        """Has a counter incremented."""
+        ctx.effect(COUNTERS[number % ACTORS], "increment", 1)
 
 
 @dataclass
