@@ -173,7 +173,8 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         offered = await actors_of(self.unary, system, timeout)
         nodes = next(((*each.nodes, *each.lost) for each in offered if each.name == (parent or actor)), ())
         if not nodes:
-            raise UnknownActor(f"no node has a host of actor {system}/{parent or actor}", outcome="not_applied")
+            hint = "" if parent else "; if it is an instance, name its template as parent"
+            raise UnknownActor(f"no node has a host of actor {system}/{parent or actor}{hint}", outcome="not_applied")
 
         async def ask(node: str) -> AnswerT | CallError:
             ref, terms = ActorRef(system, actor, parent), with_terms(metadata, None, "", node)
