@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import dataclasses
 import functools
+import itertools
 import statistics
 import time
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
@@ -46,28 +47,33 @@ def run(children: Children, options: Options) -> Iterator[Line]:
     """A line with rate, latency and processor time of each case, then one for each part of it."""
     cluster = ours.Cluster(children)
     place([server.pid for server in cluster.servers], cpus_for(1))
-    for case in CASES:
-        if options.wants(case):
-            if case == "away":
-                kill(cluster.servers.pop())
-            yield from run_loop(_lines(cluster, case, options))
+    yield from run_loop(_alternated(cluster, [*filter(options.wants, CASES[:-1])], options))
+    if options.wants("away"):
+        kill(cluster.servers.pop())
+        yield from run_loop(_alternated(cluster, ["away"], options))
 
 
-async def _lines(cluster: ours.Cluster, case: str, options: Options) -> list[Line]:
+async def _alternated(cluster: ours.Cluster, cases: Sequence[str], options: Options) -> list[Line]:
+    """Each round has all cases, so that they can be compared on a machine whose speed wanders."""
     pids = [server.pid for server in cluster.servers]
-    rounds, times_ms = [], []
+    rounds: dict[str, list[Spent]] = {case: [] for case in cases}
+    times_ms: dict[str, list[float]] = {case: [] for case in cases}
     async with AsyncExitStack() as stack:
         clients = [await stack.enter_async_context(Client(address)) for address in cluster.addresses]
         await host_ready(functools.partial(_handler, clients[0]))
-        if case in SETS:
+        for case in SETS.keys() & cases:
             await _fill(clients[0], case)
-        call = {"handler": _handler, "away": _handler, "state": _state}.get(case) or functools.partial(_add, case)
-        for number in range(options.pairs):
+        for number, case in itertools.product(range(options.pairs), cases):
+            call = {"handler": _handler, "away": _handler, "state": _state}.get(case) or functools.partial(_add, case)
             spent, latencies = await _round(functools.partial(call, clients[0]), clients, pids, options.seconds)
-            rounds.append(spent)
-            times_ms += latencies
+            rounds[case].append(spent)
+            times_ms[case] += latencies
             total_us = sum(_times(spent, len(pids) - 1))
             progress(f"one_update {case}: round {number + 1}/{options.pairs}: {total_us:,.0f} us")
+    return [line for case in cases for line in _lines(case, rounds[case], times_ms[case], peers=len(pids) - 1)]
+
+
+def _lines(case: str, rounds: Sequence[Spent], times_ms: list[float], *, peers: int) -> list[Line]:
     times_ms.sort()
     medians = {unit: statistics.median(spent[unit] for spent in rounds) for unit in rounds[0]}
     line = Line(
@@ -82,7 +88,7 @@ async def _lines(cluster: ours.Cluster, case: str, options: Options) -> list[Lin
         server_cpu=None,
         p50_ms=percentile(times_ms, 0.5),
         p99_ms=percentile(times_ms, 0.99),
-        subject_cpu_us=sum(_times(medians, len(pids) - 1)),
+        subject_cpu_us=sum(_times(medians, peers)),
     )
     parts = dataclasses.replace(line, p50_ms=None, p99_ms=None, subject_cpu_us=None)
     return [line, *(dataclasses.replace(parts, subject_rate=value, unit=unit) for unit, value in medians.items())]
