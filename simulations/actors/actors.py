@@ -113,8 +113,9 @@ class ActorHandlers:
             ctx.state.add(str(number))
         else:
             ctx.state[NUMBERS] = [*numbers, number]
-        if self._book.asks[number].rings:
+        if (ask := self._book.asks[number]).rings:
             due_ms = self._clock.wall_ms() + number % 2 * 1_000
+            ask.rings_ms = max(ask.rings_ms, due_ms)
             ctx.effect(GONG, RING, number, at=datetime.fromtimestamp(due_ms / 1_000, UTC))
         if rng.random() < plan.turns_failing:
             raise HandlerFailed("drawn")

@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
+from crdtmesh.crdts.clock import DRIFT_MS_MAX
 from crdtmesh.runtime.registry.claims import FRESH_NS, SEEN_NS
 from simulations.actors.actors import CHIME, DIARY, GONG, POOL, SHELF
 from simulations.actors.clients import asks_by_actor
@@ -116,10 +117,14 @@ def later_but_not_never(book: ActorHistory, history: History, finals: Finals) ->
 
 
 def kept_calls_are_made(book: ActorHistory, history: History, finals: Finals) -> list[str]:
-    """What a turn asked for later is done if its caller was told that it counts."""
+    """What a turn asked for later is done if its caller was told that it counts.
+
+    A clock that was far ahead when the turn ran may put the call off by as much.
+    """
     return [
         f"ask {ask.number} is in the state of {ask.actor.name} on {node}, and what it asked for later was never done"
         for ask in _ringing(book, history)
+        if ask.rings_ms <= book.patience_ms + DRIFT_MS_MAX
         for node, kept in finals.items()
         if ask.outcome is Outcome.OK and ask.number in kept[ask.actor.name].state
         if ask.number not in kept[GONG].state

@@ -27,6 +27,7 @@ class ActorCall:
         reason: the node's words for a failure.
         operation_id: under which it is repeated until its outcome is known; empty when it is not.
         rings: its turn asks for a call for later, of the gong.
+        rings_ms: when that one is due, by the clock of the host that ran the turn; the latest of several runs.
         is_unsure: a try of it had an unknown outcome.
     """
 
@@ -43,6 +44,7 @@ class ActorCall:
     reason: str = ""
     operation_id: str = ""
     rings: bool = False
+    rings_ms: int = 0
     is_unsure: bool = False
 
 

@@ -77,6 +77,7 @@ class JobWork(Workload):
     ) -> None:
         self.baked: list[Baked] = []
         self._plan = plan
+        self._job_ns_max = plan.job_ns_max
         self._mesh = mesh
         self._scheduler = scheduler
         self._history = history
@@ -98,7 +99,7 @@ class JobWork(Workload):
                 run = work.begin(number, node)
                 ctx.progress(0.5, "half")
                 try:
-                    await asyncio.sleep(rng.randint(0, work._plan.job_ns_max) / SECOND_NS)
+                    await asyncio.sleep(rng.randint(0, work._job_ns_max) / SECOND_NS)
                 finally:
                     run.ended_ns = work._scheduler.now_ns
                 return number
@@ -118,7 +119,8 @@ class JobWork(Workload):
             client.start()
 
     def stop(self) -> None:
-        """They end."""
+        """They end. Jobs that begin later are short, or a queue of long ones would outlast the wait for them."""
+        self._job_ns_max = min(self._job_ns_max, SECOND_NS)
         for client in self._clients:
             client.stop()
 
