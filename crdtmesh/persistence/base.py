@@ -19,8 +19,8 @@ FORMAT_FIRST: Final = 2
 _ADDED: Final = {b"b": 3, b"p": 4, b"c": 5}
 """First bytes of the keys of state rows that format 2 lacks, and the first format that has them."""
 
-_AGREED: Final = b"crdtmesh/value", 3
-"""How an agreed value begins, in whatever row it stands, and the first format that has them."""
+_MARKED: Final = ((b"crdtmesh/value", 3), (b"crdtmesh.events", 5), (b"crdtmesh.places", 5), (b"\0cron\0", 5))
+"""What shows an agreed value, a history, a follower's places and a schedule in any row, and their first formats."""
 
 
 class LogRecord(NamedTuple):
@@ -73,16 +73,16 @@ def format_with(records: Iterable[Record], present: int) -> int:
 
     The first row of a kind makes a store one of its format, so a node can go back to an earlier version until then.
     After it that version names the format and refuses; it would take the row for damage. It could not read an agreed
-    value either, which a node may have that never promised a ballot.
+    value either, which a node may have that never promised a ballot, and its next write would drop a history.
     """
-    mark, first = _AGREED
     for record in records:
         if isinstance(record, TrimLog) or record.data is None:
             continue
         if isinstance(record, StateRecord):
             present = max(present, _ADDED.get(record.key[:1], present))
-        if present < first and mark in record.data:
-            present = first
+        for mark, first in _MARKED:
+            if present < first and mark in record.data:
+                present = first
     return present
 
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from crdtmesh.crdts.operations import Operation
+from crdtmesh.persistence.base import FORMAT_FIRST, format_with
 from crdtmesh.replication.levels import Level, voters_key
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import (
@@ -114,6 +115,7 @@ class Node:
             now_ns=self.now_ns,
         )
         self.is_disk_held = False
+        self.format = FORMAT_FIRST
         self.unsynced: list[int] = []
         self.outcomes: dict[tuple[CallerId, int], list[Reply | CallFailure]] = {}
         self.turns: dict[HostId, list[TurnColumns]] = {}
@@ -282,6 +284,7 @@ class Node:
                 self.pushes.append(output)
             elif isinstance(output, Persist):
                 self.unsynced.append(output.seq)
+                self.format = format_with(output.records, self.format)
         if not self.is_disk_held:
             for seq in self.unsynced:
                 self.replica.persisted(seq, now_ns=self.now_ns)

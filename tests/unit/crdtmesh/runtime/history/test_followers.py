@@ -187,6 +187,14 @@ def test_an_event_is_told_once_a_majority_has_it() -> None:
     assert ["1", "2"] == shop.of("ann")
 
 
+def test_a_store_with_a_history_is_refused_by_versions_that_would_drop_it() -> None:
+    shop = Shop(agreeing(), carts())
+    assert shop.node.format < 5
+    shop.node.call(ANN, "echo", b"1")
+    shop.run()
+    assert 5 == shop.node.format
+
+
 def begun_anew() -> tuple[Cluster, Host, int]:
     """A source at a whose second activation has a call, and whose event b can't ask about; b's follower; the call."""
     source = definition(TILL, is_stateful=True, state_type="shop.Till", history_ms=86_400_000)

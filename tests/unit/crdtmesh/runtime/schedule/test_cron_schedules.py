@@ -59,6 +59,14 @@ def test_a_schedule_makes_its_call_at_each_tick() -> None:
     assert [0, 1, 0, 1, 0, 1] == seen
 
 
+def test_a_store_with_a_schedule_is_refused_by_versions_that_would_not_run_it() -> None:
+    node = agreeing()
+    assert node.format < 5
+    node.connect(reporting())
+    after(node, 1)
+    assert 5 == node.format
+
+
 def test_of_missed_ticks_the_latest_runs() -> None:
     node = agreeing()
     host = node.connect(reporting())
