@@ -182,7 +182,14 @@ class Updates:
             self._coverage = coverage
         if has_others:
             known = self._about(items)
-            return lambda: contradiction(known, self._about(items)) is not None
+
+            def has_replaced() -> bool:
+                is_replaced = contradiction(known, self._about(items)) is not None
+                if self._coverage is not None and brings_nothing and not is_replaced:
+                    self.edition = edition
+                return is_replaced
+
+            return has_replaced
         if {*map(replica_of, removed)} <= {*map(replica_of, added)}:
             is_changed = False  # a writer that merges its own updates, or nothing but news
         else:

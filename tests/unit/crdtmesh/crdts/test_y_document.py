@@ -104,6 +104,17 @@ def test_of_two_contents_of_one_client_the_smaller_replica_id_holds_everywhere()
     assert (0, 1) == (a.delta().store.rewritten, b.delta().store.rewritten)
 
 
+@pytest.mark.parametrize(("words", "is_same"), [("AAAA", True), ("BBBB", False)])
+def test_items_that_another_replica_has_taken_too_make_no_new_edition(words: str, is_same: bool) -> None:
+    a, b = replicas(2)
+    a.apply(merge(typed(7, words)))
+    b.apply(merge(typed(7, "AAAA")))
+    b._store.coverage()
+    before = b._store.edition
+    b.join_encoded(a.encode())
+    assert is_same == (before is b._store.edition)
+
+
 @pytest.mark.parametrize("has_owner", [False, True])
 def test_libraries_show_one_text_though_two_wrote_under_one_client_id(has_owner: bool) -> None:
     """Each node has a copy in the library, as doors have it, which is made anew where content gave way."""
