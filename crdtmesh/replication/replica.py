@@ -317,6 +317,11 @@ class Replica:
         self._kernel.wait(ticket)
 
     @property
+    def is_read_only(self) -> bool:
+        """Whether the disk has failed: nothing is written any more, nor taken from peers."""
+        return self._kernel.read_only_reason is not None
+
+    @property
     def is_settled(self) -> bool:
         """Whether every event that is readable is on disk."""
         return self._kernel.is_settled

@@ -8,7 +8,8 @@ kept call (`schedule`); here stands where a job runs, and when.
    bounds how many of its jobs one host has at once; the others wait, the oldest first.
 3. When the keeper has gone, the others know who follows by the hash that places actors. So a job runs twice only where
    a cut hides a living keeper, or a node was lost with it. When they meet again, the later keeper goes on, and the
-   other one's handler is cancelled.
+   other one's handler is cancelled. A node whose disk has failed counts as gone, and runs none: it could keep no
+   answer, and would not hear who follows it.
 4. A job has a place of its own in its host (`Turns.hand_apart`), so other calls of its actor go on beside it, and it
    stays when the actor moves.
 5. A job whose host is lost begins again, under the same id. One with which hosts are lost `LOST_MAX` times is given up,
@@ -198,6 +199,8 @@ class Jobs:
 
     def _go_on(self, kind: Kind) -> None:
         """Finds places for the jobs of a kind that wait here, the oldest first, as far as there is room."""
+        if self._kernel.replica.is_read_only:
+            return
         waiting = self._waiting.get(kind, {})
         while waiting and (place := self._place(kind, next(iter(waiting)))) is not None:
             job = next(iter(waiting))
@@ -293,6 +296,8 @@ class Jobs:
 
     def settle(self) -> None:
         """Takes what became of the jobs that hosts had."""
+        if self._running and self._kernel.replica.is_read_only:
+            self._let_go(list(self._running))
         out, self._caller.out = self._caller.out, None
         if out is None:
             return

@@ -307,7 +307,7 @@ class Scheduler:
                 self._failures.pop(key, None)
                 continue
             is_job = schedule.about.kind is CallKind.JOB
-            is_ours = is_job or self._router.owns(schedule.actor)
+            is_ours = is_job or self._is_at_work_for(schedule.actor)
             if (is_behind and schedule.key in self._schedules.found) or not is_ours:
                 self._put_off(key)
                 continue
@@ -316,12 +316,13 @@ class Scheduler:
                 continue
             self._take(schedule)
         self.crons.take()
-        for message in () if is_behind else self._messages.due(room, self._router.owns, now_ns=now_ns):
+        for message in () if is_behind else self._messages.due(room, self._is_at_work_for, now_ns=now_ns):
             self._take(call_of(message))
         self._note_next()
 
     def _is_at_work_for(self, actor: ActorAddress) -> bool:
-        return not self._router.is_draining and self._router.owns(actor)
+        """Whether this node makes the kept calls of an actor. Without a disk it could clear none, and others go on."""
+        return not (self._router.is_draining or self._kernel.replica.is_read_only) and self._router.owns(actor)
 
     @property
     def _is_behind(self) -> bool:

@@ -316,13 +316,14 @@ def test_a_job_goes_on_elsewhere_when_the_disk_of_its_node_has_failed() -> None:
     submit(a)
     deliver(a, b)
     (turn,) = at_a.take()
+    a.replica.persist_failed(0, "no space left")
     b.runtime.at(b.now_ns, b.wall_ms).remote_offers_changed({}, {}, ("a",))
     for _ in range(3):
+        a.advance(AGAIN_MS)
         b.advance(AGAIN_MS)
+        deliver(a, b)
     assert 1 == len(at_b.take())
-    deliver(a, b)
-    at_a.take()
-    assert [turn.number] == at_a.cancelled
+    assert ([], [turn.number]) == (at_a.take(), at_a.cancelled)
 
 
 def test_a_node_that_ends_hands_its_jobs_on() -> None:

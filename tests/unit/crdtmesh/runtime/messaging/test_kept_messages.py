@@ -119,6 +119,17 @@ def test_a_message_that_ends_its_host_each_time_costs_those_beside_it_no_try() -
     assert payloads[1:] == sorted(turn.payload for turn in bills.take())
 
 
+def test_a_node_whose_disk_has_failed_leaves_messages_to_others() -> None:
+    node = keeping()
+    shop = node.connect(*SHOP)
+    node.lose(node.connect(listening()))
+    publish(node, shop, b"1")
+    node.replica.persist_failed(0, "no space left")
+    bills = node.connect(listening())
+    node.advance(1)
+    assert [] == bills.take()
+
+
 def test_each_listening_actor_has_a_message_of_its_own() -> None:
     node = keeping()
     shop, _, lists = node.connect(*SHOP), node.connect(listening()), node.connect(listening(LIST))
