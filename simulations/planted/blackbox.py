@@ -159,7 +159,7 @@ PLANTED: Sequence[Planted] = (
     Planted(forget_what_was_done_under_an_id, seats_behind_cuts),
     Planted(keep_one_token_for_all_disks, sessions_behind_cuts),
     Planted(let_two_take_one_seat, seats_behind_cuts),
-    Planted(promise_an_equal_counter, locks_while_clocks_are_wrong, first=7),
+    Planted(promise_an_equal_counter, locks_while_clocks_are_wrong, first=11),
     Planted(remove_at_the_end_of_the_old_life, touches_behind_cuts),
     Planted(take_nodes_off_without_a_majority, scenario="removed_by_the_smaller_side"),
     Planted(write_on_without_a_number, locks_while_clocks_are_wrong, first=2),

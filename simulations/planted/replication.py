@@ -454,7 +454,7 @@ PLANTED: Sequence[Planted] = (
     Planted(leave_the_log_out_of_backups, many_backups),
     Planted(let_the_order_of_a_set_reach_bytes, is_repeated=True),
     Planted(load_without_the_log),
-    Planted(mark_unapplied_events_as_applied, many_losses, first=2),
+    Planted(mark_unapplied_events_as_applied, many_losses, first=18),
     Planted(never_declare_dead, first=2),
     Planted(never_refute, first=3),
     Planted(never_repair),
