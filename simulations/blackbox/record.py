@@ -40,7 +40,7 @@ class Request:
         outcome: what the client knows.
         reason: the error's code and words.
         answer: what came back; None also for a repeat under an operation id, whose first answer is not kept.
-        is_by_newcomer: the node that answered was on no voter list yet.
+        is_by_newcomer: the node that answered was on no voter list yet, or on its own alone.
         has_token: nobody knows whether it counts, and later reads of its session wait for it.
     """
 

@@ -85,7 +85,10 @@ class SimulatedMesh:
         """A client knows an outcome: part of the trace."""
         node = self._mesh.nodes.get(request.node)
         if node is not None and node.is_ready:
-            request.is_by_newcomer = node.name not in node.replica.voter_list().voters
+            others = [each for each in self._mesh.nodes.values() if each.is_ready and each is not node]
+            lists = [each.replica.voter_list().voters for each in others]
+            is_unknown = any(lists) and not any(node.name in voters for voters in lists)
+            request.is_by_newcomer = is_unknown or node.name not in node.replica.voter_list().voters
         answer = repr(request.answer)
         self._trace.note("told", request.node, request.number, str(request), request.outcome, request.reason, answer)
 
