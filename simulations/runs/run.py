@@ -300,9 +300,12 @@ class Run:
         return None
 
     def _let_arrive(self) -> None:
-        """Nodes tell each other things in peace, too: one may be under way just now, but not for a second."""
+        """Nodes tell each other things in peace, too, and a stream may still wait for a segment that a fault took.
+
+        Then its link is heard again, or ends when it was silent for too long.
+        """
         links = [node.links for node in self.cluster.nodes.values()]
-        until_ns = self.scheduler.now_ns + SECOND_NS
+        until_ns = self.scheduler.now_ns + int((self.plan.links.idle_timeout_s + 1) * SECOND_NS)
         while self.scheduler.now_ns < until_ns and any(
             any(link.queued_bytes) for each in links for link in each.links()
         ):
