@@ -1,11 +1,12 @@
-"""Work that waits, on three nodes with production defaults: kept calls, schedules, kept messages, and a mirror.
+"""Work that waits, on three nodes with production defaults: kept calls, schedules, messages, events, a mirror.
 
 `kept_call` calls an action that asks for an effect with `keep=True`, against the same with a plain effect and a call
 without one; a sample ends when all effects were made. `schedules` has 10,000 schedules that are due each minute: the
 seconds from a minute's beginning until all have run. `backlog` publishes 100,000 messages of 100 bytes for a
 subscription that nobody reads: the most that a node's memory grows by; then all are read. `mirror` writes `--keys`
 entries to one node, half of them instances of one template: the seconds until `crdtmesh mirror` has them, and how far
-it is behind after 2,000 changes a second.
+it is behind after 2,000 changes a second. `emit` has an actor of one node emit an event, against one that makes the
+same change of its state itself.
 """
 
 from __future__ import annotations
@@ -23,17 +24,17 @@ from typing import Final
 
 import psutil  # type: ignore[import-untyped]
 
+from benchmarks import local_call
 from benchmarks.actors import COUNTERS, RELAYS, SHELF, SYSTEM_NAME
 from benchmarks.harness import Options, Side, compare_sides, progress
 from benchmarks.load import Job, drive, run_client, run_loop, verify
-from benchmarks.local_call import host_ready
 from benchmarks.measures import Line, Sample
 from benchmarks.nodes import start_node
 from benchmarks.processes import Children
 from benchmarks.systems.crdtmesh import Cluster
 from crdtmesh.sdk import Client
 
-CASES: Final = ("kept_call", "schedules", "backlog", "mirror")
+CASES: Final = ("kept_call", "emit", "schedules", "backlog", "mirror")
 
 IN_FLIGHT: Final = 64
 SCHEDULES: Final = 10_000
@@ -52,6 +53,8 @@ def run(children: Children, options: Options) -> Iterator[Line]:
         with Children(options.scratch_parent) as own:
             if case == "kept_call":
                 yield from _kept_calls(own, options)
+            elif case == "emit":
+                yield from _events(own, options)
             elif case == "schedules":
                 yield run_loop(_schedules(Cluster(own)))
             elif case == "backlog":
@@ -75,6 +78,23 @@ def _kept_calls(children: Children, options: Options) -> Iterator[Line]:
         case="kept_call",
         bases={"plain effects": plain, "calls without an effect": direct},
         subject=("kept effects", kept),
+        concurrency=IN_FLIGHT,
+    )
+
+
+def _events(children: Children, options: Options) -> Iterator[Line]:
+    node = start_node(children, "emitting", actors="benchmarks.actors:system")
+    opaque, emitting = (
+        Side(command=local_call.COMMAND, servers=(node,), address=str(node.ready["grpc"]), case=case)
+        for case in ("opaque_durable", "event_durable")
+    )
+    yield from compare_sides(
+        children,
+        options,
+        bench="kept_work",
+        case="emit",
+        bases={"opaque updates": opaque},
+        subject=("events", emitting),
         concurrency=IN_FLIGHT,
     )
 
@@ -197,7 +217,7 @@ def _asked(file: Path, query: str) -> int:
 
 
 async def _ready(mesh: Client) -> None:
-    await host_ready(functools.partial(mesh.invoke, SYSTEM_NAME, COUNTERS[0], "read"))
+    await local_call.host_ready(functools.partial(mesh.invoke, SYSTEM_NAME, COUNTERS[0], "read"))
 
 
 async def _each(count: int, do: Callable[[int], Awaitable[None]], what: str) -> None:
