@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from crdtmesh.persistence.base import StateRecord
-from crdtmesh.replication.aside import Aside
 from crdtmesh.replication.log.checkpoint import ENTRY_KIND
 from crdtmesh.replication.options import APART_BYTES_MIN, ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.state.long_rows import LongRow
 from tests.unit.crdtmesh.replication.mesh import Mesh, add
 
 LONG = EntryKey("shop", "long", "ORSet")
@@ -25,10 +25,10 @@ def watched(*, options: ReplicationOptions | None = None) -> Mesh:
     return mesh
 
 
-def wanted(mesh: Mesh) -> list[Aside]:
+def wanted(mesh: Mesh) -> list[LongRow]:
     """The rows that were asked for since the last call."""
     mesh["a"].flush()
-    found = mesh["a"].of(Aside)
+    found = mesh["a"].of(LongRow)
     mesh["a"].events.clear()
     return found
 
