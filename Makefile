@@ -57,7 +57,7 @@ test-nightly: setup  ## 2,000 simulated seeds, of which each marker and kind of 
 fuzz: setup  ## a minute for each parser, TARGET=replication BUDGET=3600 for one; new inputs are kept in tests/fuzz/corpus
 	$(BIN)/python -m tests.fuzz --keep $(if $(TARGET),--target $(TARGET)) $(if $(BUDGET),--seconds $(BUDGET)) $(if $(SEED),--seed $(SEED))
 
-wheel: setup  ## dist/*.whl for this platform, its cores compiled: a busy node takes some 60 % of the time; needs a C compiler, and three minutes
+wheel: setup  ## dist/*.whl for this platform, its cores compiled: a busy node takes half of the time; needs a C compiler, and three minutes
 	CRDTMESH_COMPILE=1 $(BIN)/python -m build --wheel --no-isolation
 
 wheels: setup  ## the same for each supported Python that is on this machine

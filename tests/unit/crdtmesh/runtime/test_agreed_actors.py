@@ -1,4 +1,7 @@
-"""Opaque actors of which two activations go on at once: the voters let one of them count, and both callers hear it."""
+"""Opaque actors of which two activations go on at once: the voters let one of them count, and both callers hear it.
+
+The module is long because each case is a history of the one `Cluster`, whose messages are held and cut by hand.
+"""
 
 from dataclasses import replace
 from typing import Any
