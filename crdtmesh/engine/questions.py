@@ -134,7 +134,7 @@ class Questions:
     async def explained(self, key: EntryKey) -> Explanation:
         """All that is known here of an entry; a long one is worked out in a thread."""
         noted = self._replica.noted(key)
-        if noted.is_long:
+        if self._replica.options.is_long(noted.length):
             await self._apart(noted.work)
         else:
             noted.work()

@@ -18,7 +18,7 @@ from crdtmesh.crdts.scalars import HEADER_SIZES, Scalar, unpack_message
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.aside import Aside
 from crdtmesh.replication.long_joins import LongJoin
-from crdtmesh.replication.options import MESSAGE_BYTES_MAX
+from crdtmesh.replication.options import MESSAGE_BYTES_MAX, ReplicationOptions
 from crdtmesh.replication.state.events import EntryName
 from crdtmesh.replication.state.rows import context_of_foreign
 from crdtmesh.replication.state.shard import NOTHING_READY, Ready, Shard
@@ -184,15 +184,15 @@ class LongMessages:
 
     Args:
         tell: gives the driver a message to work on.
-        bytes_min: from here on a message is long; 0: none is.
+        options: say which messages are long.
 
     Attributes:
         resumed: the message that is applied now.
         apply: takes a message of which a step is done, see `take_back`.
     """
 
-    def __init__(self, systems: Systems, tell: Callable[[Aside], None], *, bytes_min: int) -> None:
-        self._bytes_min: Final = bytes_min
+    def __init__(self, systems: Systems, tell: Callable[[Aside], None], options: ReplicationOptions) -> None:
+        self._options: Final = options
         self.resumed: LongMessage | None = None
         self.apply: Callable[[LongMessage], None]
         self._systems = systems
@@ -204,7 +204,7 @@ class LongMessages:
     def set_aside(self, frame: wire.Frame, source: str) -> bool:
         """Has a long message read in a thread; False for all others."""
         size_bytes = len(frame.message)
-        is_long = 0 < self._bytes_min <= size_bytes and frame.kind in _READ
+        is_long = self._options.is_long(size_bytes) and frame.kind in _READ
         if not is_long or not isinstance(frame.body, bytes):  # a short push comes as its items
             return False
         if frame.shards != self._systems.shards or not self._has_room(size_bytes):
@@ -221,7 +221,7 @@ class LongMessages:
 
     def join_apart(self, frame: wire.Frame, source: str, push: wire.Push, system: System) -> bool:
         """Has a push that supersedes much joined in a thread, however short it is; False for all others."""
-        is_apart = self._bytes_min > 0 and self.resumed is None and system.name in self._systems
+        is_apart = self._options.apart_bytes_min > 0 and self.resumed is None and system.name in self._systems
         if not is_apart or not _is_heavy(push) or not self._has_room(len(frame.message)):
             return False
         message = LongMessage(frame, source, system, self.apply, push)

@@ -21,7 +21,8 @@ from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.crdts.mutation import LocalMutation
 from crdtmesh.crdts.operations import Operation
 from crdtmesh.replication import messages
-from crdtmesh.replication.aside import LONG_BYTES_MIN, Aside
+from crdtmesh.replication.aside import Aside
+from crdtmesh.replication.options import LONG_BYTES_MIN
 from crdtmesh.replication.state.entry import Entry, EntryView, Snapshot
 from crdtmesh.replication.state.events import Event, KeyDelta
 from crdtmesh.replication.state.large_pieces import DOCUMENT_TYPE

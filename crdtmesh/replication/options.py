@@ -64,8 +64,9 @@ BESIDE_PER_EVENT_MAX: Final = KEYS_PER_EVENT_MAX // 2
 # Coalesced pushes stop growing here: half of a typical socket buffer, and 300 to 500 small events.
 PUSH_FRAME_BYTES: Final = 32 * 1024
 
-# From here on it takes more than some milliseconds to read a message, and it is no frame of many small events.
-APART_BYTES_MIN: Final = PUSH_FRAME_BYTES + 8 * 1024
+# From here on it takes more than some milliseconds to read or write an entry, a request or a message, so a thread does
+# it: see `aside`. A frame of many small events stays below.
+LONG_BYTES_MIN: Final = PUSH_FRAME_BYTES + 8 * 1024
 
 # What a peer link takes as one payload.
 PAYLOAD_BYTES_MAX: Final = 256 * 1024
@@ -164,8 +165,8 @@ class ReplicationOptions:
             for the disk; the first that fits. Nodes may have different ones.
         document_bytes_max: an update made here may bring a Yjs document to this size, and no further.
         keeps_deleted: Yjs documents keep what is deleted in them, when this node writes them anew. All nodes alike.
-        apart_bytes_min: messages of peers that are so long come out as events, and the driver has them read and joined
-            in a thread. So does what is to be written of entries of that size. 0: all is done at once.
+        apart_bytes_min: work on entries, updates and messages of this size comes out as an `Aside`, for a thread. Nodes
+            have `LONG_BYTES_MIN`, the simulator also far less. 0: all is done at once.
         read_only: refuse updates and ignore peers from the start: how a node serves what its failed disk still holds.
     """
 
@@ -198,6 +199,10 @@ class ReplicationOptions:
     keeps_deleted: bool = False
     apart_bytes_min: int = 0
     read_only: bool = False
+
+    def is_long(self, size_bytes: int) -> bool:
+        """Whether an entry, an update or a message of this size is worked on in a thread."""
+        return 0 < self.apart_bytes_min <= size_bytes
 
     def __post_init__(self) -> None:
         """Refuses values that contradict each other."""

@@ -79,6 +79,7 @@ class Replica:
         wall_ms: wall clock, milliseconds since 1970.
 
     Attributes:
+        options: as given.
         founding: makes this node the first one of a mesh, or has it join another one.
         recent: the last changes of all entries; see `changes`.
     """
@@ -96,10 +97,8 @@ class Replica:
         require_replica_id(replica_id)
         clock = HybridClock(replica_id, drift_ms_max=options.drift_max_ms)
         events: list[OutputEvent] = []
-        asked = events if options.apart_bytes_min else None
-        self._systems: Final = Systems(
-            options.shards, clock, options.document_bytes_max, asked, keeps_deleted=options.keeps_deleted
-        )
+        self.options: Final = options
+        self._systems: Final = Systems(options, clock, events)
         self.recent: Final = self._systems.recent
         self._kernel = kernel = Kernel(options, node, self._systems, events, now_ns=now_ns, wall_ms=wall_ms)
         self._has_kept_calls = False
@@ -116,7 +115,7 @@ class Replica:
         self._polls: Final = Polls(kernel, self._quorum, self._expiry)
         self._removal: Final = ExpiryRemoval(kernel, self._expiry, self._quorum.voters, self._polls, self._updates)
         self._explainer: Final = PeerExplainer(kernel)
-        long_messages = LongMessages(self._systems, kernel.emit, bytes_min=options.apart_bytes_min)
+        long_messages = LongMessages(self._systems, kernel.emit, options)
         self._transfer: Final = Transfer(kernel, self._outlet, self._repairer, long_messages, rng)
         self._exchange: Final = Exchange(
             kernel, self._outlet, self._repairer, self._quorum, self._transfer, long_messages
@@ -163,7 +162,7 @@ class Replica:
             raise ValueError("replica_id was used before; pass 16 fresh random bytes at every start")
         self._quorum.promises.load(loader.promises)
         self._quorum.loaded(loader.peers)
-        drift_max_ms, bound_ms = self._kernel.options.drift_max_ms, loader.clock_bound_ms
+        drift_max_ms, bound_ms = self.options.drift_max_ms, loader.clock_bound_ms
         self._systems.renew(HybridClock(self.replica_id, drift_ms_max=drift_max_ms, bound_ms=bound_ms))
         if bound_ms and self._quorum.voters.everyone() <= {self._kernel.node}:
             self._quorum.promises.begin_above(bound_ms)
@@ -278,7 +277,7 @@ class Replica:
 
     def is_long(self, view: EntryView) -> bool:
         """Whether to read an entry takes more than some milliseconds, so that it is done in a thread."""
-        return 0 < self._kernel.options.apart_bytes_min <= length_of(view)
+        return self.options.is_long(length_of(view))
 
     def work_apart(self, aside: Aside) -> None:
         """Has the driver do the `work` of an `Aside` in a thread, and then give it to `worked`."""
@@ -475,7 +474,7 @@ class Replica:
         require_replica_id(replica_id)
         self._outlet.encode_unsent()  # events of two replica ids can't be joined
         bound_ms = self._systems.clock.time >> 16
-        drift_max_ms = self._kernel.options.drift_max_ms
+        drift_max_ms = self.options.drift_max_ms
         self._systems.renew(HybridClock(replica_id, drift_ms_max=drift_max_ms, bound_ms=bound_ms + 1))
         self._kernel.is_identity_lost = False
 

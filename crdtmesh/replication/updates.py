@@ -15,7 +15,6 @@ from crdtmesh.crdts.json_document import JSON_DOCUMENT
 from crdtmesh.crdts.operations import Operation
 from crdtmesh.crdts.removals import empties, removal_of, replaces, shrinks
 from crdtmesh.entry_keys import key_text
-from crdtmesh.replication.aside import LONG_BYTES_MIN
 from crdtmesh.replication.errors import LimitExceeded, ReplicationError, SnapshotInUse
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.long_updates import LONG_OPERATIONS_MIN, LongUpdate, view_of
@@ -159,15 +158,15 @@ class Updates:
 
     def takes_long(self, parts: Iterable[Part]) -> bool:
         """Whether an update of these entries takes more than some milliseconds: it is long, or removes much."""
-        bytes_min = self._kernel.options.apart_bytes_min
-        if not bytes_min:
+        options = self._kernel.options
+        if not options.apart_bytes_min:
             return False
         for key, operations in parts:
-            if len(operations) > LONG_OPERATIONS_MIN or size_of(operations) >= bytes_min:
+            if len(operations) > LONG_OPERATIONS_MIN or options.is_long(size_of(operations)):
                 return True
             is_json = key.type_name == JSON_DOCUMENT.name
             entry = self._systems.entry(key) if is_json or any(map(empties, operations)) else None
-            if entry is None or length_of(entry) < bytes_min:
+            if entry is None or not options.is_long(length_of(entry)):
                 continue
             if not is_json or any(JSON_DOCUMENT.takes_long(entry.store, each) for each in operations):
                 return True
@@ -181,7 +180,7 @@ class Updates:
             entry = None if shard is None else shard.entries.find(key[1:])
             if shard is None or entry is None or entry.row or key.type_name == DOCUMENT_TYPE:
                 continue
-            if entry.size_bytes > LONG_BYTES_MIN and is_measured(entry, size_of(operations)):
+            if self._kernel.options.is_long(entry.size_bytes) and is_measured(entry, size_of(operations)):
                 found.append(LongRow(entry, shard.table))
                 found[-1].begin()
         return found

@@ -12,12 +12,12 @@ from crdtmesh.crdts.context import CausalContext
 from crdtmesh.engine.engine import Engine
 from crdtmesh.persistence.base import Record
 from crdtmesh.replication.agreement import registers
-from crdtmesh.replication.anti_entropy.drafts import Draft
 from crdtmesh.replication.anti_entropy.repair import Repairer
 from crdtmesh.replication.anti_entropy.repair_session import RepairSession
 from crdtmesh.replication.exchange import Exchange
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.log.checkpoint import Checkpoints
+from crdtmesh.replication.messages import Repair
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outlet import Outlet
 from crdtmesh.replication.quorum import coordinator
@@ -89,7 +89,7 @@ def repair_by_what_is_known(patch: Patch) -> None:
 def repair_without_base(patch: Patch) -> None:
     """A repaired entry comes with the context that both sides share: else old dots of the receiver look concurrent."""
 
-    def draft(self: RepairSession, *arguments: Any, **rest: Any) -> Draft:
+    def draft(self: RepairSession, *arguments: Any, **rest: Any) -> Repair:
         self._base = CausalContext(self.shard.table)
         return original(self, *arguments, **rest)
 

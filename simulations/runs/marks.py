@@ -82,7 +82,7 @@ MARKS: Final[dict[str, Mark]] = {
     "long message joined in a thread": Mark(LongJoin, LongJoin.work),
     "member refuted": Mark(Refuter, Refuter.refute),
     "push passed on to neighbours": Mark(Relay, Relay.take, lambda self, arguments, result: bool(result)),
-    "repair of a long entry written in a thread": Mark(Repairer, Repairer.on_written),
+    "repair of a long entry written in a thread": Mark(Repairer, Repairer._on_written),
     "repair refreshed its base": Mark(RepairSession, RepairSession._refresh, _again),
     "runtime called a peer's host": Mark(Routes, Routes.route),
     "runtime ended what was too late": Mark(
@@ -101,7 +101,7 @@ MARKS: Final[dict[str, Mark]] = {
         lambda self, arguments, result: result.event is None and bool(arguments[0].operation_id),
     ),
     "read at a level repaired a voter": Mark(Questions, Questions.send_entries),
-    "rows of a whole shard written in a thread": Mark(Handovers, Handovers.on_written),
+    "rows of a whole shard written in a thread": Mark(Handovers, Handovers._on_written),
     "shard taken over": Mark(Transfer, Transfer._take_over),
     "suspicion ended in death": Mark(Rules, Rules.on_suspicion_over),
     "token waited for": Mark(Tokens, Tokens.await_token, lambda self, arguments, result: bool(self._waiting)),

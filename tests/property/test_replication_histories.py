@@ -9,10 +9,11 @@ from typing import Any
 import pytest
 
 from crdtmesh.crdts.context import CausalContext
-from crdtmesh.replication.anti_entropy.drafts import Draft
+from crdtmesh.replication.anti_entropy import differences
 from crdtmesh.replication.anti_entropy.repair_session import RepairSession
 from crdtmesh.replication.exchange import Exchange
 from crdtmesh.replication.log.checkpoint import Checkpoints
+from crdtmesh.replication.messages import Repair
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.transfer.receiver import Staging, Stagings
 from crdtmesh.replication.transfer.sender import Handover
@@ -41,7 +42,7 @@ def test_histories_converge_to_their_specification() -> None:
 def repair_without_base(patch: pytest.MonkeyPatch) -> None:
     """Rule C: the context of a repaired entry reaches below what both have."""
 
-    def draft(self: RepairSession, *arguments: Any, **rest: Any) -> Draft:
+    def draft(self: RepairSession, *arguments: Any, **rest: Any) -> Repair:
         self._base = CausalContext(self.shard.table)
         return original(self, *arguments, **rest)
 
@@ -52,11 +53,11 @@ def repair_without_base(patch: pytest.MonkeyPatch) -> None:
 def repair_as_if_nothing_was_kept(patch: pytest.MonkeyPatch) -> None:
     """What both hold is left out of a repair, and so it is left out of what the repair speaks for."""
 
-    def lacking(self: Draft, state: Any, kept: list[int]) -> Any:
-        return original(self, state, [])
+    def lacking(state: Any, theirs: CausalContext, kept: list[int]) -> Any:
+        return original(state, theirs, [])
 
-    original = Draft._lacking
-    patch.setattr(Draft, "_lacking", lacking)
+    original = differences._lacking
+    patch.setattr(differences, "_lacking", lacking)
 
 
 def repair_below_the_trim_mark(patch: pytest.MonkeyPatch) -> None:

@@ -21,7 +21,7 @@ from crdtmesh.edge.grpc_api.tasks import companion
 from crdtmesh.engine.action_times import Answers
 from crdtmesh.engine.engine import Engine, wall_clock_ms
 from crdtmesh.observability import tracing
-from crdtmesh.replication.aside import LONG_BYTES_MIN
+from crdtmesh.replication.options import LONG_BYTES_MIN
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, RegistrationRefused
 from crdtmesh.runtime.history.recording import Beginning, Emitted

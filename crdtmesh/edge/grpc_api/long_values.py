@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
-from crdtmesh.replication.aside import LONG_BYTES_MIN
+from crdtmesh.replication.options import LONG_BYTES_MIN
 from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.replication.state.entry_sizes import length_of
 from crdtmesh.wire import values

@@ -24,10 +24,9 @@ from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import LevelUnreached
 from crdtmesh.entry_keys import page_token
-from crdtmesh.replication.aside import LONG_BYTES_MIN
 from crdtmesh.replication.errors import TokenInvalid
 from crdtmesh.replication.levels import MESH_SYSTEM, Level
-from crdtmesh.replication.options import KEY_BYTES_MAX
+from crdtmesh.replication.options import KEY_BYTES_MAX, LONG_BYTES_MIN
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.quorum.session_tokens import token_of
 from crdtmesh.replication.state.entry import EntryView

@@ -10,7 +10,7 @@ from crdtmesh.edge.grpc_api.context import Context
 from crdtmesh.edge.private_entries import is_private
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.watch_streams import WatchStream
-from crdtmesh.replication.aside import LONG_BYTES_MIN
+from crdtmesh.replication.options import LONG_BYTES_MIN
 from crdtmesh.replication.watch.differences import DocumentDifference, MapDifference, SetDifference
 from crdtmesh.replication.watch.subscription import Selection, WatchBatch, WatchEvent, WatchKind
 from crdtmesh.wire import values

@@ -23,7 +23,7 @@ from crdtmesh.edge.user_functions.client import PATH, NoAnswer, Unreachable, Use
 from crdtmesh.edge.user_functions.response import Answer, MalformedAnswer
 from crdtmesh.engine.engine import Engine
 from crdtmesh.observability import logs
-from crdtmesh.replication.aside import LONG_BYTES_MIN
+from crdtmesh.replication.options import LONG_BYTES_MIN
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import ActorDefinition
 from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, RegistrationRefused

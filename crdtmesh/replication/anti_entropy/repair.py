@@ -32,7 +32,7 @@ from crdtmesh.crdts.dots import ReplicaTable
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.anti_entropy.catch_up import CatchUp
-from crdtmesh.replication.anti_entropy.drafts import Draft
+from crdtmesh.replication.anti_entropy.differences import encode_lacking
 from crdtmesh.replication.anti_entropy.grace import AppliedHistory, Grace
 from crdtmesh.replication.anti_entropy.messages import (
     SHORT_BYTES,
@@ -46,6 +46,7 @@ from crdtmesh.replication.anti_entropy.messages import (
 from crdtmesh.replication.anti_entropy.repair_session import RepairSession
 from crdtmesh.replication.anti_entropy.streams import ShardName, Stream
 from crdtmesh.replication.anti_entropy.vectors import Remembered, VectorMemory, apply_changes, changes_between
+from crdtmesh.replication.aside import Draft
 from crdtmesh.replication.chores import Chore
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.options import DIGEST_BYTES, SYSTEMS_MAX
@@ -350,12 +351,12 @@ class Repairer:
             stream.progress_ns = self._kernel.now_ns
             self._continue(peer, stream)
 
-    def on_written(self, peer: str, draft: Draft) -> None:
+    def _on_written(self, peer: str, repair: wire.Repair, body: bytes | None) -> None:
         """Sends a chunk that was encoded in a thread, and those after it, if its stream still waits for it."""
         stream = self._streams.get(peer)
-        if stream is not None and stream.draft is draft:
+        if stream is not None and stream.draft is repair:
             stream.progress_ns = self._kernel.now_ns
-            self._send(peer, stream)
+            self._send(peer, stream, body)
             self._continue(peer, stream)
 
     def _session(
@@ -368,24 +369,24 @@ class Repairer:
             chunk_bytes=self._options.repair_chunk_bytes,
             wants_back=wants_back,
             only=only,
-            apart_bytes_min=self._options.apart_bytes_min,
+            options=self._options,
         )
 
     def _continue(self, peer: str, stream: Stream) -> None:
         bytes_max = self._options.repair_chunk_bytes * self._options.repair_chunks_in_flight
         while stream.may_send(bytes_max):
-            draft = stream.begin(self._kernel.systems.clock.time, bytes_max)
-            if draft.is_apart:
-                draft.send = partial(self.on_written, peer, draft)
-                self._kernel.emit(draft)
+            session, repair, body = stream.begin(self._kernel.systems.clock.time, bytes_max)
+            if body is None:
+                encode = partial(encode_lacking, repair, session.theirs)
+                self._kernel.emit(Draft(encode, partial(self._on_written, peer, repair)))
                 return
-            self._send(peer, stream)
+            self._send(peer, stream, body)
         if not stream.sessions:
             self._streams.pop(peer, None)
 
-    def _send(self, peer: str, stream: Stream) -> None:
+    def _send(self, peer: str, stream: Stream, encoded: bytes | None) -> None:
         """Sends the chunk that was made."""
-        session, body = stream.end()
+        session, body = stream.end(encoded)
         if session.is_overfull:
             self.overfull.append(session)
         self._kernel.tell(peer, wire.Kind.REPAIR, body, session.shard.system)

@@ -22,9 +22,8 @@ from typing import Final
 from crdtmesh.crdts.context import CausalContext
 from crdtmesh.crdts.dots import Dot
 from crdtmesh.replication import messages
-from crdtmesh.replication.anti_entropy.drafts import Draft
-from crdtmesh.replication.aside import LONG_BYTES_MIN
-from crdtmesh.replication.options import PAYLOAD_BYTES_MAX, REPAIR_BYTES_MAX
+from crdtmesh.replication.anti_entropy.differences import encode_lacking
+from crdtmesh.replication.options import LONG_BYTES_MIN, PAYLOAD_BYTES_MAX, REPAIR_BYTES_MAX, ReplicationOptions
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.entry_sizes import length_of, measure
 from crdtmesh.replication.state.events import EntryName, EntryState, covers
@@ -52,7 +51,7 @@ class RepairSession:
         wants_back: the peer has events that are missing here.
         only: numbers of the entries to send, with those that share events of several keys; None: all of which the peer
             lacks events.
-        apart_bytes_min: the driver has chunks with entries of that size encoded in a thread; 0: none.
+        options: say which entries are long; None has all chunks encoded at once.
 
     Attributes:
         number: names the session in its chunks.
@@ -62,11 +61,11 @@ class RepairSession:
     """
 
     __slots__ = (
-        "_apart_bytes_min",
         "_base",
         "_chunk_bytes",
         "_dots",
         "_next_chunk",
+        "_options",
         "_queue",
         "_seen",
         "_sent",
@@ -87,7 +86,7 @@ class RepairSession:
         chunk_bytes: int,
         wants_back: bool,
         only: Iterable[int] | None = None,
-        apart_bytes_min: int = 0,
+        options: ReplicationOptions | None = None,
     ) -> None:
         self.shard = shard
         self.number = number
@@ -96,7 +95,7 @@ class RepairSession:
         self._chunk_bytes = chunk_bytes
         self.theirs = theirs
         self._wants_back = wants_back
-        self._apart_bytes_min: Final = apart_bytes_min
+        self._options: Final = options
         self._base = CausalContext(shard.table)
         self._seen = theirs
         self._dots: dict[int, Runs] = {}
@@ -115,42 +114,43 @@ class RepairSession:
 
     def chunk(self, clock: int, *, may_wait: bool) -> tuple[bytes, bool]:
         """The body of the next REPAIR message, made at once, and whether it asks for an acknowledgement."""
-        draft = self.draft(clock, may_wait=may_wait)
-        return self.written(draft), draft.asks
+        repair, body = self.draft(clock, may_wait=may_wait)
+        return self.written(repair, body), repair.wants_ack
 
-    def draft(self, clock: int, *, may_wait: bool) -> Draft:
+    def draft(self, clock: int, *, may_wait: bool) -> tuple[messages.Repair, bytes | None]:
         """The next REPAIR message, which the payload limit bounds unless one event or a long entry needs more.
 
         Args:
             may_wait: the peer is to acknowledge this chunk if more follows.
 
         Returns:
-            A draft for `written`; if it `is_apart`, its `work` is to be done before.
+            The message and its body, for `written`. One with a long entry has copies, and no body yet: a thread is to
+            make that, by `encode_lacking`.
         """
         self._refresh()
         numbers, spans = self._gather()
         while True:
-            draft = self._draft(numbers, spans, clock, asks=may_wait or bool(self._queue))
-            if draft.is_apart:
+            is_long = self._has_long(numbers)
+            repair = self._draft(numbers, spans, clock, asks=may_wait or bool(self._queue), is_copied=is_long)
+            body = None if is_long else encode_lacking(repair, self.theirs)
+            if body is None or len(body) < PAYLOAD_BYTES_MAX - messages.HEADER_BYTES_MAX or len(numbers) == 1 or spans:
                 break
-            draft.work()
-            size = len(draft.body)
-            if size < PAYLOAD_BYTES_MAX - messages.HEADER_BYTES_MAX or len(numbers) == 1 or spans:
-                break
-            kept = max(1, int(0.9 * len(numbers) * PAYLOAD_BYTES_MAX / size))
+            kept = max(1, int(0.9 * len(numbers) * PAYLOAD_BYTES_MAX / len(body)))
             self._queue.extendleft(reversed(numbers[kept:]))
             numbers = numbers[:kept]
         self._sent.update(numbers)
         self._next_chunk += 1
         self.is_done = not self._queue
-        return draft
+        return repair, body
 
-    def written(self, draft: Draft) -> bytes:
-        """The body of a draft; without its entries if they are too large together."""
-        if not draft.body:  # it failed in the thread
-            draft.work()
-        self.is_overfull |= draft.cut_down()
-        return draft.body
+    def written(self, repair: messages.Repair, body: bytes | None) -> bytes:
+        """The body to send: made now if a thread has failed to; without entries if they are too large together."""
+        if body is None:
+            body = encode_lacking(repair, self.theirs)
+        if len(body) <= REPAIR_BYTES_MAX:
+            return body
+        self.is_overfull = True
+        return messages.encode_repair(self.shard.table, repair._replace(entries=(), spans=()))
 
     @property
     def sent_chunks(self) -> int:
@@ -237,25 +237,30 @@ class RepairSession:
         dots = list(entry.data_type.dots(entry.store))
         return entry.size_bytes * sum(dot not in self.theirs for dot in dots) // max(1, len(dots))
 
-    def _draft(self, numbers: Sequence[int], spans: Iterable[tuple[Dot, Dot]], clock: int, *, asks: bool) -> Draft:
-        is_apart = self._apart_bytes_min > 0 and any(map(self._is_long, numbers))
+    def _draft(
+        self, numbers: Sequence[int], spans: Iterable[tuple[Dot, Dot]], clock: int, *, asks: bool, is_copied: bool
+    ) -> messages.Repair:
         applied = self.shard.applied if self._wants_back and not self._queue else None
-        repair = messages.Repair(
+        return messages.Repair(
             shard=self.shard.number,
             session=self.number,
             chunk=self._next_chunk,
             clock=clock,
             base=self._base,
-            entries=tuple([self._whole(number, is_copied=is_apart) for number in numbers]),
+            entries=tuple([self._whole(number, is_copied=is_copied) for number in numbers]),
             spans=tuple(spans),
-            applied=applied.copy() if applied is not None and is_apart else applied,
+            applied=applied.copy() if applied is not None and is_copied else applied,
             wants_ack=asks,
         )
-        return Draft(self.shard.table, self.theirs, repair, is_apart=is_apart)
 
-    def _is_long(self, number: int) -> bool:
+    def _has_long(self, numbers: Sequence[int]) -> bool:
+        """Whether a chunk of these entries is encoded in a thread."""
+        options = self._options
+        return options is not None and any(options.is_long(self._length(number)) for number in numbers)
+
+    def _length(self, number: int) -> int:
         row = self.shard.entries.packed(number)
-        return (length_of(self._entry(number)) if row is None else len(row)) >= self._apart_bytes_min
+        return length_of(self._entry(number)) if row is None else len(row)
 
     def _entry(self, number: int) -> Entry:
         entry = self.shard.entries.peek(number)

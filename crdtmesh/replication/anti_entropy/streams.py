@@ -4,7 +4,6 @@ from collections import deque
 from typing import Final, NamedTuple
 
 from crdtmesh.replication import messages as wire
-from crdtmesh.replication.anti_entropy.drafts import Draft
 from crdtmesh.replication.anti_entropy.repair_session import RepairSession
 
 ShardName = tuple[str, int]
@@ -33,7 +32,7 @@ class Stream:
 
     def __init__(self, now_ns: int) -> None:
         self.sessions: Final[dict[ShardName, RepairSession]] = {}
-        self.draft: Draft | None = None
+        self.draft: wire.Repair | None = None
         self.progress_ns = now_ns
         self._sent: deque[_Sent] = deque()
         self._in_flight = 0
@@ -45,24 +44,25 @@ class Stream:
             return False
         return self._in_flight < bytes_max or not any(sent.asks for sent in self._sent)
 
-    def begin(self, clock: int, bytes_max: int) -> Draft:
-        """The next chunk; it counts as sent with `end`."""
+    def begin(self, clock: int, bytes_max: int) -> tuple[RepairSession, wire.Repair, bytes | None]:
+        """The next chunk with its session, and its body unless a thread is to make that; `end` counts it as sent."""
         session = next(iter(self.sessions.values()))
         more = len(self.sessions) > 1
-        self.draft = session.draft(clock, may_wait=more and 4 * self._unasked >= bytes_max)
-        return self.draft
+        repair, body = session.draft(clock, may_wait=more and 4 * self._unasked >= bytes_max)
+        self.draft = repair
+        return session, repair, body
 
-    def end(self) -> tuple[RepairSession, bytes]:
+    def end(self, encoded: bytes | None) -> tuple[RepairSession, bytes]:
         """The session of the chunk that was made, and its body."""
         draft, self.draft = self.draft, None
         assert draft is not None
         name, session = next(iter(self.sessions.items()))
-        body = session.written(draft)
+        body = session.written(draft, encoded)
         if session.is_done:
             del self.sessions[name]
-        self._sent.append(_Sent(session.number, session.sent_chunks - 1, len(body), draft.asks))
+        self._sent.append(_Sent(session.number, session.sent_chunks - 1, len(body), draft.wants_ack))
         self._in_flight += len(body)
-        self._unasked = 0 if draft.asks else self._unasked + len(body)
+        self._unasked = 0 if draft.wants_ack else self._unasked + len(body)
         return session, body
 
     def drop(self, name: ShardName) -> None:

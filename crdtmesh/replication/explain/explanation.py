@@ -8,7 +8,6 @@ from typing import Any, Final
 from crdtmesh.crdts.context import CausalContext
 from crdtmesh.crdts.dots import ReplicaTable
 from crdtmesh.replication.agreement.registers import value_of
-from crdtmesh.replication.aside import LONG_BYTES_MIN
 from crdtmesh.replication.outputs import EntryKey, Explanation, Intervals, Writer
 from crdtmesh.replication.state.entry_sizes import length_of
 from crdtmesh.replication.state.events import AnyType
@@ -31,16 +30,16 @@ class Noted:
     """A copy of one entry, to be explained now or in a thread.
 
     Attributes:
-        is_long: to explain it takes more than some milliseconds.
+        length: of the entry in bytes, about.
         found: the explanation; without value and writers before `work`.
     """
 
-    __slots__ = ("_applied", "_known", "_last", "_low", "_store", "_type", "found", "is_long")
+    __slots__ = ("_applied", "_known", "_last", "_low", "_store", "_type", "found", "length")
 
     def __init__(self, systems: Systems, key: EntryKey) -> None:
         own, number = systems.clock.replica_id, shard_number(key.key, systems.shards)
         self.found = Explanation(key, number, False, 0, None, 0, b"", (), own)
-        self.is_long = False
+        self.length = 0
         self._type: AnyType | None = None
         self._store: Any = None
         shard = systems.find_for(key)
@@ -53,7 +52,7 @@ class Noted:
         self._last = {} if entry is None else shard.index.last_of(entry.number, runs_max=RUNS_MAX)
         if entry is not None:
             self._type, self._store = entry.data_type, entry.data_type.copy(entry.store)
-            self.is_long = length_of(entry) > LONG_BYTES_MIN
+            self.length = length_of(entry)
             self.found = self.found._replace(version=entry.version)
 
     def work(self) -> None:

@@ -1,10 +1,11 @@
 """Explanations from peers: a peer explains its copy of an entry over the link. Nothing changes on either side."""
 
 from collections.abc import Hashable
+from functools import partial
 from typing import Final, NamedTuple
 
 from crdtmesh.replication import messages as wire
-from crdtmesh.replication.aside import Aside
+from crdtmesh.replication.aside import Draft
 from crdtmesh.replication.chores import Timer
 from crdtmesh.replication.explain.explanation import Noted
 from crdtmesh.replication.explain.messages import Answer, Question, encode_answer, encode_question
@@ -52,12 +53,15 @@ class PeerExplainer:
         if self.is_silent:
             return
         noted = Noted(self._kernel.systems, question.key._replace(system=system.name))
-        answering = _Answering(self._kernel, source, question.number, noted)
-        if noted.is_long and self._kernel.options.apart_bytes_min:
-            self._kernel.emit(answering)
+        if self._kernel.options.is_long(noted.length):
+            encode = partial(_encoded, question.number, noted)
+            self._kernel.emit(Draft(encode, partial(self._answer, source, system.name)))
         else:
-            answering.work()
-            answering.use()
+            self._answer(source, system.name, _encoded(question.number, noted))
+
+    def _answer(self, peer: str, system: str, body: bytes | None) -> None:
+        if body is not None:
+            self._kernel.tell(peer, wire.Kind.EXPLAINED, body, system)
 
     def on_answer(self, source: str, answer: Answer, system: System, _: wire.Frame) -> None:
         """Takes a peer's explanation, if it was asked for it."""
@@ -79,24 +83,6 @@ class PeerExplainer:
         self._kernel.emit(PeerExplained(self._asked.pop(number).ticket, found))
 
 
-class _Answering(Aside):
-    """The answer to a peer; for a long entry it is made in a thread."""
-
-    __slots__ = ("_body", "_kernel", "_noted", "_number", "_peer")
-
-    def __init__(self, kernel: Kernel, peer: str, number: int, noted: Noted) -> None:
-        self._kernel: Final = kernel
-        self._peer: Final = peer
-        self._number: Final = number
-        self._noted: Final = noted
-        self._body = b""
-
-    def work(self) -> None:
-        """Makes the answer."""
-        self._noted.work()
-        self._body = encode_answer(Answer(self._number, self._noted.found))
-
-    def use(self) -> None:
-        """Sends the answer."""
-        if self._body:
-            self._kernel.tell(self._peer, wire.Kind.EXPLAINED, self._body, self._noted.found.key.system)
+def _encoded(number: int, noted: Noted) -> bytes:
+    noted.work()
+    return encode_answer(Answer(number, noted.found))

@@ -8,13 +8,13 @@ from crdtmesh.crdts.nested import Nested
 from crdtmesh.crdts.stores import KeyedDots
 from crdtmesh.crdts.y_document import Updates
 from crdtmesh.entry_keys import key_text
-from crdtmesh.replication.aside import LONG_BYTES_MIN
 from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.options import (
     DOCUMENT_BYTES_MAX,
     DOCUMENT_UPDATE_BYTES_MAX,
     ENTRY_BYTES_MAX,
     ENTRY_BYTES_SOFT,
+    LONG_BYTES_MIN,
 )
 from crdtmesh.replication.state.entry import Entry, EntryView
 from crdtmesh.replication.state.large_pieces import DOCUMENT_TYPE

@@ -26,6 +26,9 @@ SUM_BYTES: Final = 16
 # are left: of several there would else always be one that waits.
 _TRIES_MAX: Final = 4
 
+# To encode so many bytes takes as long as to hash a small entry. A step of 512 encodes as much as one of a checkpoint.
+_ENTRY_BYTES: Final = 512
+
 _NOTHING: Final = bytes(SUM_BYTES)
 _SUM_LIMIT: Final = 1 << (8 * SUM_BYTES)
 _PERSON: Final = b"crdtmesh entry"
@@ -96,15 +99,17 @@ class Fingerprints:
         return not self._unsummed
 
     def sum_up(self, entries_max: int) -> bool:
-        """Hashes at most so many of the entries that changed; whether none is left."""
+        """Hashes at most so many of the entries that changed, fewer of large ones; whether none is left."""
         awaiting: dict[int, bool] = {}
-        for _ in range(min(entries_max, len(self._unsummed))):
+        left = entries_max
+        while left > 0 and self._unsummed:
+            left -= 1
             number = self._unsummed.pop()
             if number in awaiting:
                 continue
             awaiting[number] = self._awaits_row(number)
             if not awaiting[number]:
-                self._sum_up(number)
+                left -= self._sum_up(number) // _ENTRY_BYTES
         later = [number for number, is_later in awaiting.items() if is_later]
         if self._unsummed or any(number in self._awaited for number in later):
             self._unsummed[:0] = later  # behind all others
@@ -131,7 +136,8 @@ class Fingerprints:
         self._awaited[number] = row
         return True
 
-    def _sum_up(self, number: int) -> None:
+    def _sum_up(self, number: int) -> int:
+        """Hashes one entry; how many bytes had to be encoded for that."""
         row = self._entries.packed(number)
         entry = None if row is not None else self._entries.peek(number)
         if entry is not None and entry.row:
@@ -144,12 +150,14 @@ class Fingerprints:
                     entry.is_unsummed = False
                     if not entry.is_dirty:
                         entry.row = b""
-                return
+                return 0
             entry = self._entries.peek(number)
-        if entry is not None:  # it was not dropped since
-            entry.is_unsummed = False
-            content = b"" if entry.is_bottom else canonical(entry.data_type, entry.store, self._table)
-            self._replace(number, entry.name, _hash_of(entry.name, content) if content else _NOTHING)
+        if entry is None:  # it was dropped since
+            return 0
+        entry.is_unsummed = False
+        content = b"" if entry.is_bottom else canonical(entry.data_type, entry.store, self._table)
+        self._replace(number, entry.name, _hash_of(entry.name, content) if content else _NOTHING)
+        return len(content)
 
     @property
     def sums(self) -> Sequence[int]:

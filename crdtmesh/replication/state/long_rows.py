@@ -10,7 +10,8 @@ from collections import deque
 from typing import Any, Final
 
 from crdtmesh.crdts.dots import ReplicaTable
-from crdtmesh.replication.aside import LONG_BYTES_MIN, Aside
+from crdtmesh.replication.aside import Aside
+from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import Event
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.large_pieces import DOCUMENT_TYPE
@@ -67,13 +68,15 @@ class LongRows:
     """Has rows written in a thread.
 
     Args:
-        events: the list in which the driver finds a row to write; None to have all written at once.
+        options: say which entries are long.
+        events: the list in which the driver finds a row to write.
     """
 
-    __slots__ = ("_events", "_waiting", "_writing")
+    __slots__ = ("_events", "_options", "_waiting", "_writing")
 
-    def __init__(self, events: list[Event] | None = None) -> None:
-        self._events = events
+    def __init__(self, options: ReplicationOptions, events: list[Event]) -> None:
+        self._options: Final = options
+        self._events: Final = events
         self._waiting: deque[LongRow] = deque()
         self._writing = 0
 
@@ -82,7 +85,7 @@ class LongRows:
 
         A Yjs document is no matter of one row.
         """
-        if self._events is None or entry.row or entry.size_bytes < LONG_BYTES_MIN:
+        if entry.row or not self._options.is_long(entry.size_bytes):
             return None
         if entry.name.type_name == DOCUMENT_TYPE or entry.is_bottom:
             return None
@@ -97,7 +100,7 @@ class LongRows:
         self._go_on()
 
     def _go_on(self) -> None:
-        while self._events is not None and self._waiting and self._writing < _AT_A_TIME:
+        while self._waiting and self._writing < _AT_A_TIME:
             row = self._waiting.popleft()
             row.begin()
             self._writing += 1

@@ -19,8 +19,7 @@ from crdtmesh.crdts.context import CausalContext
 from crdtmesh.crdts.dots import DOT_BITS, Dot
 from crdtmesh.crdts.values import PlainValue
 from crdtmesh.replication.agreement.registers import value_of
-from crdtmesh.replication.aside import LONG_BYTES_MIN
-from crdtmesh.replication.options import CHANGES_BYTES_MAX, ENTRY_BYTES_SOFT
+from crdtmesh.replication.options import CHANGES_BYTES_MAX, ENTRY_BYTES_SOFT, LONG_BYTES_MIN
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.entry_sizes import length_of, measure

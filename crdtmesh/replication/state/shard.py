@@ -38,6 +38,7 @@ from crdtmesh.crdts.clock import HybridClock
 from crdtmesh.crdts.context import CausalContext
 from crdtmesh.crdts.dots import DOT_BITS, N_MAX, Dot, ReplicaTable
 from crdtmesh.crdts.operations import Operation
+from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.dot_index import DotIndex
 from crdtmesh.replication.state.entry import Entry, Snapshot
@@ -134,7 +135,7 @@ class Shard:
         self.trims = 0
         self._fingerprints: Fingerprints | None = None
         self._recent: Final = RecentChanges() if recent is None else recent
-        self.long_rows: Final = LongRows() if long_rows is None else long_rows
+        self.long_rows: Final = LongRows(ReplicationOptions(), []) if long_rows is None else long_rows
 
     # --- local updates
 

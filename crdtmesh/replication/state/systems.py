@@ -20,12 +20,12 @@ from crdtmesh.entry_keys import key_text
 from crdtmesh.replication.errors import BatchInvalid, LimitExceeded, shown
 from crdtmesh.replication.options import (
     DIGEST_BYTES,
-    DOCUMENT_BYTES_MAX,
     KEY_BYTES_MAX,
     KEYS_PER_UPDATE_MAX,
     SYSTEM_BYTES_MAX,
     SYSTEMS_KNOWN_MAX,
     SYSTEMS_MAX,
+    ReplicationOptions,
 )
 from crdtmesh.replication.outputs import EntryKey, Event
 from crdtmesh.replication.state.entry import Entry, EntryView
@@ -165,10 +165,8 @@ class Systems:
     """All systems of a replica.
 
     Args:
-        shards: how many each system has.
-        document_bytes_max: see `ReplicationOptions`.
-        events: the list in which the driver finds long rows to write in a thread; None to have all written at once.
-        keeps_deleted: see `ReplicationOptions`.
+        options: of the replica.
+        events: the list in which the driver finds long rows to write in a thread.
 
     Attributes:
         shards: how many each system has.
@@ -178,21 +176,13 @@ class Systems:
         long_rows: has rows of long entries written in a thread.
     """
 
-    def __init__(
-        self,
-        shards: int,
-        clock: HybridClock,
-        document_bytes_max: int = DOCUMENT_BYTES_MAX,
-        events: list[Event] | None = None,
-        *,
-        keeps_deleted: bool = False,
-    ) -> None:
-        self.shards: Final = shards
-        self.document_bytes_max: Final = document_bytes_max
-        self._keeps_deleted = keeps_deleted
+    def __init__(self, options: ReplicationOptions, clock: HybridClock, events: list[Event]) -> None:
+        self.shards: Final = options.shards
+        self.document_bytes_max: Final = options.document_bytes_max
+        self._keeps_deleted = options.keeps_deleted
         self.clock = clock
         self.recent: Final = RecentChanges()
-        self.long_rows: Final = LongRows(events)
+        self.long_rows: Final = LongRows(options, events)
         self._systems: dict[str, System] = {}
 
     def __iter__(self) -> Iterator[Shard]:

@@ -25,14 +25,15 @@ from crdtmesh.crdts.dots import Dot
 from crdtmesh.entry_keys import key_text
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.anti_entropy.repair_session import RepairSession
+from crdtmesh.replication.aside import Draft
 from crdtmesh.replication.fields import body_of
 from crdtmesh.replication.kernel import Kernel
-from crdtmesh.replication.options import MESSAGE_BYTES_MAX
+from crdtmesh.replication.options import MESSAGE_BYTES_MAX, ReplicationOptions
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.fingerprints import pack_sums
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.transfer import messages as shard_wire
-from crdtmesh.replication.transfer.drafts import StageDraft, Unwritten
+from crdtmesh.replication.transfer.chunks import Chunk, Unwritten, encode_chunk
 
 # Entries hashed in one step while sums are prepared: about 5 ms.
 SUMMED_PER_STEP: Final = 512
@@ -64,7 +65,6 @@ class Handover(RepairSession):
         "_known",
         "_offered",
         "_sends_rows",
-        "_staged_numbers",
         "_tails",
         "_wants_return",
         "awaited",
@@ -76,19 +76,11 @@ class Handover(RepairSession):
     )
 
     def __init__(
-        self,
-        shard: Shard,
-        theirs: CausalContext,
-        number: int,
-        *,
-        chunk_bytes: int,
-        wants_return: bool,
-        apart_bytes_min: int = 0,
+        self, shard: Shard, theirs: CausalContext, number: int, *, options: ReplicationOptions, wants_return: bool
     ) -> None:
-        super().__init__(
-            shard, theirs, number, chunk_bytes=chunk_bytes, wants_back=False, apart_bytes_min=apart_bytes_min
-        )
-        self.staging: StageDraft | None = None
+        chunk_bytes = options.repair_chunk_bytes
+        super().__init__(shard, theirs, number, chunk_bytes=chunk_bytes, wants_back=False, options=options)
+        self.staging: Chunk | None = None
         self.is_offered = False
         self.is_wanted = False
         self.is_failed = False
@@ -103,7 +95,6 @@ class Handover(RepairSession):
         # C of the offer; then C and E, after which changes are to be sent.
         self._offered = self._known = self._applied = CausalContext(shard.table)
         self._tails = 0
-        self._staged_numbers: list[int] = []
 
     def offer(self) -> bytes | None:
         """The body of the OFFER; None while sums are being prepared, call again then."""
@@ -139,8 +130,8 @@ class Handover(RepairSession):
         within = {number for numbers in wanted.values() for number in numbers}
         self._queue = deque(number for number in self._dots if number not in within)
 
-    def stage(self, clock: int) -> StageDraft:
-        """The next STAGE; `staged` gives its body. If it `is_apart`, its `work` is to be done before."""
+    def stage(self, clock: int) -> Chunk:
+        """The next STAGE; `staged` gives its body."""
         self._refresh()
         numbers: list[int] = []
         buckets: list[int] = []
@@ -157,29 +148,27 @@ class Handover(RepairSession):
                 self._queue.extend(numbers)
                 numbers, buckets, done = self._collect()
         self.staging = self._draft_stage(numbers, buckets, done, clock)
-        self._staged_numbers = numbers
         self.awaited.append(self._next_chunk)
         self._next_chunk += 1
         return self.staging
 
-    def staged(self) -> bytes:
-        """The body of the chunk that was made."""
-        draft, self.staging = self.staging, None
-        assert draft is not None
-        if not draft.body:
-            draft.work()
-        if len(draft.body) > MESSAGE_BYTES_MAX - wire.HEADER_BYTES_MAX:
+    def staged(self, body: bytes | None) -> bytes:
+        """The body of the chunk that was made; it is encoded now unless a thread has done so."""
+        chunk, self.staging = self.staging, None
+        assert chunk is not None
+        if body is None:
+            body = encode_chunk(self.shard.table, chunk)
+        if len(body) > MESSAGE_BYTES_MAX - wire.HEADER_BYTES_MAX:
             self.is_failed = True
-            numbers = self._staged_numbers
-            if len(numbers) == 1 and self.shard.entries.is_taken(numbers[0]):
-                self.oversized.append(self._entry(numbers[0]))
-        return draft.body
+            if len(chunk.numbers) == 1 and self.shard.entries.is_taken(chunk.numbers[0]):
+                self.oversized.append(self._entry(chunk.numbers[0]))
+        return body
 
-    def _draft_stage(self, numbers: list[int], buckets: list[int], done: list[int], clock: int) -> StageDraft:
+    def _draft_stage(self, numbers: list[int], buckets: list[int], done: list[int], clock: int) -> Chunk:
         shard = self.shard
         rows = [number for number in numbers if number not in self._dots] if self._sends_rows else []
         states = [number for number in numbers if number in self._dots] if self._sends_rows else numbers
-        is_apart = self._apart_bytes_min > 0 and any(map(self._is_long, numbers))
+        is_long = self._has_long(numbers)
         spans: dict[tuple[Dot, Dot], None] = {}
         for number in states:
             for first, last in self._dots.get(number, ()):
@@ -189,15 +178,14 @@ class Handover(RepairSession):
             session=self.number,
             chunk=self._next_chunk,
             clock=clock,
-            entries=tuple([self._whole(number, is_copied=is_apart) for number in states]),
+            entries=tuple([self._whole(number, is_copied=is_long) for number in states]),
             spans=tuple(spans),
             buckets=tuple(buckets),
             done=tuple(done),
             grown=shard.known.difference(self._offered) if self.is_done else None,
             unapplied=shard.known.difference(shard.applied) if self.is_done else None,
         )
-        written = [self._row(number, is_copied=is_apart) for number in rows]
-        return StageDraft(shard.table, stage, written, is_apart=is_apart)
+        return Chunk(numbers, stage, [self._row(number, is_copied=is_long) for number in rows], is_long)
 
     def _size(self, entry: Entry, *, is_exact: bool) -> int:
         return entry.size_bytes
@@ -364,45 +352,42 @@ class Handovers:
         else:
             self._progress_ns[peer] = self._kernel.now_ns
 
-    def on_written(self, peer: str, draft: StageDraft) -> None:
+    def _on_written(self, peer: str, chunk: Chunk, body: bytes | None) -> None:
         """Sends a chunk that was encoded in a thread, and those after it, if its handover still goes on."""
         queue = self._queues.get(peer)
-        if queue is not None and queue[0].staging is draft:
-            self._continue(peer, queue[0])
+        if queue is not None and (head := queue[0]).staging is chunk and self._send(peer, head, body):
+            self._continue(peer, head)
 
     def _handover(self, shard: Shard, theirs: CausalContext, *, wants_return: bool) -> Handover:
-        options = self._kernel.options
         self._number = self._number + 1 & wire.SESSION_MAX
-        return Handover(
-            shard,
-            theirs,
-            self._number,
-            chunk_bytes=options.repair_chunk_bytes,
-            wants_return=wants_return,
-            apart_bytes_min=options.apart_bytes_min,
-        )
+        return Handover(shard, theirs, self._number, options=self._kernel.options, wants_return=wants_return)
 
     def _continue(self, peer: str, head: Handover) -> None:
         kernel = self._kernel
         self._progress_ns[peer] = kernel.now_ns
-        is_written = head.staging is not None
-        while is_written or (not head.is_done and len(head.awaited) < kernel.options.repair_chunks_in_flight):
-            if not is_written and (draft := head.stage(kernel.systems.clock.time)).is_apart:
-                draft.send = partial(self.on_written, peer, draft)
-                kernel.emit(draft)
+        while not head.is_done and len(head.awaited) < kernel.options.repair_chunks_in_flight:
+            chunk = head.stage(kernel.systems.clock.time)
+            if chunk.is_long:
+                encode = partial(encode_chunk, head.shard.table, chunk)
+                kernel.emit(Draft(encode, partial(self._on_written, peer, chunk)))
                 return
-            is_written = False
-            body = head.staged()
-            if head.is_failed:
-                for entry in head.oversized:
-                    name = key_text(entry.key.key)
-                    kernel.alarm("entry_refused", f"entry {name} is too large to be sent to {peer}")
-                self._end(peer)
+            if not self._send(peer, head, None):
                 return
-            kernel.tell(peer, wire.Kind.STAGE, body, head.shard.system)
         if head.is_done and not head.awaited:
             self.count += 1
             self._end(peer)
+
+    def _send(self, peer: str, head: Handover, encoded: bytes | None) -> bool:
+        """Sends the chunk that was made; False, and the handover is over, if no message holds it."""
+        body = head.staged(encoded)
+        if not head.is_failed:
+            self._kernel.tell(peer, wire.Kind.STAGE, body, head.shard.system)
+            return True
+        for entry in head.oversized:
+            self._kernel.alarm("entry_refused", f"entry {key_text(entry.key.key)} is too large to be sent to {peer}")
+        self._progress_ns[peer] = self._kernel.now_ns
+        self._end(peer)
+        return False
 
     def _end(self, peer: str) -> None:
         queue = self._queues[peer]

@@ -6,7 +6,7 @@ from typing import Any, Final, NamedTuple
 
 from crdtmesh.crdts.values import PlainValue, encode
 from crdtmesh.crdts.y_document import Y_DOCUMENT, Updates, news
-from crdtmesh.replication.aside import LONG_BYTES_MIN
+from crdtmesh.replication.options import LONG_BYTES_MIN
 from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.replication.state.entry_sizes import length_of
 

@@ -16,7 +16,7 @@ from weakref import WeakValueDictionary
 
 from crdtmesh.crdts.y_document import Y_DOCUMENT
 from crdtmesh.errors import MeshError
-from crdtmesh.replication.aside import LONG_BYTES_MIN
+from crdtmesh.replication.options import LONG_BYTES_MIN
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.replication.state.entry_sizes import length_of

@@ -1,12 +1,14 @@
 """State access by the node itself: read actions, operations from outside, and loading from a majority."""
 
 from collections.abc import Callable, Hashable, Mapping, Sequence
+from functools import partial
 from typing import Final
 
 from crdtmesh.crdts.errors import CrdtError, InsufficientRights
 from crdtmesh.crdts.operations import Operation
 from crdtmesh.levels import READ_LEVEL_METADATA, level_in
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
+from crdtmesh.replication.aside import Draft
 from crdtmesh.replication.errors import ReplicationError, SnapshotInUse
 from crdtmesh.replication.levels import Level
 from crdtmesh.replication.outputs import EntryKey, ReadAt
@@ -27,7 +29,6 @@ from crdtmesh.runtime.turns.agreed_updates import AgreedUpdates, StateEncoder, h
 from crdtmesh.runtime.turns.agreed_writes import write_state
 from crdtmesh.runtime.turns.host_copies import opaque_state
 from crdtmesh.runtime.turns.kept_states import put_aside
-from crdtmesh.runtime.turns.long_reads import LongRead
 from crdtmesh.runtime.turns.pauses import Pauses
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import Results, cause_of, refusal
@@ -168,7 +169,7 @@ class OwnWork:
                     answer(turn, STATE_VALUE, payload)
 
             turn.phase = TurnPhase.HELD
-            self._replica.work_apart(LongRead(entry, self._written, tell))
+            self._replica.work_apart(Draft(partial(self._written, entry.copied()), tell, is_answer=True))
         else:
             answer(turn, STATE_VALUE, self._written(entry))
 

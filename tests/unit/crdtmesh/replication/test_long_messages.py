@@ -8,17 +8,17 @@ from crdtmesh.crdts.map_lww import LWW_MAP
 from crdtmesh.crdts.operations import Operation
 from crdtmesh.persistence.errors import CorruptRecord
 from crdtmesh.replication import long_messages
-from crdtmesh.replication.anti_entropy.drafts import Draft
+from crdtmesh.replication.anti_entropy import differences
 from crdtmesh.replication.aside import Aside
 from crdtmesh.replication.log.checkpoint import ENTRY_KIND
 from crdtmesh.replication.long_messages import LongMessage
-from crdtmesh.replication.options import APART_BYTES_MIN, ReplicationOptions
+from crdtmesh.replication.options import LONG_BYTES_MIN, ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.shard import Shard
 from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, increment, remove
 
 DOCUMENT = EntryKey("shop", "letter", "JsonDocument")
-APART = ReplicationOptions(apart_bytes_min=APART_BYTES_MIN)
+APART = ReplicationOptions(apart_bytes_min=LONG_BYTES_MIN)
 LONG = (Operation("set", (["l"], tuple(range(6_000)))),)
 
 
@@ -100,7 +100,7 @@ def test_long_messages_of_one_entry_are_applied_one_after_the_other() -> None:
 
 
 def test_long_message_that_meets_a_damaged_row_is_not_taken_for_those_after_it() -> None:
-    mesh = Mesh("ab", options=ReplicationOptions(apart_bytes_min=APART_BYTES_MIN, checkpoint_log_rows=1))
+    mesh = Mesh("ab", options=ReplicationOptions(apart_bytes_min=LONG_BYTES_MIN, checkpoint_log_rows=1))
     mesh.connect_all()
     mesh.update("a", DOCUMENT, Operation("set", (["by"], "a")))
     mesh.settle()
@@ -192,7 +192,7 @@ def test_long_entry_is_encoded_for_a_peer_beside_the_loop_as_it_was(monkeypatch:
     mesh = Mesh("ab", options=APART)
     mesh.update("a", DOCUMENT, *LONG)
     with monkeypatch.context() as patch:
-        patch.setattr(Draft, "work", None)  # nothing is encoded on the loop
+        patch.setattr(differences, "_lacking", None)  # nothing is encoded on the loop
         mesh.connect("a", "b")
         mesh.drain()
     mesh.update("a", DOCUMENT, Operation("set", (["l"], "short")))

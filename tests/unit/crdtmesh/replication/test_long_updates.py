@@ -9,7 +9,7 @@ from pycrdt import Doc, Text
 
 from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.crdts.operations import Operation
-from crdtmesh.replication.options import APART_BYTES_MIN, ReplicationOptions
+from crdtmesh.replication.options import LONG_BYTES_MIN, ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.operation_sizes import size_of
 from crdtmesh.replication.state.shard import Shard
@@ -17,7 +17,7 @@ from crdtmesh.replication.update import Update
 from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, increment
 
 DOCUMENT = EntryKey("shop", "letter", "JsonDocument")
-APART = ReplicationOptions(apart_bytes_min=APART_BYTES_MIN)
+APART = ReplicationOptions(apart_bytes_min=LONG_BYTES_MIN)
 LONG = (Operation("set", (["l"], tuple(range(6_000)))),)
 
 
@@ -154,7 +154,7 @@ def test_long_update_that_does_nothing_is_not_tried_again_on_the_loop(monkeypatc
 
 
 def test_long_entry_is_measured_by_a_row_that_was_written_apart() -> None:
-    mesh = Mesh("a")
+    mesh = Mesh("a", options=APART)
     mesh.update("a", LIST, *(add(f"{number:04}" * 30) for number in range(1_700)))
     update, replica = Update(LIST, ELEMENTS), mesh["a"].replica
     [row] = replica.unmeasured(update)

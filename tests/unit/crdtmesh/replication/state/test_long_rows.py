@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import itertools
+
 from crdtmesh.persistence.base import StateRecord
 from crdtmesh.replication.log.checkpoint import ENTRY_KIND
-from crdtmesh.replication.options import APART_BYTES_MIN, ReplicationOptions
+from crdtmesh.replication.options import LONG_BYTES_MIN, ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.long_rows import LongRow
 from tests.unit.crdtmesh.replication.mesh import Mesh, add
 
 LONG = EntryKey("shop", "long", "ORSet")
 ELEMENTS = tuple(add(f"element {number}, a text as people write them") for number in range(600))
-APART = ReplicationOptions(apart_bytes_min=APART_BYTES_MIN, checkpoint_log_rows=1)
+APART = ReplicationOptions(apart_bytes_min=LONG_BYTES_MIN, checkpoint_log_rows=1)
 
 
 OTHER = EntryKey("shop", "{long}", "ORSet")
@@ -65,7 +67,7 @@ def test_entry_that_changed_while_its_row_was_written_is_whole_after_a_restart()
 
 
 def test_fingerprint_of_a_long_entry_is_made_of_its_row() -> None:
-    mesh, usual = watched(options=ReplicationOptions(apart_bytes_min=APART_BYTES_MIN)), watched()
+    mesh, usual = watched(options=ReplicationOptions(apart_bytes_min=LONG_BYTES_MIN)), watched()
     prints = mesh.shard("a", LONG).fingerprints
     assert not prints.sum_up(9)
     assert not prints.sum_up(9)
@@ -79,7 +81,7 @@ def test_fingerprint_of_a_long_entry_is_made_of_its_row() -> None:
 
 
 def test_fingerprint_of_an_entry_that_never_rests_is_made_at_once_in_the_end() -> None:
-    mesh = watched(options=ReplicationOptions(apart_bytes_min=APART_BYTES_MIN))
+    mesh = watched(options=ReplicationOptions(apart_bytes_min=LONG_BYTES_MIN))
     prints = mesh.shard("a", LONG).fingerprints
     tries = 0
     while not prints.sum_up(9):
@@ -92,7 +94,7 @@ def test_fingerprint_of_an_entry_that_never_rests_is_made_at_once_in_the_end() -
 
 
 def test_entries_that_never_rest_do_not_keep_their_shard_from_being_summed_up() -> None:
-    mesh = watched(options=ReplicationOptions(apart_bytes_min=APART_BYTES_MIN))
+    mesh = watched(options=ReplicationOptions(apart_bytes_min=LONG_BYTES_MIN))
     mesh.update("a", OTHER, *ELEMENTS)
     mesh["a"].sync()
     prints = mesh.shard("a", LONG).fingerprints
@@ -109,7 +111,7 @@ def test_entries_that_never_rest_do_not_keep_their_shard_from_being_summed_up() 
 
 
 def test_entry_that_never_rests_is_hashed_at_once_when_all_others_are() -> None:
-    mesh = watched(options=ReplicationOptions(apart_bytes_min=APART_BYTES_MIN))
+    mesh = watched(options=ReplicationOptions(apart_bytes_min=LONG_BYTES_MIN))
     for number in range(40):
         mesh.update("a", OTHER._replace(key=f"{{long}}/{number}"), add("milk"))
     mesh["a"].sync()
@@ -161,3 +163,15 @@ def test_row_that_could_not_be_written_apart_is_written_by_the_checkpoint() -> N
     mesh["a"].sync()
     mesh.restart("a")
     assert 601 == len(mesh.value("a", LONG))  # type: ignore[arg-type]
+
+
+def test_step_of_sums_takes_fewer_entries_the_larger_they_are() -> None:
+    steps = []
+    for elements in (ELEMENTS[:1], ELEMENTS[:200]):
+        mesh = Mesh("a", options=ReplicationOptions(shards=1))
+        for number in range(100):
+            mesh.update("a", LONG._replace(key=f"list {number}"), *elements)
+        prints = mesh.shard("a", LONG).fingerprints
+        steps.append(next(count for count in itertools.count(1) if prints.sum_up(512)))
+
+    assert [1, 4] == steps

@@ -198,13 +198,14 @@ def test_bucket_shares_no_chunk_with_a_part_of_another(each: int) -> None:
     for key in keys:
         mesh.update("a", key, add("an element of some length " * 8))
     shard = mesh.shard("a", keys[0])
-    handover = Handover(shard, CausalContext(shard.table), 1, chunk_bytes=2_000, wants_return=False)
+    options = ReplicationOptions(repair_chunk_bytes=2_000)
+    handover = Handover(shard, CausalContext(shard.table), 1, options=options, wants_return=False)
     assert handover.offer()
     handover.want(tuple(range(6)))
     stages = []
     while not handover.is_done:
         handover.stage(0)
-        stages.append(messages.decode(handover.staged(), shard.table, read_stage))
+        stages.append(messages.decode(handover.staged(None), shard.table, read_stage))
     chunks = [stage.buckets for stage in stages if stage.buckets]
     assert len(keys) == sum(len(stage.entries) for stage in stages)
     assert list(range(6)) == sorted({bucket for buckets in chunks for bucket in buckets})

@@ -1,0 +1,43 @@
+"""Differences of entries: a REPAIR is noted with whole stores, and encoded with the parts that the peer lacks."""
+
+from typing import Any
+
+from crdtmesh.crdts.context import CausalContext
+from crdtmesh.crdts.dots import Dot
+from crdtmesh.replication import messages
+from crdtmesh.replication.state.events import EntryState
+from crdtmesh.replication.state.rows import read_row
+
+
+def encode_lacking(repair: messages.Repair, theirs: CausalContext) -> bytes:
+    """The body of a REPAIR; changes nothing, so a thread may do it.
+
+    Args:
+        repair: with whole stores, or rows of entries.
+        theirs: the events that the peer has applied.
+    """
+    kept: list[Dot] = []
+    table = repair.base.table
+    entries = tuple([each._replace(store=_lacking(each, theirs, kept)) for each in repair.entries])
+    base = repair.base.difference(CausalContext(table, kept)) if kept else repair.base
+    return messages.encode_repair(table, repair._replace(entries=entries, base=base))
+
+
+def _lacking(state: EntryState, theirs: CausalContext, kept: list[Dot]) -> Any:
+    """The part of an entry's store that the peer has not applied; the live dots that it has are added to `kept`."""
+    data_type, store = state.data_type, state.store
+    if type(store) is bytes:
+        store = read_row(store, state.context.table).store
+    if not theirs:
+        return store
+    before = len(kept)
+    live = 0
+    for dot in data_type.dots(store):
+        live += 1
+        if dot in theirs:
+            kept.append(dot)
+    if len(kept) == before:
+        return store
+    if len(kept) - before == live:
+        return data_type.bottom()
+    return data_type.restrict(store, lambda dot: dot not in theirs)
