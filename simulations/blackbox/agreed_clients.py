@@ -1,6 +1,7 @@
 """Black-box clients of values that all voters agree on: seats that change hands, and locks."""
 
 import asyncio
+import itertools
 from typing import Any, Final
 
 from crdtmesh.sdk.errors import CallError, CallTimeout, LockLost, LockTaken
@@ -67,7 +68,7 @@ class SeatClient(Client):
 
 
 class LockClient(Client):
-    """Takes locks for a while, and loses some of them behind cuts."""
+    """Takes locks for a while, renews them elsewhere when its node fails, and loses some of them behind cuts."""
 
     in_flight_max = 2
 
@@ -81,6 +82,7 @@ class LockClient(Client):
             wait=rng.uniform(0.0, self._plan.timeout_s_max),
             rng=rng,
             place=f"client {self._number}",
+            others=lambda: map(mesh.state, itertools.cycle(name for name in mesh.names if name != request.node)),
         )
 
         async def take() -> int:

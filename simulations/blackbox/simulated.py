@@ -31,6 +31,7 @@ from simulations.runs.plan import BlackBoxPlan
 from simulations.world.clocks import MachineClock
 from simulations.world.edge import Aborted, EdgeContext
 from simulations.world.loop import VirtualLoop
+from simulations.world.network import Path
 from simulations.world.node import SimulatedNode
 from simulations.world.scheduler import Scheduler, SeedStreams
 from simulations.world.trace import Trace
@@ -45,6 +46,7 @@ class Nodes(Protocol):
 
     names: list[str]
     nodes: dict[str, SimulatedNode]
+    off: dict[str, list[Path]]
     guests: set[str]
 
     def failed(self, what: str) -> None:
@@ -93,7 +95,9 @@ class SimulatedMesh:
         self._trace.note("told", request.node, request.number, str(request), request.outcome, request.reason, answer)
 
     def lost(self, node: SimulatedNode) -> None:
-        """A node's process is gone, and its connections with it."""
+        """A node's process is gone, and its connections with it; a machine that is off closes none."""
+        if node.name in self._mesh.off:
+            return
         for future in [future for future, at in self._open.items() if at is node]:
             self._loop.call_soon(_settle, future, ConnectionLost("the node is gone", outcome="unknown"))
 
@@ -115,6 +119,9 @@ class SimulatedMesh:
 
     async def _ask(self, name: str, timeout_s: float, ask: Ask) -> Any:
         node = self._mesh.nodes.get(name)
+        if name in self._mesh.off:
+            await asyncio.sleep(timeout_s + GRACE_S)
+            raise CallTimeout("no answer in time")
         if node is None:
             raise NotConnected("the node is down", outcome="not_applied")
         answer: asyncio.Future[Any] = self._loop.create_future()

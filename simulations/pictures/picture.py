@@ -132,7 +132,11 @@ def picture_of(header: Header, lines: Sequence[Line]) -> Picture:
 # --- inside
 
 _LAYERS: Final = {"datagram": "gossip", "payload": "link"}
-_DOWN: Final = {"fault.crash": "crashed", "fault.crash_disk_lost": "crashed, disk lost"}
+_DOWN: Final = {
+    "fault.crash": "crashed",
+    "fault.crash_disk_lost": "crashed, disk lost",
+    "fault.machine_vanished": "machine off",
+}
 _LASTING: Final = frozenset({"fault.pause", "fault.loop_stall", "fault.slow_node", "fault.disk_full"})
 """Faults that are bands."""
 
@@ -271,7 +275,7 @@ def _moments(lines: Iterable[Line]) -> list[Moment]:
         kind, _, rest = line["kind"].partition(".")
         node, text = "", rest.replace("_", " ")
         if kind == "fault":
-            if line["kind"] in _LASTING or rest in ("crash", "restart"):
+            if line["kind"] in _LASTING or rest in ("crash", "machine_vanished", "restart"):
                 continue
             node = line["nodes"] if line["nodes"] and "," not in line["nodes"] else ""
         elif kind == "member":

@@ -1,10 +1,13 @@
 """Planted bugs that only show in answers: what the checkers of black-box clients must catch."""
 
+import itertools
 import random
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
+from crdtmesh.crdts import text, text_updates
+from crdtmesh.crdts.errors import CodecError
 from crdtmesh.node.voting.removals import Removals
 from crdtmesh.replication.agreement import promises
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
@@ -14,6 +17,8 @@ from crdtmesh.runtime.state_history import History
 from crdtmesh.runtime.turns import agreed_updates
 from crdtmesh.sdk import state
 from crdtmesh.sdk.entries.sessions import Session
+from crdtmesh.sdk.entries.swaps import Swapped
+from crdtmesh.sdk.handles.locks import KEY_PREFIX, Lock
 from crdtmesh.sdk.transport.unary import Unary
 from simulations.blackbox.plan import with_blackbox
 from simulations.planted.actors import acknowledge_a_majority_with_one_disk, begin_without_asking_a_majority
@@ -107,6 +112,41 @@ def write_on_without_a_number(patch: Patch) -> None:
     patch.setattr(promises, "_STEPS", 1)  # so that ballots are close to each other
 
 
+def renew_at_the_same_address(patch: Patch) -> None:
+    """A renewal that got no answer goes to the next address: a machine that is off tells nobody that it is."""
+
+    async def renew(self: Lock) -> None:
+        self._others = lambda: itertools.repeat(self._state)
+        await original(self)
+
+    original = Lock._renew
+    patch.setattr(Lock, "_renew", renew)
+
+
+def wait_for_a_renewal_as_long_as_the_lock_lives(patch: Patch) -> None:
+    """A renewal waits a third of the lock's time for its answer, so that another third is left for the next address."""
+
+    async def write(self: Lock, expected: str | None, value: str | None, *, operation_id: str = "") -> Swapped[str]:
+        key, ttl = KEY_PREFIX + self._name, None if value is None else self._ttl
+        return await self._state.compare_and_set(
+            self._system, key, expected, value, ttl=ttl, timeout=self._ttl, operation_id=operation_id
+        )
+
+    patch.setattr(Lock, "_write", write)
+
+
+def refuse_blocks_that_come_twice(patch: Patch) -> None:
+    """An update of a text with a writer's blocks twice is read: disks keep what pycrdt 0.12 and 0.13 wrote."""
+
+    def parse(data: bytes) -> text_updates.Update:
+        update = text_updates.parse(data)
+        if data[0] > len(update.runs):
+            raise CodecError("expected each client of a text's update once")
+        return update
+
+    patch.setattr(text, "parse", parse)
+
+
 # --- what the plans are turned towards
 
 
@@ -160,8 +200,11 @@ PLANTED: Sequence[Planted] = (
     Planted(keep_one_token_for_all_disks, sessions_behind_cuts),
     Planted(let_two_take_one_seat, seats_behind_cuts),
     Planted(promise_an_equal_counter, locks_while_clocks_are_wrong, first=11),
+    Planted(refuse_blocks_that_come_twice, scenario="written_by_an_old_library"),
     Planted(remove_at_the_end_of_the_old_life, touches_behind_cuts),
+    Planted(renew_at_the_same_address, scenario="held_at_a_machine_that_vanishes"),
     Planted(take_nodes_off_without_a_majority, scenario="removed_by_the_smaller_side"),
+    Planted(wait_for_a_renewal_as_long_as_the_lock_lives, scenario="held_at_a_machine_that_vanishes"),
     Planted(write_on_without_a_number, locks_while_clocks_are_wrong, first=2),
 )
 """All of them."""

@@ -97,7 +97,9 @@ def draw_plan(seed: int, streams: SeedStreams, *, seconds: float, nodes: int | N
         hostless=rng.choice((0, 0, 1, 2)),
         disk=_disk(rng),
         faults=replace(
-            _faults(rng, plan.faulty_ns), takeovers=streams.stream("plan", "takeovers").choice((0, 0, 0, 2))
+            _faults(rng, plan.faulty_ns),
+            takeovers=streams.stream("plan", "takeovers").choice((0, 0, 0, 2)),
+            vanishings=streams.stream("plan", "vanishings").choice((0, 0, 0, 0, 1, 3)),
         ),
         workload=plan.workload,
         state=plan.state,

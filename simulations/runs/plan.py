@@ -46,6 +46,7 @@ FAULTS: Final = {
     "link_reset": "a link breaks",
     "loop_stall": "a callback computes for long",
     "loss": "a packet is lost",
+    "machine_vanished": "a machine goes off and closes nothing: peers and clients hear nothing of it until it is back",
     "name_moved": "a node comes back at another address",
     "name_reused": "a name comes back on another machine",
     "node_joined": "a node comes; with `--promises` during the long cuts, too",
@@ -144,6 +145,7 @@ class FaultPlan:
         disk_losses: part of the crashes that cost a disk.
         all_at_once: part of the crashes that hit all nodes.
         kills: so many nodes end between two commits that follow each other closely, as those of one turn do.
+        vanishings: so many machines go off, and close nothing.
     """
 
     partitions: int = 0
@@ -158,6 +160,7 @@ class FaultPlan:
     all_at_once: float = 0.05
     down_ns_max: int = 15 * SECOND_NS
     kills: int = 0
+    vanishings: int = 0
     host_crashes: int = 0
     pauses: int = 0
     pause_ns_max: int = 8 * SECOND_NS

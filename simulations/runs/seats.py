@@ -1,15 +1,13 @@
 """What the scenarios about new nodes ask for: a seat, that one person has at a time."""
 
 import asyncio
-import random
 from collections.abc import Mapping
 from typing import Any, Final
 
 from crdtmesh.sdk.errors import CallError
 from simulations.blackbox.simulated import SimulatedMesh
 from simulations.runs.run import Run
-from simulations.world.clocks import MachineClock
-from simulations.world.loop import VirtualLoop
+from simulations.runs.stories import play
 
 SEAT: Final = "seat"
 TIMEOUT_S: Final = 5.0
@@ -22,29 +20,15 @@ def take(mesh: Run, name: str, expected: str | None, person: str) -> Any:
 
 def take_at_once(mesh: Run, people: Mapping[str, str], expected: str | None = None) -> list[Any]:
     """The same of several nodes at the same moment, each for one person."""
-    cluster = mesh.cluster
-    loop = VirtualLoop(  # type: ignore[abstract]  # it has what production uses
-        "clients",
-        scheduler=mesh.scheduler,
-        clock=MachineClock(mesh.scheduler),
-        rng=random.Random(1),
-        failed=cluster.failed,
-    )
-    client = SimulatedMesh(cluster, loop, scheduler=mesh.scheduler, trace=mesh.trace)
-    answers: dict[str, Any] = {}
 
-    async def ask(name: str, person: str) -> None:
+    async def ask(client: SimulatedMesh, name: str, person: str) -> Any:
         try:
             written = await client.state(name).compare_and_set(client.system, SEAT, expected, person, timeout=TIMEOUT_S)
-            answers[name] = (written.applied, written.value)
         except CallError as error:
-            answers[name] = error.code
+            return error.code
+        return written.applied, written.value
 
-    async def ask_all() -> None:
-        await asyncio.gather(*(ask(name, person) for name, person in people.items()))
+    async def ask_all(client: SimulatedMesh) -> list[Any]:
+        return await asyncio.gather(*(ask(client, name, person) for name, person in people.items()))
 
-    loop.call_soon(lambda: loop.create_task(ask_all()))
-    while len(answers) < len(people):
-        mesh.advance(0.05)
-    loop.kill()
-    return [answers[name] for name in people]
+    return play(mesh, ask_all)

@@ -18,6 +18,7 @@ from simulations.scenarios import (
     event_of_an_overtaken_turn,
     expired_before_an_update_came,
     founded_behind_a_cut,
+    held_at_a_machine_that_vanishes,
     invited_by_one_that_is_off,
     kept_call_of_a_lost_turn,
     key_made_again_during_checkpoint,
@@ -29,6 +30,7 @@ from simulations.scenarios import (
     row_newer_than_its_context,
     started_together,
     written_before_it_was_agreed,
+    written_by_an_old_library,
     written_under_an_old_ballot,
 )
 
@@ -42,6 +44,7 @@ SCENARIOS: Final[dict[str, Callable[[], list[str]]]] = {
     "event_of_an_overtaken_turn": event_of_an_overtaken_turn.run,
     "expired_before_an_update_came": expired_before_an_update_came.run,
     "founded_behind_a_cut": founded_behind_a_cut.run,
+    "held_at_a_machine_that_vanishes": held_at_a_machine_that_vanishes.run,
     "invited_by_one_that_is_off": invited_by_one_that_is_off.run,
     "kept_call_of_a_lost_turn": kept_call_of_a_lost_turn.run,
     "key_made_again_during_checkpoint": key_made_again_during_checkpoint.run,
@@ -55,6 +58,7 @@ SCENARIOS: Final[dict[str, Callable[[], list[str]]]] = {
     "asked_while_it_gives_way": asked_while_it_gives_way.run,
     "cut_off_while_it_joins": cut_off_while_it_joins.run,
     "written_before_it_was_agreed": written_before_it_was_agreed.run,
+    "written_by_an_old_library": written_by_an_old_library.run,
     "written_under_an_old_ballot": written_under_an_old_ballot.run,
 }
 """All of them, by name."""

@@ -26,8 +26,9 @@ from simulations.world.hosts import HostProcess, system_of
 from simulations.world.loop import VirtualLoop
 from simulations.world.lost_disks import LostDisks
 from simulations.world.machines import REFUSED_DAMAGES, Machine
-from simulations.world.network import Network
+from simulations.world.network import Network, Path
 from simulations.world.node import SimulatedNode
+from simulations.world.partitions import around
 from simulations.world.recorder import applied_of
 from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler, SeedStreams
 from simulations.world.storage import SimulatedDisk
@@ -55,6 +56,7 @@ class Cluster:
     Attributes:
         names: of all nodes, up or down.
         nodes: the current run of each node that is up.
+        off: by machine that has vanished, the paths on which nothing answers.
         counts: faults that happened, by kind.
         guests: nodes that came so that the voter list changes.
         inviters: by node that came by an invitation, who let it in.
@@ -78,6 +80,7 @@ class Cluster:
         self.names: list[str] = [f"n{number}" for number in range(1, plan.nodes + 1)]
         self._first = tuple(self.names)
         self.nodes: dict[str, SimulatedNode] = {}
+        self.off: dict[str, list[Path]] = {}
         self.scheduler = scheduler
         self.trace = trace
         self.history = history
@@ -207,10 +210,19 @@ class Cluster:
             self._lose_disk(name)
         return True
 
+    def switch_off(self, name: str) -> bool:
+        """Ends a node's machine: it closes no connection and refuses none, until the node is started again."""
+        if name not in self.nodes:
+            return False
+        self.off[name] = around(name, self.names)
+        self.network.cut(self.off[name])
+        return self.crash(name, wipe=False)
+
     def restart(self, name: str) -> bool:
         """Starts a node that is down, with whatever its disk holds; one that refuses the disk gets a new one."""
         if name in self.nodes or name not in self._machines:
             return False
+        self.network.mend(self.off.pop(name, []))
         machine = self._machines[name]
         try:
             node = SimulatedNode(name, world=self, disk=machine.disk, clock=machine.clock, rng=machine.rng())

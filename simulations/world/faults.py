@@ -35,6 +35,8 @@ FLAPS_MAX: Final = 10
 LEAVES: Final = 0.7
 ADDED: Final = 0.5
 STAY_NS_MAX: Final = 20 * SECOND_NS
+# Long enough for silent links to end, or not.
+OFF_NS_MAX: Final = 40 * SECOND_NS
 # Others take a node for dead after some 7 s, and go on with its actors.
 TAKEOVER_NS_MIN: Final = 9 * SECOND_NS
 TAKEOVER_NS_MAX: Final = 14 * SECOND_NS
@@ -50,6 +52,10 @@ class FaultTarget(Protocol):
 
     def crash(self, name: str, *, wipe: bool) -> bool:
         """Ends a node's process without a word; `wipe` loses its disk too."""
+        ...
+
+    def switch_off(self, name: str) -> bool:
+        """Ends a node's machine: it closes no connection and refuses none, until the node is started again."""
         ...
 
     def restart(self, name: str) -> bool:
@@ -159,6 +165,7 @@ class FaultInjector:
             (plan.clock_freezes, self._freeze_clock),
             (plan.link_resets, self._reset_link),
             (plan.joins, self._join),
+            (plan.vanishings, self._vanish),
         ):
             for _ in range(count):
                 self._scheduler.at(self._rng.randrange(until_ns), partial(self._unless_healed, action))
@@ -289,6 +296,13 @@ class FaultInjector:
             self._happened("name_moved", name)
         delay_ns = rng.randint(100 * MILLISECOND_NS, self._plan.down_ns_max)
         self._scheduler.after(delay_ns, partial(self._unless_healed, partial(self._restart, name)))
+
+    def _vanish(self) -> None:
+        name = self._rng.choice(self._target.names)
+        if self._target.switch_off(name):
+            self._happened("machine_vanished", name)
+            delay_ns = self._rng.randint(SECOND_NS, OFF_NS_MAX)
+            self._scheduler.after(delay_ns, partial(self._unless_healed, partial(self._restart, name)))
 
     def _add(self) -> None:
         """A node comes with an empty disk, while all others are there."""

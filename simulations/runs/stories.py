@@ -1,0 +1,31 @@
+"""Stories of a client of the SDK, for scenarios: the run goes on until the story has ended."""
+
+import asyncio
+import random
+from collections.abc import Callable, Coroutine
+from typing import Any, TypeVar
+
+from simulations.blackbox.simulated import SimulatedMesh
+from simulations.runs.run import Run
+from simulations.world.clocks import MachineClock
+from simulations.world.loop import VirtualLoop
+
+T = TypeVar("T")
+
+
+def play(mesh: Run, story: Callable[[SimulatedMesh], Coroutine[Any, Any, T]]) -> T:
+    """Runs a story in a process of its own: what it returns, or raises."""
+    loop = VirtualLoop(  # type: ignore[abstract]  # it has what production uses
+        "clients",
+        scheduler=mesh.scheduler,
+        clock=MachineClock(mesh.scheduler),
+        rng=random.Random(1),
+        failed=mesh.cluster.failed,
+    )
+    client = SimulatedMesh(mesh.cluster, loop, scheduler=mesh.scheduler, trace=mesh.trace)
+    begun: list[asyncio.Task[T]] = []
+    loop.call_soon(lambda: begun.append(loop.create_task(story(client))))
+    while not (begun and begun[0].done()):
+        mesh.advance(0.05)
+    loop.kill()
+    return begun[0].result()
