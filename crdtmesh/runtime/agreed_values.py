@@ -6,7 +6,7 @@ stands for nothing: a removal is a write with a stamp, so that an older write th
     register    [AGREED_URL, version and canonical bytes of the value, tags with stamps and operation ids]
 
 A *version* is made of the stamp of its write: the counter of the ballot, and the number of the write under it. So it
-grows with each write, whatever the clocks say, also past a removal or an expiry of which nothing is left: voters keep
+grows with each write, regardless of the clocks, also past a removal or an expiry of which nothing is left: voters keep
 their promises of ballots.
 """
 
@@ -27,7 +27,7 @@ _NOTHING: Final = values.encode(None)
 
 
 class Found(NamedTuple):
-    """What a register holds, as a user means it.
+    """The content of a register, as a user means it.
 
     Attributes:
         value: plain; an opaque state as type URL, bytes and tags; None for nothing.
@@ -50,13 +50,13 @@ def state_of(value: PlainValue, version: int) -> OpaqueState:
 
 
 def found_in(kept: Any) -> Found:
-    """What the value of a register stands for."""
+    """The plain value and the version that the value of a register stands for."""
     value = plain(kept)
     return Found(value, 0 if kept is value or kept[0] != AGREED_URL else int.from_bytes(kept[1][:VERSION_BYTES], "big"))
 
 
 def current(entry: EntryView | None) -> tuple[PlainValue, Ballot | None]:
-    """What a register reads as, and the ballot under which that was written; None for one without a ballot."""
+    """The plain value of a register, and the ballot under which it was written; None for one without a ballot."""
     kept = None if entry is None else opaque.current(entry.store)
     history = opaque.history_of(kept)
     value = None if entry is None or entry.is_hidden else plain(kept)

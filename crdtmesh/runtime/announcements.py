@@ -2,12 +2,12 @@
 
 One entry per node in the system `_mesh`, written only by that node.
 
-An entry is stamped with the start id of its writer and ignored unless that start is a live member: what a node offered
-before it went away is never believed. There is no coordinator and nothing to expire.
+An entry is stamped with the start id of its writer and ignored unless that start is a live member: an offer that a node
+made before it went away is never believed. There is no coordinator and nothing to expire.
 
 An entry also names the abilities of its writer (`abilities`), which are believed while the writer is away. Of a live
-member they are known by its tag. Older nodes say nothing of them, and those without actors have no entry: who is away
-and never said it is taken for one of them.
+member they are known by its tag. Older nodes say nothing of them, and those without actors have no entry: a node that
+is away and never named an ability is taken for an older one.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ def is_entry_key(key: EntryKey) -> bool:
 
 
 def announcement(start_id: bytes, offers: Offers, topics: Sequence[Topic] = ()) -> Operation:
-    """The operation by which a node announces what it offers, and what its clients listen to."""
+    """The operation by which a node announces the actors that it offers, and the topics that its clients listen to."""
     actors: list[PlainValue] = [
         [
             offer.address.system,
@@ -61,7 +61,7 @@ def announcement(start_id: bytes, offers: Offers, topics: Sequence[Topic] = ()) 
 
 
 class _Entry(NamedTuple):
-    """What a node says of itself."""
+    """The announcement of one node."""
 
     start: str
     offers: Offers
@@ -107,7 +107,7 @@ class Announcements:
         return sorted(node for node in nodes if not self._is_able(node, Ability.BALLOTS))
 
     def without(self, ability: Ability, voters: Collection[str], abstaining: Collection[str]) -> list[str]:
-        """The other nodes that may drop or misread what takes an ability, sorted.
+        """The other nodes that may drop or misread data that takes an ability, sorted.
 
         These are live ones of an older version, and of those that are away voters, and others that have offered actors.
         """
@@ -122,7 +122,7 @@ class Announcements:
 
     @property
     def are_known(self) -> bool:
-        """Whether this node has looked around, or has once heard what nodes offer."""
+        """Whether this node has looked around, or has once heard the offers of nodes."""
         return bool(self._entries or self._live)
 
     def set_live(
@@ -146,7 +146,7 @@ class Announcements:
         self._lost = lost
 
     def offers(self) -> dict[str, Offers]:
-        """What the other live nodes offer. On one whose disk has failed actors can't keep a state."""
+        """The offers of the other live nodes. On one whose disk has failed actors can't keep a state."""
         return {node: entry.offers for node, entry in self._others() if node not in self.read_only}
 
     def lost(self, actor: ActorAddress) -> list[str]:
@@ -155,7 +155,7 @@ class Announcements:
         return [node for node, entry in entries if any(offer.address == actor for offer in entry.offers)]
 
     def topics(self) -> dict[str, tuple[Topic, ...]]:
-        """What clients of the other live nodes listen to."""
+        """The topics that clients of the other live nodes listen to."""
         return {node: entry.topics for node, entry in self._others() if entry.topics}
 
     def _others(self) -> list[tuple[str, _Entry]]:

@@ -41,7 +41,7 @@ READ_ACTIONS: Final = frozenset({"get", "Get", "get_state", "getState", "GetStat
 """Answered by the node with the state, unless the actor declares one of them itself: then all five go to its host."""
 
 FOLD_ACTION: Final = "crdtmesh.fold"
-"""Of an actor whose state its events make: tells what the oldest ones had led to, before they are cut."""
+"""Of an actor whose state its events make: tells the state that the oldest ones had led to, before they are cut."""
 
 INIT_ACTIONS: Final = ("init", "Init", "setup", "Setup")
 """The first of these that an actor declares is called at each activation, without payload. Its answer counts for the
@@ -49,7 +49,7 @@ state alone; that it failed is nobody's business."""
 
 RESOLVE_ACTION: Final = "resolve"
 """Called with each value of an opaque state that lost, but not to a higher ballot, while the one that won is the state;
-what it leaves stays."""
+the state that it leaves stays."""
 
 OPAQUE_TYPE: Final = "LWWRegister"
 """The data type that holds an opaque state: it keeps values that were written concurrently until somebody saw them all,
@@ -76,8 +76,8 @@ TIMERS_MAX: Final = 64
 class Kind(enum.IntEnum):
     """Spawn's kinds of actors, with the numbers of `spawn.actors.Kind`.
 
-    UNKNOWN and PROXY, which stand for nothing in Spawn, are NAMED by another number. So is a PROJECTION, beside what it
-    follows.
+    UNKNOWN and PROXY, which stand for nothing in Spawn, are NAMED by another number. So is a PROJECTION, beside the
+    sources that it follows.
     """
 
     UNKNOWN = 0
@@ -90,7 +90,7 @@ class Kind(enum.IntEnum):
 
 
 class StateKind(enum.Enum):
-    """What an actor's state is; decides where the actor runs and how its turns are applied."""
+    """The kind of an actor's state; decides where the actor runs and how its turns are applied."""
 
     NONE = enum.auto()
     MERGED = enum.auto()
@@ -125,23 +125,23 @@ class Follow(NamedTuple):
     since_ms: int = 0
 
     def action_for(self, called: str) -> str:
-        """What runs for an event of a call; empty for nothing."""
+        """The action that runs for an event of a call; empty for none."""
         return dict(self.routes).get(called, "") if self.routes else self.action
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ActorDefinition:
-    """What a host declares of one actor.
+    """A host's declaration of one actor.
 
     Attributes:
         address: system, name and parent.
         kind: Spawn's kind; UNKNOWN means NAMED.
         is_stateful: the actor has a state that outlives its activation.
         state_type: `crdtmesh.v1.<Type>` for a replicated data type, any other name for an opaque state, or None.
-        actions: names of what can be called.
+        actions: names of the actions that can be called.
         deactivation_timeout_ms: idle time after which the activation is dropped; 0 or less means the default.
         initial: the opaque state and the tags that an activation begins with when nothing else is known.
-        write_level: what its writes wait for unless a call says otherwise; None for this node's disk.
+        write_level: the level that its writes wait for unless a call says otherwise; None for this node's disk.
         channels: topics that it listens to, and the action for each; an empty one means the default.
         timers: (action, period in milliseconds).
         crons: (action, times): calls that are made once in the mesh.
@@ -187,7 +187,7 @@ class ActorDefinition:
 
     @property
     def state(self) -> StateKind:
-        """What kind of state the actor has."""
+        """The kind of the actor's state."""
         if not self.is_stateful:
             return StateKind.NONE
         return StateKind.OPAQUE if self.type_name is None else StateKind.MERGED
@@ -234,7 +234,7 @@ class ActorDefinition:
 
     @property
     def init_action(self) -> str | None:
-        """What is called at each activation before anything else; None for nothing."""
+        """The action that is called at each activation before anything else; None for none."""
         return next((action for action in INIT_ACTIONS if action in self.actions), None)
 
     @property
@@ -252,7 +252,7 @@ def check_definitions(definitions: Iterable[ActorDefinition]) -> None:
     """Lets definitions pass that this version can run.
 
     Raises:
-        RegistrationRefused: for the first that it can't; says what to change.
+        RegistrationRefused: for the first definition that it can't run; names the change to make.
     """
     for definition in definitions:
         check_name("actor system", definition.address.system, SYSTEM_BYTES_MAX)

@@ -19,7 +19,7 @@ the numbers of `crdtmesh.v1.ErrorCode` and `crdtmesh.v1.Outcome`, so that the ed
 | invalid_request | not_applied | malformed, or something that this version doesn't do |
 | forbidden | not_applied | the caller's role or a policy doesn't allow it |
 | limit_reached | not_applied | too many watches, or `activations_max` actors in memory, all busy |
-| undone | not_applied | a call before it was refused, and what this one had done with it; call again |
+| undone | not_applied | a call before it was refused, and this call's changes with it; call again |
 | mailbox_full | not_applied | 1,024 calls wait for the actor, or too many are under way; call later |
 | draining | not_applied | the node is shutting down; ask another one |
 | timeout | not_applied or unknown | the deadline passed before the call reached a host, or after |
@@ -55,7 +55,7 @@ class ErrorCode(enum.IntEnum):
 
 
 class Outcome(enum.IntEnum):
-    """What a failure says about the call's effect; the numbers of `crdtmesh.v1.Outcome`."""
+    """The effect of a call, as far as its failure tells; the numbers of `crdtmesh.v1.Outcome`."""
 
     NOT_APPLIED = 1
     """Nothing was changed; a retry is safe."""

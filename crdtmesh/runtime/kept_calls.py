@@ -1,22 +1,22 @@
-"""Kept calls: what a turn asks to be done later, or for sure, is written in the event that writes what the turn left.
+"""Kept calls: a call that a turn asks for, for later or for sure, is written in the event that writes the turn's state.
 
 A node may be killed between any two commits. Kept by a commit of its own, a call could be missing beside the state that
 its turn left. The caller would repeat under its operation id and hear "done", and nobody would make the call. So
 
-1. what a turn leaves is part of what it writes: beside a replicated state (`replication.state.kept_calls`), and inside
-   the value of an opaque one that voters agree on (`state_history`), which takes its calls along if it loses;
+1. the calls that a turn leaves are part of its write: beside a replicated state (`replication.state.kept_calls`), and
+   inside the value of an opaque one that voters agree on (`state_history`), which takes its calls along if it loses;
 2. a call leaves the value only when a majority has confirmed it;
 3. the event that takes it out of the value puts it beside the state, from where it is made (`schedule`);
-4. callers wait for that event, also those who repeat what was done. So nobody has to wake an actor whose node died: the
-   next activation moves out what it finds;
-5. each call has an operation id, made of its turn and of what it asks for: what is moved out twice, or made twice, has
-   one effect.
+4. callers wait for that event, also those that repeat a call that was done. So nobody has to wake an actor whose node
+   died: the next activation moves out the calls that it finds;
+5. each call has an operation id, made of its turn and of its request: a call that is moved out twice, or made twice,
+   has one effect.
 
-`tests/property/kept_call_model.py` tries these rules in all orders of steps, and says what happens without each.
+`tests/property/kept_call_model.py` tries these rules in all orders of steps, and shows the failure without each.
 
-A call has a *kind*, which says what made it and what its end means. Another kind joins by a name in `CallKind`: what it
-has to know of its calls stands in `About`, `schedule.scheduled_calls` keeps them, `schedule.scheduler` makes them and
-gives them up, and `schedule.given_up` has the reason for a week.
+A call has a *kind*, which gives its origin and the meaning of its end. Another kind joins by a name in `CallKind`: the
+facts that it needs of its calls stand in `About`, `schedule.scheduled_calls` keeps the calls, `schedule.scheduler`
+makes them and gives them up, and `schedule.given_up` has the reason for a week.
 """
 
 import enum
@@ -36,7 +36,7 @@ _CALL_BYTES = 8
 
 
 class CallKind(enum.StrEnum):
-    """What made a kept call, as lists of calls show it."""
+    """The origin of a kept call, as lists of calls show it."""
 
     CALL = "call"
     """A turn or a client asked for it, for later or for sure."""
@@ -53,12 +53,12 @@ ASKED_NOTE: Final = "asked_ms"
 
 
 class About(NamedTuple):
-    """What is kept of a call beside what its actor gets. Older nodes skip calls that have any of it.
+    """The facts kept of a call beside its actor's input. Older nodes skip calls that have any of them.
 
     Attributes:
-        kind: what made it.
-        by: who asked for it, where that was no actor.
-        notes: what its kind has to know when it ends.
+        kind: the origin of the call.
+        by: the caller that asked for it, where that was no actor.
+        notes: the facts that its kind has to know when it ends.
     """
 
     kind: CallKind = CallKind.CALL
@@ -69,7 +69,7 @@ class About(NamedTuple):
 NOTHING: Final = About()
 
 ANSWERS: Final = "answers"
-"""The note of a message that names the publisher's action which is called with what the listener answered."""
+"""The note of a message that names the publisher's action which is called with the listener's answer."""
 
 
 class KeptCall(NamedTuple):
@@ -78,7 +78,7 @@ class KeptCall(NamedTuple):
     Attributes:
         at_ms: when it is due, in Unix milliseconds.
         name: its operation id.
-        call: what `plain` makes of it; for a message the key of its block, and what it is there.
+        call: the value that `plain` makes of it; for a message the key of its block, and its element there.
     """
 
     at_ms: int
@@ -99,7 +99,7 @@ class KeptCall(NamedTuple):
 
 
 def place_of(at_ms: int, name: str) -> str:
-    """What a call is called beside the state that it was left with."""
+    """The name of a call beside the state that it was left with."""
     return f"{at_ms:016x}\x1f{name}"
 
 
@@ -127,7 +127,7 @@ def plain(
 
 
 def about_in(value: Any) -> About:
-    """What `plain` has written about a call; a kind that a newer version has is read as a plain call."""
+    """The facts that `plain` has written about a call; a kind that a newer version has is read as a plain call."""
     match value:
         case (str(kind), str(by), Mapping() as notes):
             return About(next((each for each in CallKind if each == kind), CallKind.CALL), by, notes)
@@ -135,11 +135,11 @@ def about_in(value: Any) -> About:
 
 
 def turn_name(actor: Sequence[str], operation: str) -> str:
-    """What the names of all calls begin with that a turn leaves; the same when the turn is repeated.
+    """The prefix of the names of all calls that a turn leaves; the same when the turn is repeated.
 
     Args:
-        actor: whose turn it is.
-        operation: its operation id, or what no other turn has.
+        actor: the actor whose turn it is.
+        operation: its operation id, or a text that no other turn has.
     """
     return blake2b("\0".join((*actor, operation)).encode(), digest_size=_TURN_BYTES).hexdigest()
 

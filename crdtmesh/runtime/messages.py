@@ -1,8 +1,8 @@
 """The values that go into a `Runtime` and come out of it.
 
-What passes once per call is a plain tuple or stands in columns; nothing here is built by a constructor on the hot
-path. `Call` and `TurnAnswer` *name* the fields of a tuple: the edge may pass `zip(ids, addresses, actions, ...)`
-straight from a batch's columns, and what comes out are columns that it can hand to protobuf as they are.
+A value that passes once per call is a plain tuple or stands in columns; nothing here is built by a constructor on the
+hot path. `Call` and `TurnAnswer` *name* the fields of a tuple: the edge may pass `zip(ids, addresses, actions, ...)`
+straight from a batch's columns, and the outputs are columns that it can hand to protobuf as they are.
 """
 
 from collections.abc import Sequence
@@ -41,13 +41,13 @@ NOOP_URL: Final = "type.googleapis.com/spawn.Noop"
 """The type URL of Spawn's explicit nothing."""
 
 STATE_VALUE: Final = "type.googleapis.com/crdtmesh.v1.Value"
-"""The type URL of what a read action answers."""
+"""The type URL of a read action's answer."""
 
 STATE_CHANGED: Final = "changed"
 STATE_UNCHANGED: Final = "unchanged"
 STATE_REPEATED: Final = "repeated"
-"""Stand in the place of the type URL in replies to `Runtime.update`; the last one for what was done before under
-the operation id of an agreed value, and in replies to calls for an answer that was too long to be kept."""
+"""Stand in the place of the type URL in replies to `Runtime.update`; the last one for an update that was done before
+under the operation id of an agreed value, and in replies to calls for an answer that was too long to be kept."""
 
 
 STOP: Final = "\x1fstop"
@@ -57,25 +57,25 @@ RESTORE: Final = "\x1frestore"
 """Starts an actor from one of its revisions; a call to where the actor runs, whose payload is the number in digits."""
 
 CALLS: Final = "\x1fcalls"
-"""Asks a node what it alone knows of kept calls."""
+"""Asks a node for the facts that it alone knows of kept calls."""
 
 CONFIRM: Final = "\x1fconfirm"
 """Has the owner of an actor confirm its opaque state under the actor's own ballot; the reply is the state's value."""
 
 COMMANDS: Final = frozenset({STOP, MESSAGE, CONFLICT, CALLS, CONFIRM})
-"""Names of what nodes ask of each other beside calls (`commands`). Not printable, so no action has them."""
+"""Names of the requests that nodes send each other beside calls (`commands`). Not printable, so no action has them."""
 
 
 class CallExtra(NamedTuple):
-    """What few calls carry.
+    """The fields that few calls carry.
 
     Attributes:
         metadata: passed on to the host.
         caller: the actor that calls, if any; passed on to the host.
         hops: pipes and forwards that led to this call.
         scheduled_ms: Unix time from which on it is to be made; 0 for now. Its reply then says that it is kept.
-        by: who asks for that, if no actor does.
-        is_kept: who asks makes it again if its host is lost.
+        by: the caller that asks for the call to be kept, if no actor does.
+        is_kept: the caller makes the call again if its host is lost.
     """
 
     metadata: dict[str, str]
@@ -113,15 +113,15 @@ class CallFailure(NamedTuple):
 
 
 class TurnEffects(NamedTuple):
-    """What a turn did, where that is more than operations.
+    """The effects of a turn, where they are more than operations.
 
     Attributes:
-        operations: what it did to a replicated state.
-        state: what it left as opaque state; None when it left it alone, tags included.
-        workflow: what is to be done next; None for nothing.
+        operations: the turn's operations on a replicated state.
+        state: the opaque state that the turn left; None when it left the state alone, tags included.
+        workflow: the steps to take next; None for none.
         is_checkpoint: the state must be on disk before the reply. It always is, where there is anything to keep.
-        events: what it says that happened, for the history of its actor.
-        beginning: what the oldest events had led to, which are to be cut then.
+        events: the events that the turn emitted, for the history of its actor.
+        beginning: the state that the oldest events had led to; they are to be cut then.
     """
 
     operations: Sequence[Operation] | InvalidOperation = ()
@@ -133,8 +133,8 @@ class TurnEffects(NamedTuple):
 
 
 Operations: TypeAlias = Sequence[Operation] | InvalidOperation | TurnEffects
-"""What a turn did: to its state; or why that can't be read, which refuses the turn in its place among the answers; or
-these and more."""
+"""The operations of a turn on its state; or the reason why they can't be read, which refuses the turn in its place
+among the answers; or these and more."""
 
 
 class TurnAnswer(NamedTuple):
@@ -156,7 +156,7 @@ class TurnFailure(NamedTuple):
     action), INVALID_OPERATION (its mutations can't be read, and it stands behind no other answer of its actor; the
     host is given the whole state again), NO_HOST (the host could not be reached, so it did nothing), INVALID_REQUEST
     (no message to it can carry the call, so it did nothing), or HOST_LOST or TIMEOUT (it was reached and did not
-    answer, so what it did is unknown).
+    answer, so the effect of the turn is unknown).
     """
 
     turn: int
@@ -186,11 +186,11 @@ class StateUpdate(NamedTuple):
 
 
 class TurnColumns:
-    """What one host is to be sent: states first, then turns, item i of every column being the i-th turn.
+    """The batch for one host: states first, then turns, item i of every column being the i-th turn.
 
     Attributes:
         states: updates of copies, in order; before the turns.
-        turns, actors, actions, type_urls, payloads, timeouts_ms: the columns; `timeouts_ms` is what is left.
+        turns, actors, actions, type_urls, payloads, timeouts_ms: the columns; `timeouts_ms` is the time that is left.
         extras: (turn, extra) of the few turns that have one.
         cancelled: turns whose caller no longer waits.
         released: actors whose copy the host may drop; their next turn comes with a whole state.
@@ -223,7 +223,7 @@ class TurnColumns:
 
 
 class ReplyColumns:
-    """What one caller is to be sent: item i of the columns is the i-th reply; failures stand apart."""
+    """The replies for one caller: item i of the columns is the i-th reply; failures stand apart."""
 
     __slots__ = ("failures", "ids", "payloads", "type_urls")
 
@@ -235,7 +235,7 @@ class ReplyColumns:
 
 
 class ChannelMessage(NamedTuple):
-    """What an actor has published: the parts of an Any that nobody here reads."""
+    """A message that an actor has published: the parts of an Any that nobody here reads."""
 
     type_url: str
     payload: bytes
@@ -251,7 +251,7 @@ class ToPeer(NamedTuple):
 
 
 class Outgoing(NamedTuple):
-    """What is to be sent, emptied by taking it. The columns are the receiver's to keep."""
+    """The output to send, emptied by taking it. The columns are the receiver's to keep."""
 
     hosts: list[tuple[HostId, TurnColumns]]
     callers: list[tuple[CallerId, ReplyColumns]]
@@ -261,14 +261,14 @@ class Outgoing(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ActorOffer:
-    """What a node says of an actor that it has a host for.
+    """A node's offer of an actor that it has a host for.
 
     Attributes:
         address: the actor; instances of a template are not listed.
         state_type: full name of its state's type, or empty.
         actions: names of its actions, sorted.
         kind: NAMED or UNNAMED.
-        state: what kind of state it has, which decides where it runs.
+        state: the kind of its state, which decides where it runs.
         is_available: see `placement.where`.
         channels: topics that it listens to.
     """

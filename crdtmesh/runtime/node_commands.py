@@ -38,12 +38,12 @@ from crdtmesh.runtime.schedule.call_commands import CallCommands
 from crdtmesh.runtime.schedule.scheduler import Scheduler
 from crdtmesh.runtime.turns.replies import Replies
 
-# What another node says of a conflict; its own words are far shorter.
+# The limit on another node's text about a conflict; a node's own words are far shorter.
 CONFLICT_CHARS_MAX: Final = 1_000
 
 
 class Commands:
-    """Gives commands to other nodes, and does what they ask."""
+    """Gives commands to other nodes, and carries out theirs."""
 
     def __init__(  # noqa: PLR0913 - the parts, by name
         self,
@@ -75,7 +75,7 @@ class Commands:
         }
 
     def take(self, turn: Turn, now_ns: int) -> None:
-        """Does what a node asks, this one or another."""
+        """Carries out the command of a node, this one or another."""
         self._take[turn.call[2]](turn, turn.call[1], now_ns)
 
     # --- stopping

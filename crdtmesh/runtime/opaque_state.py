@@ -4,7 +4,7 @@ It is kept as the value of a register whose concurrent values stay until a write
 They come about only when two nodes ran the actor at once: while their views of the members differed, or in a split. The
 value with the greatest stamp (`state_history`), then with the greatest hybrid time, is the state. The others are
 *losers*, which the next write supersedes. Before it does, they are put aside under the same key, in a map from their
-hybrid time to what they were, for people to look at.
+hybrid time to their values, for people to look at.
 
     register    [type_url, data, {tag: text, "crdtmesh.stamps": bytes, "crdtmesh.operations": bytes,
                  "crdtmesh.calls": [[due, name, call]], "crdtmesh.events": bytes,
@@ -71,7 +71,7 @@ class OpaqueState(NamedTuple):
     tags: Mapping[str, str] = MappingProxyType({})
 
     def followed_by(self, later: "OpaqueState") -> "OpaqueState":
-        """What holds after an answer: a state that it leaves out stays, its tags always replace."""
+        """The state and tags after an answer: a state that the answer leaves out stays, its tags always replace."""
         return later if later.type_url else later._replace(type_url=self.type_url, data=self.data)
 
 
@@ -161,9 +161,9 @@ def undecided(store: RegisterStore) -> list[OpaqueState]:
 
 
 def given_way(store: RegisterStore) -> list[tuple[str, Any]]:
-    """What a node had agreed on alone, and lost against the others: (stamp, value as it is kept), the latest first.
+    """The values that a node agreed on alone, and that lost against the others: (stamp, kept value), latest first.
 
-    What was over at some time is no loss.
+    A value that was over at some time is no loss.
     """
     if len(store) < 2 or not history_in(store).stamps:
         return []

@@ -1,4 +1,4 @@
-"""The settings of a runtime: every bound on what callers, hosts and peers may make it hold."""
+"""The settings of a runtime: every bound on the load that callers, hosts and peers may make it hold."""
 
 from dataclasses import dataclass, fields
 from typing import Final
@@ -15,7 +15,7 @@ class RuntimeOptions:
     Attributes:
         mailbox_max: calls that may wait for one actor; the next is refused. Small: bursts are refused. Large: a slow
             actor lets callers time out instead of telling them.
-        unheard_max: the same for effects and messages. Nobody can be told to call later, so what is refused is lost.
+        unheard_max: the same for effects and messages. Nobody can be told to call later, so a refused one is lost.
             Unless they are kept they are handed out one at a time, about a thousand in a second; each costs 600 bytes
             and its payload.
         window_max: turns of one actor handed to its host before the first is answered. Small: a round trip to the host
@@ -25,7 +25,7 @@ class RuntimeOptions:
         calls_max: calls of all callers without a reply. One costs about 600 bytes and its payload: 40 MB and payloads.
         peer_calls_max: calls sent to one peer without a reply.
         timeout_default_ms: deadline of a call that names none; Spawn's is a minute.
-        timeout_max_ms: longest deadline; what is longer is cut to it.
+        timeout_max_ms: longest deadline; a longer one is cut to it.
         timeout_unheard_ms: how long a turn may take whose caller does not wait, from its beginning on.
         overdue_max_ms: how long after its deadline a turn may go on at its host. Then it is given up, and its actor
             begins anew. Small: work that its caller no longer waits for is thrown away. Large: a handler that can't be
@@ -33,9 +33,9 @@ class RuntimeOptions:
         definitions_max: actors that this node may know from its own hosts.
         activations_max: actors in memory at once. Beyond, the ones that were idle for longest are put out before their
             time; when none is idle a call to a further one is refused. An idle one costs about a kilobyte here
-            and what its host keeps of it, so a quarter of a million is a quarter of a gigabyte.
+            and its share of its host's memory, so a quarter of a million is a quarter of a gigabyte.
         awaits_host: a host of this node's own is being started, so calls of actors that nobody knows wait for it.
-        type_rules: (pattern of actors, name of a data type): what their state is, see `type_rules`.
+        type_rules: (pattern of actors, name of a data type): the type of their state, see `type_rules`.
     """
 
     mailbox_max: int = 1_024

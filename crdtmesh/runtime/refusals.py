@@ -1,7 +1,7 @@
 """Refusals: failures that an action means, with a reason and values for programs.
 
-Between nodes a failure is one text. What programs read stands behind the words, after a separator that no people write:
-so it passes through nodes of earlier versions, which know nothing of it. The edges take the two apart.
+Between nodes a failure is one text. The part that programs read stands behind the words, after a separator that no
+people write: so it passes through nodes of earlier versions, which know nothing of it. The edges take the two apart.
 """
 
 import json

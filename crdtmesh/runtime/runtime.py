@@ -52,11 +52,11 @@ class Runtime:
         placement: where actors run, as this node sees it.
         replica: the replicated state; the runtime updates it, reads it and asks it for barriers, its driver does the
             rest.
-        encode_state: `(type name, plain value) -> bytes` of a `crdtmesh.v1.Value`, for what the node answers itself.
+        encode_state: `(type name, plain value) -> bytes` of a `crdtmesh.v1.Value`, for the node's own answers.
 
     Attributes:
         given_up, crons: calls for later that nobody makes any more, and those that come again at set times.
-        calls: what operators do with kept calls.
+        calls: the commands of operators for kept calls.
         jobs: calls whose answers are kept.
         instances: the actor that an address means, and the template of one.
     """
@@ -145,7 +145,7 @@ class Runtime:
 
         Args:
             host: the edge's number of it.
-            definitions: what it offers.
+            definitions: the actors that the host offers.
             keeps_state: whether it keeps copies of states; said at its first connection.
             is_reader: it is a program that reads messages, and never the host that this node has started.
 
@@ -208,7 +208,7 @@ class Runtime:
             self._kernel.emit(OffersChanged())
 
     def host_lost(self, host: HostId) -> None:
-        """The host's stream has ended: what it had is `host_lost`, what waited for it is placed again."""
+        """The host's stream has ended: the calls that it had are `host_lost`, those that waited are placed again."""
         if (record := self._hosts.lose(host)) is None:
             return
         self._channels.names_changed()
@@ -222,7 +222,7 @@ class Runtime:
         self.instances.spawn(instances, wall_ms=self._kernel.wall_ms)
 
     def forget(self, actor: ActorAddress) -> bool:
-        """Forgets that an instance was spawned, and what an actor listens to; its state is an entry, and stays.
+        """Forgets that an instance was spawned, and an actor's subscriptions; its state is an entry, and stays.
 
         Activations without calls end with it, and so do its timers.
 
@@ -265,7 +265,7 @@ class Runtime:
         self._commands.restore(self._replies.caller(caller), call_id, actor, revision, now_ns=self._kernel.now_ns)
 
     def subscribe(self, subscriber: CallerId, topic: Topic) -> None:
-        """A client listens to a channel; what is published there comes out of `take_outgoing` as messages.
+        """A client listens to a channel; the messages that are published there come out of `take_outgoing`.
 
         Raises:
             RuntimeRefusal: the name can't be a topic's, there are too many subscribers, or this node shuts down;
@@ -291,9 +291,9 @@ class Runtime:
         """Publishes a message of a client; the reply is that it was sent or, of a kept one, that it is on disk.
 
         Args:
-            caller: who waits.
-            call_id: the caller's number for it.
-            operation_id: names it, so that it can be sent again; empty for none.
+            caller: the caller that waits for the reply.
+            call_id: the caller's number for the call.
+            operation_id: names the message, so that it can be sent again; empty for none.
         """
         call = (call_id, ActorAddress(system, ""), "", "", b"", 0, None)
         turn = self._router.admit(self._replies.caller(caller), call, now_ns=self._kernel.now_ns)
@@ -317,7 +317,7 @@ class Runtime:
         )
 
     def end_subscription(self, subscription: ActorAddress, topic: str) -> bool:
-        """Ends a named subscription, and drops what waits for it; whether there was one.
+        """Ends a named subscription, and drops the messages that wait for it; whether there was one.
 
         Raises:
             ReplicationError: the node is read-only.
@@ -327,7 +327,7 @@ class Runtime:
         return is_found
 
     def cancel(self, caller: CallerId, ids: Iterable[int]) -> None:
-        """The caller no longer waits for these: they get no reply, and what was not dispatched is dropped."""
+        """The caller no longer waits for these calls: they get no reply, and those not dispatched are dropped."""
         if (record := self._replies.known(caller)) is not None:
             self._router.cancel(record, ids)
 
@@ -361,9 +361,9 @@ class Runtime:
         self._routes.up(peer)
 
     def peer_down(self, peer: str) -> None:
-        """The link to this node is down: what was sent is `peer_lost`, what was not is placed again.
+        """The link to this node is down: calls that were sent are `peer_lost`, the others are placed again.
 
-        What came from there is cancelled, but for calls that nobody waits for: they were accepted.
+        Calls that came from there are cancelled, but for those that nobody waits for: they were accepted.
         """
         caller, unsent = self._routes.down(peer)
         if caller is not None:
@@ -373,7 +373,7 @@ class Runtime:
         self._router.place_again(unsent, now_ns=self._kernel.now_ns)
 
     def peer_message(self, peer: str, payload: bytes) -> None:
-        """A message of the INVOKE channel. Never raises for what it holds."""
+        """A message of the INVOKE channel. Never raises for its content."""
         try:
             message = decode(payload)
         except Malformed as error:
@@ -396,7 +396,7 @@ class Runtime:
         topics: Mapping[str, Sequence[Topic]] = MappingProxyType({}),
         read_only: Collection[str] = (),
     ) -> None:
-        """What the *other* live nodes offer, and listen to, by name, and whose disk failed; replaces what was known."""
+        """Replaces the offers and topics of the *other* live nodes, by name, and the nodes whose disk failed."""
         self._subscribers.remote_offers_changed(topics)
         self._remote_offers.replace(offers)
         self._remote_offers.read_only = read_only
@@ -416,7 +416,7 @@ class Runtime:
     # --- the replica's events
 
     def state_changed(self, key: EntryKey, touched: Touched, version: int) -> None:
-        """`Changed` of the replica, whoever changed it. Give it on before other inputs."""
+        """`Changed` of the replica, for a change of any origin. Give the event on before other inputs."""
         if key.system == MESH_SYSTEM:
             self.jobs.changed(key)
         if SEPARATOR in key.key and self._scheduler.beside_changed(key, touched):
@@ -442,7 +442,7 @@ class Runtime:
             self._lifecycle.put_out_idle(address)
 
     def answered(self, event: TicketEvent) -> None:
-        """What became of a ticket of the replica; tickets of others are ignored."""
+        """The outcome of a ticket of the replica; tickets of others are ignored."""
         ticket, now_ns, followers = event.ticket, self._kernel.now_ns, self._scheduler.followers
         if isinstance(event, ReadAt):
             self._loaded(ticket, None, event.ballot)
@@ -552,7 +552,7 @@ class Runtime:
         self.jobs.settle()
 
     def tick(self, *, now_ns: int, wall_ms: int) -> None:
-        """Does what is due; a part that has nothing to do is not asked."""
+        """Does the work that is due; a part that has nothing to do is not asked."""
         turns, scheduler = self._turns, self._scheduler
         self.at(now_ns, wall_ms)
         if now_ns >= turns.deadlines.first_ns:

@@ -49,11 +49,11 @@ def stamp(ballot: bytes, number: int) -> bytes:
 
 
 class History(NamedTuple):
-    """What is known of the writes that led to a value.
+    """The record of the writes that led to a value.
 
     Attributes:
         stamps: one after the other; none for a value that was written without a ballot.
-        operations: what was done under an id, the oldest first.
+        operations: the ids under which operations were done, the oldest first.
         until_ms: when the value is over, in milliseconds since 1970; 0 for never.
         calls: that its turns have left, and that were not moved out yet.
         events: of the actor, the latest ones.

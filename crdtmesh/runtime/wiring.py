@@ -37,7 +37,7 @@ class Duties:
 
     Args:
         timers: armed by the parts.
-        parts: by duty, what does it, and when that is wanted next.
+        parts: by duty, the function that does it, and one that says when it is due next.
     """
 
     def __init__(
@@ -47,7 +47,7 @@ class Duties:
         self._parts = parts
 
     def work_off(self, now_ns: int) -> None:
-        """Does all that is due; what is left of a slice has the next turn."""
+        """Does all duties that are due; the work that a slice leaves has the next turn."""
         while (due := self._timers.pop_due(now_ns)) is not None:
             work, following = self._parts[due[0]]
             work(now_ns=now_ns)
@@ -56,7 +56,7 @@ class Duties:
 
 
 class Parts:
-    """What a `Runtime` consists of."""
+    """The parts of a `Runtime`."""
 
     def __init__(self, kernel: Kernel, encode_state: StateEncoder) -> None:
         self.kernel = kernel

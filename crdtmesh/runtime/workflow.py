@@ -1,6 +1,6 @@
 """Workflow values: the effects, the broadcast and the route that a turn's answer asks for.
 
-The wire adapters read them from an answer; `messaging.workflow_runner` does what they say.
+The wire adapters read them from an answer; `messaging.workflow_runner` carries them out.
 """
 
 import enum
@@ -14,8 +14,8 @@ class Invocation(NamedTuple):
     """A call as Spawn's `InvocationRequest` describes it.
 
     Attributes:
-        actor: whom to call.
-        action: what to call.
+        actor: the actor to call.
+        action: the action to call.
         type_url, payload: the parts of an Any; an empty type URL is no payload.
         is_async: nobody waits for the reply.
         caller: the calling actor, if any.
@@ -43,7 +43,7 @@ class Broadcast(NamedTuple):
         action: overrules theirs when it is not empty.
         type_url, payload: the parts of an Any.
         is_kept: it waits for actors that are away, and comes again until they took it.
-        answers: the sender's action that is called with what each of them answered; empty for none.
+        answers: the sender's action that is called with the answer of each listener; empty for none.
     """
 
     channel: str
@@ -55,12 +55,12 @@ class Broadcast(NamedTuple):
 
 
 class RouteKind(enum.Enum):
-    """What the next actor gets."""
+    """The payload that the next actor gets."""
 
     PIPE = enum.auto()
-    """What this one answered."""
+    """The answer of this actor."""
     FORWARD = enum.auto()
-    """What this one was asked."""
+    """The payload that this actor was called with."""
 
 
 class Route(NamedTuple):

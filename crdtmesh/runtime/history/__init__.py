@@ -1,1 +1,1 @@
-"""What an actor did: its events, in one order, each with a place that no other event has."""
+"""The history of an actor: its events, in one order, each with a place that no other event has."""

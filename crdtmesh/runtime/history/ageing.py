@@ -2,7 +2,7 @@
 
 An actor that writes looks after its own events (`moving`). For all others the node that owns them looks at their
 states, a few at a time, and has those written again that have events which are over: by an update that changes nothing,
-as anybody could make it. What is over is folded, cut and removed by that as by any other write.
+as anybody could make it. Events that are over are folded, cut and removed by that update as by any other write.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -83,7 +83,7 @@ class Ageing:
             self._rest(key)
 
     def _belongings(self, key: EntryKey) -> Sequence[EntryKey]:
-        """What is kept of a history beside an entry that has expired."""
+        """The entries of a history that are kept beside an entry that has expired."""
         return entries_of(self._kernel.replica, key) if key.type_name == OPAQUE_TYPE else ()
 
     def _rest(self, key: EntryKey) -> None:

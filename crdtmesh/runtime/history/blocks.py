@@ -2,10 +2,10 @@
 
     LIFE          the parts of the block that is not full yet: {number of the part: events, compressed}
     LIFE.NUMBER   a full block, compressed
-    LIFE@         what the events up to a place had led to, which were cut: {place: the parts of an Any}
+    LIFE@         the state that the cut events up to a place had led to: {place: the parts of an Any}
 
-A part, and a block, has fixed places, and holds only what a majority has confirmed. So whoever writes one writes the
-same as anybody else, and needs no ballot for it.
+A part, and a block, has fixed places, and holds only events that a majority has confirmed. So a node that writes one
+writes the same as any other node, and needs no ballot for it.
 
 Full blocks take 12 bytes for an event of 138 characters of JSON: their columns are compressed one after the other.
 Events that are rewritten for each further one, or kept in a block for each part, would cost ten times as much.
@@ -37,12 +37,12 @@ PARTS: Final = BLOCK // PART
 CLEARED_MAX: Final = 32
 
 EVENTS_MARK: Final = f"{SEPARATOR}events{SEPARATOR}"
-"""Between the key of a state and the name of what is kept of its events."""
+"""Between the key of a state and the name of an entry that keeps its events."""
 
 OPEN_TYPE: Final = "LWWMap"
 BLOCK_TYPE: Final = "FWWRegister"
 
-# What a block holds at most when it is unpacked: events are bounded by the state that carries them.
+# The greatest size of a block when it is unpacked: events are bounded by the state that carries them.
 _UNPACKED_BYTES_MAX: Final = 64 * 1024 * 1024
 
 
@@ -69,7 +69,7 @@ def beginnings_key(state: EntryKey, life: int) -> EntryKey:
 
 
 def packed(encoded: bytes) -> bytes:
-    """The events of a block, compressed: the columns one after the other. Nothing of what can't be read."""
+    """The events of a block, compressed: the columns one after the other. Empty if the events can't be read."""
     try:
         return zlib.compress(values.encode(columns_of(encoded)))
     except CodecError:
@@ -77,7 +77,7 @@ def packed(encoded: bytes) -> bytes:
 
 
 def unpacked(kept: object, last: int = BLOCK, most: int = BLOCK) -> list[Event]:
-    """The events of a block, or the first ones of its last ones; none of what can't be read."""
+    """The events of a block, or the first ones of its last ones; no events from data that can't be read."""
     if not isinstance(kept, bytes):
         return []
     try:
@@ -92,7 +92,7 @@ def unpacked(kept: object, last: int = BLOCK, most: int = BLOCK) -> list[Event]:
 
 
 def numbered(entry: EntryView | None) -> dict[int, PlainValue]:
-    """What a map of ours has: the parts of the open block by number, or beginnings by place."""
+    """The items of a history's map: the parts of the open block by number, or beginnings by place."""
     held = None if entry is None else entry.value()
     return {int(name): kept for name, kept in held.items() if name.isdecimal()} if isinstance(held, Mapping) else {}
 
@@ -143,7 +143,7 @@ def keeping(state: EntryKey, tail: Tail, entry: EntryView | None, parts: Sequenc
 
 
 def clearing(replica: Replica, state: EntryKey, life: int, begin: int) -> list[Part]:
-    """The changes that remove what lies before a history's beginning, some of it at a time; none when all is gone."""
+    """The changes that remove the data before a history's beginning, some at a time; none when all is gone."""
     changes: list[Part] = []
     over = [place for place in numbered(replica.read(beginnings_key(state, life))) if place < begin]
     cut = [number for number in numbered(replica.read(open_key(state, life))) if (number + 1) * PART <= begin]

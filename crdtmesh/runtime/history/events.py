@@ -1,4 +1,4 @@
-"""Events: what a turn did, as it is kept, and as readers get it."""
+"""Events: the records of turns, as they are kept, and as readers get them."""
 
 from typing import Final, NamedTuple, cast
 
@@ -11,9 +11,9 @@ class Event(NamedTuple):
 
     Attributes:
         at_ms: when its turn ended, in Unix milliseconds, by the clock of the node that ran it.
-        caller: who called: an actor, a user, or the node that passed the call on; empty for the node itself.
+        caller: the call's origin: an actor, a user, or the node that passed the call on; empty for the node itself.
         action: that ran.
-        name: what kind of event the action left; empty where the call itself is kept.
+        name: the kind of event that the action left; empty where the call itself is kept.
         type_url, payload: the event, or the argument of the call: the parts of an Any that nobody here reads.
     """
 

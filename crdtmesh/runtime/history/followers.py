@@ -1,8 +1,9 @@
 """Followers: tells actors the events of those that they follow, each source in its order, each event once.
 
-Whatever changes a source makes it due (`schedule.scheduled_calls`). Then the node that owns a follower looks up to
+Any change of a source makes it due (`schedule.scheduled_calls`). Then the node that owns a follower looks up to
 which place the follower's state has the events of this source, and calls it with those behind that place, one after the
-other. The follower's turn writes the new place with what it leaves (`places`), so nothing else has to be remembered:
+other. The follower's turn writes the new place with the state that it leaves (`places`), so nothing else has to be
+remembered:
 
 - An event that is told twice, since two nodes took themselves for the owner, say, is left out.
 - One whose predecessor failed is refused. Both are told again later, for as long as it takes.
@@ -96,7 +97,7 @@ class _Batch:
 
 
 class _Lane:
-    """What is under way to one follower.
+    """The events that are under way to one follower.
 
     Attributes:
         batches: by source.
@@ -123,7 +124,7 @@ class Followers:
         arm: is told that something may be due earlier.
 
     Attributes:
-        followings: who follows whom.
+        followings: which actor follows which source.
         problems: why a follower does not get on with a source.
     """
 
@@ -145,7 +146,7 @@ class Followers:
         self._arm = arm
         self._lanes: dict[ActorAddress, _Lane] = {}
         self._abreast_max = min(ABREAST_MAX, kernel.options.mailbox_max)
-        # What is done when a majority has answered, or has not.
+        # The callbacks to run when a majority has answered, or has not.
         self._asked: dict[Hashable, Callable[[bool], None]] = {}
         self._last = 0
         # By source, the history and the place up to which a follower wants nothing more.
@@ -212,7 +213,7 @@ class Followers:
         found = events_after(self._replica, task.source, after, most=ABREAST_MAX)
         wanted = [each for each in found.events if task.following.follow.action_for(each[1].action)]
         if found.events and not wanted:
-            # What is not settled may become another event yet, so it is looked at again.
+            # An event that is not settled may become another one yet, so it is looked at again.
             self._passed[task] = life, min(found.events[-1][0], max(found.settled, after))
             if self._passed[task][1] > after and found.events[-1][0] < found.last:
                 self._schedules.note(0, task.source)

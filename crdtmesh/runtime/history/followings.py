@@ -1,7 +1,8 @@
-"""Followings: which actors follow whom, and since when.
+"""Followings: which actors follow which sources, and since when.
 
-Decides which sources a follower lacks something of when this node becomes its owner: all that are there. Who does not
-begin with the start begins with the time at which some node first owned it. That is kept beside its state.
+Decides which sources a follower lacks something of when this node becomes its owner: all that are there. A follower
+that does not begin with the start begins with the time at which some node first owned it. That time is kept beside its
+state.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -21,13 +22,13 @@ from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.schedule.scheduled_calls import Schedules
 
 FOLLOWS_MARK: Final = f"{SEPARATOR}follows{SEPARATOR}"
-"""Between the key of a follower's state and the name of what it follows: since when, in Unix milliseconds."""
+"""Between the key of a follower's state and the name of a source that it follows: since when, in Unix milliseconds."""
 
 _SINCE_TYPE: Final = "FWWRegister"
 
 
 class Following(NamedTuple):
-    """An actor, and whom one of its actions follows."""
+    """An actor, and the source that one of its actions follows."""
 
     actor: ActorAddress
     follow: Follow
@@ -56,10 +57,10 @@ def is_followed(key: EntryKey) -> bool:
 
 
 class Followings:
-    """What hosts of this node declare.
+    """The followings that hosts of this node declare.
 
     Args of the constructor:
-        schedules: is told what is due.
+        schedules: is told which sources are due.
         owns: whether an actor is this node's to call.
     """
 
@@ -77,7 +78,7 @@ class Followings:
         return (each for every in self._declared.values() for each in every)
 
     def of(self, source: EntryKey) -> Sequence[Following]:
-        """Who follows the actor with this state."""
+        """The followings whose source is the actor with this state."""
         return self._by_source.get((source.system, source.key.partition(INSTANCE_SEPARATOR)[0]), ())
 
     def declare(self, definition: ActorDefinition) -> None:
@@ -92,14 +93,14 @@ class Followings:
             self._by_source.setdefault((following.actor.system, following.follow.source), []).append(following)
 
     def owners_changed(self) -> None:
-        """Followers may be this node's to call now: what they have missed is due."""
+        """Followers may be this node's to call now: the events that they have missed are due."""
         for following in self:
             if self.owns(following) and following not in self._owned:
                 self._owned.add(following)
                 self._schedules.note(0, following.since)
 
     def owns(self, following: Following) -> bool:
-        """Whether this node tells a follower what happens; whoever does so next looks at all sources."""
+        """Whether this node tells a follower its events; the node that does so next looks at all sources."""
         if self._kernel.keeps_work and self._has_host(following.actor):
             return True
         self._owned.discard(following)

@@ -1,14 +1,14 @@
 """Moving: takes events out of the value that brought them, into the entries beside it (`blocks`).
 
 1. An event is written with the value that its turn leaves (`inside`).
-2. Only what a majority has confirmed is moved out (`confirmed`):
+2. Only events that a majority has confirmed are moved out (`confirmed`):
 
        A writes event 7 behind a cut, and puts it beside its state. B goes on without A, and has another event 7.
 
 3. It leaves the value in the same event that puts it beside (`together`). So no node has one without the other.
 
-No write is made for this alone: some later one takes full parts along. What is moved out twice is the same, since parts
-have fixed places.
+No write is made for this alone: some later one takes full parts along. A part that is moved out twice is the same,
+since parts have fixed places.
 
 A history is cut likewise: the write that begins it later puts the state beside that the oldest events had led to. They
 are removed once a majority has that write, as another activation may go on without it.
@@ -39,7 +39,7 @@ class Moving:
 
     Attributes:
         confirmed: events up to this place are in a value that a majority has confirmed.
-        latest: what the latest write of the state shows.
+        latest: the places that the latest write of the state shows.
         beginning: that the next write puts beside the state.
         cut: the history is to begin behind this place.
         begun: it does so at a majority.
@@ -58,7 +58,7 @@ class Moving:
         self._cleared = 0
 
     def step(self, replica: Replica, state: EntryKey, tail: Tail) -> tuple[Tail, list[Part]]:
-        """What the next write of a state holds of its events, and what it changes beside it.
+        """The tail of events that the next write of a state holds, and that write's changes beside the state.
 
         Complexity: O(1) for most writes; one in PART moves a part, and one in BLOCK packs a block, in a millisecond.
         """
@@ -106,7 +106,7 @@ class Moving:
 
 
 class Shown(NamedTuple):
-    """What is known of events once a majority has confirmed a write.
+    """The places of events that are known once a majority has confirmed a write.
 
     Attributes:
         moving: of the activation that wrote.

@@ -1,6 +1,6 @@
-"""Places: up to where a follower has the events of each source. They are part of what its turns leave.
+"""Places: up to where a follower has the events of each source. They are part of the state that its turns leave.
 
-So whatever becomes of a turn, its state and its places fit together: an event that is told again is left out, and one
+So however a turn ends, its state and its places fit together: an event that is told again is left out, and one
 that comes too early is refused. Kept by a write of their own they would not:
 
     The turn of event 7 writes the state, and its node stops before it notes the place. 7 is told again.
@@ -10,12 +10,13 @@ Of events the place of the last one is enough, for ever.
 
 A follower may have a million sources. The places that were noted last ride in the value of its state, the others lie
 beside it, an entry for each source. They are moved there as events are (`moving`), and for the same reason in two
-steps: a later write copies what a majority has confirmed, and the next one after that is confirmed leaves it out.
+steps: a later write copies the places that a majority has confirmed, and the next one after the copy is confirmed
+leaves them out.
 
     LIFE.SOURCE.LIFE   the place; the lives of the follower's places and of the source's history in hexadecimal
 
-So what lies beside the state is at a majority, and may be missing at the node that goes on with the follower. That node
-asks a majority for it, under its own ballot, before it tells an event of such a source.
+So a place that lies beside the state is at a majority, and may be missing at the node that goes on with the follower.
+That node asks a majority for it, under its own ballot, before it tells an event of such a source.
 """
 
 from collections.abc import Iterator, Sequence
@@ -29,7 +30,7 @@ from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.replication.update import Part
 
 INSIDE_MAX: Final = 64
-"""Places in a value: 2 kB. Who follows no more sources never moves one."""
+"""Places in a value: 2 kB. A follower with no more sources never moves one."""
 
 MOVED_AT_ONCE: Final = 32
 """So many go with one write. After as many further ones a copy of which nobody has heard is made again."""
@@ -138,7 +139,7 @@ class MovingPlaces:
     Attributes:
         confirmed: notes up to this one are in a value that a majority has confirmed.
         kept: notes up to this one are beside the state at a majority.
-        latest: what the latest write of the state shows.
+        latest: the notes that the latest write of the state shows.
     """
 
     __slots__ = ("_copied", "_tried", "confirmed", "kept", "latest")
@@ -148,7 +149,7 @@ class MovingPlaces:
         self.latest = ShownPlaces(self, 0, 0)
 
     def step(self, state: EntryKey, places: bytes) -> tuple[bytes, Sequence[Part]]:
-        """What the next write of a state holds of its places, and what it changes beside it."""
+        """The places that the next write of a state holds, and that write's changes beside the state."""
         (last,) = [number for *_, number in _NOTE.iter_unpack(places[-_NOTE.size :])]
         parts: list[Part] = []
         copied = 0
@@ -179,7 +180,7 @@ class MovingPlaces:
 
 
 class ShownPlaces(NamedTuple):
-    """What is known of places once a majority has confirmed a write.
+    """The notes of places that are known once a majority has confirmed a write.
 
     Attributes:
         moving: of the activation that wrote.

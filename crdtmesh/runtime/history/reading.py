@@ -5,12 +5,13 @@
         for place, event in page:
             ...
 
-What a node reads so is its own copy. Events up to `settled` are the same on all nodes and for ever. Those behind it are
-in the value of the state alone: they count once a majority has confirmed that value (`Engine.confirm`, under the ballot
-that it shows). A follower that takes them before that may see another event at the same place later.
+Read this way, events come from the node's own copy. Events up to `settled` are the same on all nodes and for ever.
+Those behind it are in the value of the state alone: they count once a majority has confirmed that value
+(`Engine.confirm`, under the ballot that it shows). A follower that takes them before that may see another event at the
+same place later.
 
 A part that another node has moved may arrive behind the value that lacks it. Then the page ends before the gap, and
-`is_behind` says so: the rest can be read after the next change of the state, or of what is kept beside it.
+`is_behind` says so: the rest can be read after the next change of the state, or of the entries kept beside it.
 """
 
 from typing import NamedTuple
@@ -55,7 +56,7 @@ class Page(NamedTuple):
 
 
 def tail_in(replica: Replica, state: EntryKey) -> Tail:
-    """What the value of a state says of its history; NO_EVENTS where there is none."""
+    """The tail of the history in the value of a state; NO_EVENTS where there is none."""
     entry = replica.written(state)
     store: RegisterStore | None = None if entry is None else entry.store
     return NO_EVENTS if store is None else opaque.history_in(store).events

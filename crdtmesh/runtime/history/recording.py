@@ -1,7 +1,7 @@
-"""Recording: makes events of what turns did, for actors that are declared with a history.
+"""Recording: makes events of turns, for actors that are declared with a history.
 
-An action may say itself what happened (`ctx.emit`). Where it does not, its call is an event if it changed the state: so
-a history says who changed what, and when.
+An action may emit its own events (`ctx.emit`). Where it does not, its call is an event if it changed the state: so
+a history says which caller made which change, and when.
 """
 
 from collections.abc import Sequence
@@ -20,7 +20,7 @@ UPDATED: Final = "crdtmesh.update"
 """In the place of an action: somebody has changed the state of the actor beside it, by `State.Update` say."""
 
 EVENT_BYTES_MAX: Final = 32 * 1024
-"""Of what one event says. The latest ones are in each write of the state: some 80 of them in the worst case."""
+"""Of the payload of one event. The latest events are in each write of the state: some 80 of them in the worst case."""
 
 UNKEPT: Final = (
     "keeps a history, which older nodes would lose: update those that crdtmesh status names; nothing was changed"
@@ -29,7 +29,7 @@ UNKEPT: Final = (
 
 
 class Emitted(NamedTuple):
-    """What an action says that happened: its kind, and the parts of an Any that nobody here reads."""
+    """An event that an action emits: its kind, and the parts of an Any that nobody here reads."""
 
     name: str
     type_url: str

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from crdtmesh.runtime.history.events import Event, decoded
 
 PART: Final = 16
-"""Places of one part. Each write of the state carries the events that were not moved out yet, half a part and what is
+"""Places of one part. Each write of the state carries the events that were not moved out yet, half a part and those
 on its way to a majority: with 4 there would be more writes of further entries, with 64 each write took 2 kB more."""
 
 _HEAD: Final = Struct(">QQQ")
@@ -21,14 +21,14 @@ _LENGTH: Final = Struct(">I")
 
 
 class Tail(NamedTuple):
-    """What a value says of its actor's history.
+    """The end of an actor's history, as a value holds it.
 
     Attributes:
         life: names the history: one that begins anew, after its actor was deleted, has a greater number.
         begin: events up to this place were cut; 0 for none.
         last: the place of the latest event; the first one has place 1.
         parts: the latest events, encoded.
-        latest: the latest event, if it is known. Most are like the one before them, and say only what they have of
+        latest: the latest event, if it is known. Most are like the one before them, and say only the fields that are
             their own: each write of the state carries a third of the bytes along.
     """
 

@@ -1,4 +1,4 @@
-"""Book of jobs: reads and writes their records, and counts the open ones by who keeps them."""
+"""Book of jobs: reads and writes their records, and counts the open ones by keeper."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -17,7 +17,7 @@ Kind: TypeAlias = tuple[ActorAddress, str]
 """Jobs that share a limit: the actor and the action."""
 
 TTL_MS_DEFAULT: Final = 24 * 3_600_000
-"""An answer is kept for so long, if its job does not say. Who asks for it the next morning gets it."""
+"""An answer is kept for so long, if its job does not say. A caller that asks for it the next morning gets it."""
 
 _CLEAR: Final = (Operation("clear"),)
 
@@ -27,7 +27,7 @@ class JobBook:
 
     Attributes:
         unplaced: those that came to this node first, and that it has neither begun nor handed on.
-        answers_bytes: what the answers take that are kept.
+        answers_bytes: the size of the answers that are kept.
     """
 
     def __init__(self, kernel: Kernel) -> None:
@@ -50,7 +50,7 @@ class JobBook:
         return self._loads[kind, node]
 
     def keeper(self, job: str) -> str:
-        """Who keeps an open job, as was noted last; empty for other jobs."""
+        """The node that keeps an open job, as was noted last; empty for other jobs."""
         return self._open[job][1] if job in self._open else ""
 
     def find(self, job: str) -> Job | None:
@@ -58,7 +58,7 @@ class JobBook:
         return records.find(self._replica, job)
 
     def note(self, job: str) -> Job | None:
-        """The record of a job, or its call, has changed; gives what it says now."""
+        """The record of a job, or its call, has changed; gives the job as it is now."""
         found = self.find(job)
         before = self._open.pop(job, None)
         if before is not None:
@@ -78,8 +78,8 @@ class JobBook:
         """Changes a record; False when this node can't write any more.
 
         Args:
-            told: what is new.
-            lives_on: it may be one that ended before, and was to be forgotten.
+            told: the operations on the record.
+            lives_on: the record may be one that ended before, and was to be forgotten.
         """
         return self._apply(job, Update(records.key_of(job), told, ttl_ms=0 if lives_on else None))
 

@@ -1,4 +1,4 @@
-"""Followers: those who wait until something is new of a job. Each asks by a call that the node answers itself."""
+"""Followers: callers that wait until something is new of a job. Each asks by a call that the node answers itself."""
 
 from typing import Final
 

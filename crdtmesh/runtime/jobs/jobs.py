@@ -1,15 +1,15 @@
 """Jobs: kept calls whose answer is kept, too, and that run for as long as they take.
 
-Who submits a job gets its id at once, and asks any node for its answer. The call is kept, timed and given up as every
-kept call (`schedule`); here stands where a job runs, and when.
+A caller that submits a job gets its id at once, and asks any node for its answer. The call is kept, timed and given up
+as every kept call (`schedule`); here stands where a job runs, and when.
 
 1. Each job has one *keeper*: the node that runs it, or hands it on. The first one is the node that took it.
 2. The keeper gives it to a host of its own, or to the node that keeps the fewest of this kind. `limit` of an action
    bounds how many of its jobs one host has at once; the others wait, the oldest first.
-3. When the keeper has gone, the others know who follows by the hash that places actors. So a job runs twice only where
-   a cut hides a living keeper, or a node was lost with it. When they meet again, the later keeper goes on, and the
-   other one's handler is cancelled. A node whose disk has failed counts as gone, and runs none: it could keep no
-   answer, and would not hear who follows it.
+3. When the keeper has gone, the others know the next keeper by the hash that places actors. So a job runs twice only
+   where a cut hides a living keeper, or a node was lost with it. When they meet again, the later keeper goes on, and
+   the other one's handler is cancelled. A node whose disk has failed counts as gone, and runs none: it could keep no
+   answer, and would not hear which keeper follows it.
 4. A job has a place of its own in its host (`Turns.hand_apart`), so other calls of its actor go on beside it, and it
    stays when the actor moves.
 5. A job whose host is lost begins again, under the same id. One with which hosts are lost `LOST_MAX` times is given up,
@@ -58,7 +58,7 @@ TOLD_NS: Final = 1_000_000_000
 TEXT_CHARS_MAX: Final = 256
 
 _AGAIN: Final = frozenset({ErrorCode.NO_HOST, ErrorCode.MAILBOX_FULL, ErrorCode.DRAINING})
-"""The job has done nothing, and not for what it is."""
+"""The job has done nothing, and is not itself the cause of the failure."""
 
 CANCELLED: Final = CallFailure(
     *(0, ErrorCode.HANDLER_ERROR, Outcome.UNKNOWN),
@@ -75,9 +75,9 @@ class _Running:
     Attributes:
         call: as it is kept.
         turn: at the host.
-        run: what its handler told last.
+        run: the progress that its handler told last.
         written_ns: when its record was written.
-        is_written: whether that says all that the handler has told.
+        is_written: whether the record says all that the handler has told.
     """
 
     __slots__ = ("call", "host", "is_written", "run", "turn", "written_ns")
@@ -92,7 +92,7 @@ class _Running:
 
 
 class Jobs:
-    """The jobs that one node keeps, and what it knows of the others."""
+    """The jobs that one node keeps, and its view of the others."""
 
     def __init__(
         self,
@@ -128,7 +128,7 @@ class Jobs:
         scheduler.list.runs_apart = self._is_running
 
     def _is_running(self, key: EntryKey) -> bool:
-        """Whether a host has the job whose call is kept there, on whatever node."""
+        """Whether a host has the job whose call is kept there, on any node."""
         job = self._book.find(records.job_in(key))
         return job is not None and job.run.is_running
 
@@ -193,7 +193,7 @@ class Jobs:
     # --- places
 
     def owners_changed(self) -> None:
-        """Hosts have come, here or elsewhere: there may be room for what waits."""
+        """Hosts have come, here or elsewhere: there may be room for the jobs that wait."""
         for kind in list(self._waiting):
             self._go_on(kind)
 
@@ -281,7 +281,7 @@ class Jobs:
             self._kernel.timers.arm_by(Duty.JOBS, max(self._kernel.now_ns, running.written_ns + TOLD_NS))
 
     def tick(self, *, now_ns: int) -> None:
-        """Writes down what handlers have told."""
+        """Writes down the progress that handlers have told."""
         for job, running in self._running.items():
             if not running.is_written and running.written_ns + TOLD_NS <= now_ns:
                 running.is_written, running.written_ns = True, now_ns
@@ -295,7 +295,7 @@ class Jobs:
     # --- ends
 
     def settle(self) -> None:
-        """Takes what became of the jobs that hosts had."""
+        """Takes the answers and failures of the jobs that hosts had."""
         if self._running and self._kernel.replica.is_read_only:
             self._let_go(list(self._running))
         out, self._caller.out = self._caller.out, None
@@ -369,7 +369,7 @@ class Jobs:
             self._go_on(kind)
 
     def _came(self, job: Job) -> None:
-        """A job was handed on to this node. It is due, whatever the clock here says, and waits for room at most."""
+        """A job was handed on to this node. It is due, regardless of the clock here, and waits for room at most."""
         call = self._schedules.find(job.call_key)
         if call is None or self._router.is_draining or job.run.is_running:
             return
@@ -403,6 +403,6 @@ class Jobs:
 
 
 def _lost(count: int) -> CallFailure:
-    """A job that may be what ends its hosts."""
+    """The failure of a job that may itself end its hosts."""
     words = f"{count} hosts went away while they ran it, so it is not given to another one; their logs may say why"
     return CallFailure(0, ErrorCode.HOST_LOST, Outcome.UNKNOWN, words)

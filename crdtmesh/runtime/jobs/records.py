@@ -1,15 +1,15 @@
 """Record of a job: an entry that says how far it is and how it ended, with the job's call kept beside it.
 
 So the event that ends a job writes its answer and clears its call: a job waits, runs, or has ended, and is never lost
-in between. What stands in the record is for who asks; that the call is still there is what keeps the job going. Readers
+in between. The record is for callers that ask; the call, as long as it is there, keeps the job going. Readers
 of state don't see either.
 
 | key of the map | written by | holds |
 |---|---|---|
-| `job` | who took the job | its actor, its action, when it is due |
+| `job` | the node that took the job | its actor, its action, when it is due |
 | `keeper` | the keeper | the one node that runs it, or hands it on |
-| `run` | the keeper | whether it runs, how often its host was lost with it, and what its handler told |
-| `end` | whoever ends it | its answer, or how it failed |
+| `run` | the keeper | whether it runs, how often its host was lost with it, and its handler's progress |
+| `end` | the node that ends it | its answer, or how it failed |
 """
 
 import enum
@@ -52,7 +52,7 @@ class Run(NamedTuple):
         is_running: a host has it.
         lost_count: how often a host, or its node, went away with it.
         fraction: how much of it is done, from 0 to 1, as its handler told last.
-        text: what it is at.
+        text: the step that it is at.
     """
 
     is_running: bool = False
@@ -62,15 +62,15 @@ class Run(NamedTuple):
 
 
 class Job(NamedTuple):
-    """What is known of a job.
+    """A job, as far as it is known.
 
     Attributes:
         id: its name in the mesh.
-        actor, action: what it calls.
+        actor, action: the target of its call.
         at_ms: when it is due, in Unix milliseconds.
         keeper: the node that runs it, or hands it on.
         run: how far it is.
-        is_open: its call is still kept: it waits or runs, whatever `answer` and `failure` say of an earlier try.
+        is_open: its call is still kept: it waits or runs, even if `answer` or `failure` tells of an earlier try.
         answer: the parts of an Any; None while there is none.
         failure: how it ended in the place of an answer.
         is_dropped: its call was cleared, and nothing says how it ended.
@@ -188,7 +188,7 @@ def _end_in(value: Any) -> tuple[tuple[str, bytes] | None, CallFailure | None]:
 
 
 def notes(*, ttl_ms: int, timeout_ms: int) -> Mapping[str, PlainValue]:
-    """What a job's call says of its end; see `terms_in`."""
+    """The notes of a job's call about the job's end; see `terms_in`."""
     return {"ttl_ms": ttl_ms, "timeout_ms": timeout_ms}
 
 

@@ -95,7 +95,7 @@ class Submissions:
 
 
 def _malformed(job: str, terms: Mapping[str, str]) -> tuple[ErrorCode, str] | None:
-    """What is wrong with the text that came with a job; None for nothing."""
+    """The fault in the text that came with a job; None for none."""
     if not 0 < len(job) <= OPERATION_ID_CHARS_MAX or not job.isprintable():
         words = f"{JOB_METADATA}: an id of 1 to {OPERATION_ID_CHARS_MAX} printable characters expected, got {job!r:.64}"
         return ErrorCode.INVALID_REQUEST, words

@@ -1,4 +1,4 @@
-"""Subscriptions of actors: which actors listen to a topic, on whatever node.
+"""Subscriptions of actors: which actors listen to a topic, on any node.
 
 A named actor listens by its declaration, as long as a live node offers it. An instance of a template listens from its
 first activation on, whether it is active or not: that is written into the system `_mesh`, one add-wins set for each
@@ -22,7 +22,7 @@ from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 
 DEFAULT_ACTION: Final = "receive"
-"""What a message runs where neither it nor the subscription says."""
+"""The action that a message runs where neither the message nor the subscription names one."""
 
 # No name has this character, so these keys are nobody else's.
 _PREFIX: Final = "channel\x1f"

@@ -66,7 +66,7 @@ class Waiting(NamedTuple):
 
     @property
     def key(self) -> EntryKey:
-        """What names it among all kept calls."""
+        """The key of the message among all kept calls."""
         return message_key(self.block, self.message.name)
 
     @property
@@ -76,10 +76,10 @@ class Waiting(NamedTuple):
 
 
 class Backlog(NamedTuple):
-    """What waits for an actor that is away.
+    """The messages that wait for an actor that is away.
 
     Attributes:
-        actor: whom it waits for.
+        actor: the actor that they wait for.
         messages: how many.
         since_ms: when the oldest was published, in Unix milliseconds.
     """
@@ -90,7 +90,7 @@ class Backlog(NamedTuple):
 
 
 class _Queue:
-    """What waits for a group.
+    """The messages that wait for a group.
 
     Attributes:
         blocks: how many messages each has, and their size.
@@ -108,7 +108,7 @@ class _Queue:
         self.count = self.size_bytes = 0
 
     def measure(self, block: EntryKey, elements: Collection[bytes]) -> None:
-        """Takes what a block has now."""
+        """Takes the count and the size of the messages that a block has now."""
         count, size_bytes = self.blocks.pop(block, (0, 0))
         self.count, self.size_bytes = self.count - count, self.size_bytes - size_bytes
         if elements:
@@ -120,7 +120,7 @@ class KeptMessages:
     """All messages that wait for groups, as far as this node knows.
 
     Args:
-        channels: who listens.
+        channels: the actors that listen.
         hosts: of this node; they say which actors listen in order.
     """
 
@@ -148,9 +148,9 @@ class KeptMessages:
         """A message as the calls that a turn leaves, one for each group.
 
         Args:
-            source: who sends it; without a name for a client.
-            turn: what the names of all calls begin with that the turn leaves.
-            state: whose change brings it along.
+            source: the sender of the message; without a name for a client.
+            turn: the prefix of the names of all calls that the turn leaves.
+            state: the state whose change brings the message along.
         """
         shard = self._replica.shard_of(state)
         publisher = source if source.name else None
@@ -230,7 +230,7 @@ class KeptMessages:
                     self._replica.update(oldest, [Operation("clear")], ticket=None, wall_ms=self._kernel.wall_ms)
 
     def backlogs(self, is_offered: Callable[[ActorAddress], bool]) -> list[Backlog]:
-        """What waits for actors that nobody has a host of."""
+        """The messages that wait for actors that nobody has a host of."""
         return [
             Backlog(group.actor, queue.count, time_ms(min(map(began_at, queue.blocks))))
             for group, queue in self._queues.items()
@@ -331,7 +331,7 @@ class KeptMessages:
         return None if group is None else self._queues.get(group)
 
     def put_back(self, key: EntryKey) -> None:
-        """A message that was given out is not for this node now: it waits for whoever has a host of the actor next."""
+        """A message that was given out is not for this node now: it waits for the next host of the actor."""
         block, name = block_of(key)
         queue = self._queue_of(block)
         if queue is not None and queue.out.pop(name, None) is not None:
@@ -344,7 +344,7 @@ class KeptMessages:
         return queue is None or name not in queue.out or queue.out[name] <= min(queue.out.values())
 
     def keys(self, most: int) -> list[tuple[int, EntryKey]]:
-        """The keys of the oldest messages, each with its time. Complexity: O(blocks), and what is read of them."""
+        """The keys of the oldest messages, each with its time. Complexity: O(blocks), and the messages read."""
         found: list[tuple[int, EntryKey]] = []
         blocks = sorted((block for queue in self._queues.values() for block in queue.blocks), key=began_at)
         for block in blocks:

@@ -1,8 +1,8 @@
-"""Blocks of kept messages: the stored form of what waits for a group, which is an actor with all its hosts.
+"""Blocks of kept messages: the stored form of the messages that wait for a group, which is an actor with all its hosts.
 
 A message for later is a kept call (`runtime.kept_calls`) of each listening action. An entry for each would cost every
-node 1.5 kB. So what one node has for one group lies in blocks, entries of up to `MESSAGES_MAX` messages, each for some
-350 bytes beside its payload:
+node 1.5 kB. So the messages that one node has for one group lie in blocks, entries of up to `MESSAGES_MAX` messages,
+each for some 350 bytes beside its payload:
 
     name        ANCHOR calls TIME parent actor action       hidden from readers, as all that is kept beside states
     ORSet       [place, id, type URL, payload, publisher, action for answers], ...
@@ -10,7 +10,7 @@ node 1.5 kB. So what one node has for one group lies in blocks, entries of up to
 Two rules keep a message from being lost, or coming again, when both sides of a cut work on it; `simulations.planted`
 has the histories without them:
 
-1. *untouched*: a message is written once, and then only removed. How often it was tried is known to whoever tries it.
+1. *untouched*: a message is written once, and then only removed. The node that tries it knows how often it was tried.
 2. *parts*: each group has a message of its own, and removes that alone.
 
 An event changes one shard, so the block lies in that of the state whose turn left the message: the anchor is a name
@@ -42,14 +42,14 @@ _OPEN_MAX: Final = 4_096
 
 
 class Group(NamedTuple):
-    """Who gets a message once: an actor, wherever its hosts are, and the action that takes it."""
+    """The recipient that gets a message once: an actor, wherever its hosts are, and the action that takes it."""
 
     actor: ActorAddress
     action: str
 
 
 class Message(NamedTuple):
-    """What waits for a group.
+    """A message that waits for a group.
 
     Attributes:
         place: its time, and its place among those of one millisecond.
@@ -68,7 +68,7 @@ class Message(NamedTuple):
 
     @property
     def metadata(self) -> dict[str, str]:
-        """What its call carries."""
+        """The metadata that the message's call carries."""
         return {OPERATION_METADATA: self.name.hex()}
 
     def to_plain(self) -> PlainValue:
@@ -124,7 +124,7 @@ def began_at(block: EntryKey) -> int:
 
 
 def message_key(block: EntryKey, name: bytes) -> EntryKey:
-    """What names one message among all kept calls."""
+    """The key of one message among all kept calls."""
     return block._replace(key=f"{block.key}{_SEPARATOR}{name.hex()}")
 
 

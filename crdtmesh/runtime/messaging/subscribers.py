@@ -24,7 +24,7 @@ class Topic(NamedTuple):
 
 
 class Subscribers:
-    """Who listens, here and elsewhere."""
+    """The clients that listen, here and elsewhere."""
 
     def __init__(self) -> None:
         # Dicts for their order.
@@ -61,11 +61,11 @@ class Subscribers:
         return not listeners
 
     def topics(self) -> Sequence[Topic]:
-        """What clients of this node listen to, sorted."""
+        """The topics that clients of this node listen to, sorted."""
         return sorted(self._here)
 
     def remote_offers_changed(self, topics: Mapping[str, Sequence[Topic]]) -> None:
-        """What clients of the other live nodes listen to, by node."""
+        """Takes the topics that clients of the other live nodes listen to, by node."""
         nodes: dict[Topic, list[str]] = {}
         for node in sorted(topics):
             for topic in topics[node]:
@@ -82,6 +82,6 @@ class Subscribers:
             self._messages.append((subscriber, message))
 
     def take(self) -> list[tuple[CallerId, ChannelMessage]]:
-        """What is to be passed on, emptied."""
+        """Takes the messages that are to be passed on, and leaves none."""
         messages, self._messages = self._messages, []
         return messages

@@ -1,9 +1,9 @@
-"""Workflow runner: does what a turn asked for, in Spawn's order: side effects, a broadcast, then a pipe or a forward.
+"""Workflow runner: runs a turn's workflow in Spawn's order: side effects, a broadcast, then a pipe or a forward.
 
 All of it begins when the turn's reply may leave, that is behind the commit of all that the turn could have seen.
 Effects and messages are calls that nobody waits for; that one failed is an event. A route is a call whose reply the
-caller gets in the place of the first actor's own. The first actor's turn has had its effect whatever becomes of the
-route, so a failure of it is `unknown` to the caller.
+caller gets in the place of the first actor's own. The first actor's turn has had its effect however the route ends, so
+a failure of the route is `unknown` to the caller.
 
 Timers and schedules make their calls from here too: this is the node as a caller.
 """
@@ -79,7 +79,7 @@ class WorkflowRunner:
         self._alone: dict[int, tuple[ActorAddress, str]] = {}
 
     def run(self, *, now_ns: int) -> None:
-        """Does what finished turns ask for, and takes the replies to its own calls, until nothing is left."""
+        """Runs the workflows of finished turns, and takes the replies to its own calls, until nothing is left."""
         while self._replies.flowing or self._caller.out is not None:
             turns, self._replies.flowing = self._replies.flowing, []
             for turn in turns:
@@ -153,7 +153,7 @@ class WorkflowRunner:
         timeout_ms: int,
         now_ns: int,
     ) -> None:
-        """Has `read` told what another node answers to a command; nothing if it does not."""
+        """Calls `read` with another node's answer to a command; not at all if the node does not answer."""
         self._last = number = self._last + 1
         self._reads[number] = read
         self._command(node, (number, ActorAddress("", node), command, "", payload, timeout_ms, None), now_ns)
@@ -173,7 +173,7 @@ class WorkflowRunner:
         extra = turn.call[6]
         metadata: Mapping[str, str] = {} if extra is None else extra.metadata
         if not _OWN_TERMS.isdisjoint(metadata):
-            # They were this turn's; who answers next does something else, and may be elsewhere.
+            # These terms were this turn's; the actor that answers next does something else, and may be elsewhere.
             metadata = {name: text for name, text in metadata.items() if name not in _OWN_TERMS}
         for number, effect in enumerate(workflow.effects):
             actor, called = self._left.called(turn, number, effect)
@@ -190,7 +190,7 @@ class WorkflowRunner:
         if broadcast is not None and not self._broadcast(turn, broadcast, now_ns):
             return
         if workflow.route is None:
-            # What is kept outlives this node: the caller hears of it when it is on disk.
+            # A kept call or message outlives this node: the caller hears of it when it is on disk.
             is_kept = any(effect.scheduled_ms for effect in workflow.effects)
             is_kept = is_kept or (broadcast is not None and broadcast.is_kept)
             (self._replies.hold if is_kept else self._replies.reply)(turn, turn.type_url, turn.payload)
