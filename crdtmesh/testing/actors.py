@@ -5,7 +5,7 @@
         await kit.actor(Stock, "milk").add(5)
         assert 3 == await kit.actor(Order, "anna").place("milk", 2)
 
-Each kit begins with nothing. Leaves out what only a node does: timers, levels, policies, other nodes.
+Each kit begins with nothing. Leaves out the features that only a node has: timers, levels, policies, other nodes.
 """
 
 from __future__ import annotations
@@ -41,12 +41,12 @@ _HANDLE = 1
 
 
 class Asked(NamedTuple):
-    """What a turn has asked for, and a kit doesn't do: a call for later, or a broadcast, whose action is empty.
+    """An effect that a turn asked for and a kit doesn't run: a call for later, or a broadcast, with an empty action.
 
     Attributes:
         target: the actor, or the topic.
         action: of the actor.
-        value: that it gets.
+        value: the value that the target gets.
     """
 
     target: str
@@ -212,7 +212,7 @@ class _Calls(HostCalls):
 
     @property
     def stream(self) -> Any:
-        """What makes the calls."""
+        """The kit, which makes the calls."""
         return self._kit
 
 
@@ -225,7 +225,7 @@ def _id(actor: ActorRef) -> actor_pb2.ActorId:
 
 
 def _error(failed: pb.TurnFailure) -> CallError:
-    """What the caller of a turn gets that left nothing."""
+    """The error for the caller of a turn that left nothing."""
     code = ErrorCode.UNKNOWN_ACTION if failed.unknown_action else ErrorCode.HANDLER_ERROR
     words = with_refusal(failed.message, failed.refusal)
     failure = told(CallFailure(failed.turn, code, Outcome.NOT_APPLIED, words))

@@ -32,7 +32,7 @@ def check_laws(
 
     Args:
         data_type: the type.
-        operations: what replicas do; see `operation`.
+        operations: draws the operations of replicas; see `operation`.
         examples: how many worlds to draw.
         shrink: whether to look for the least example of a failure, which takes longer than finding one.
 
@@ -67,7 +67,7 @@ def check_convergence(
 
     Args:
         data_type: the type.
-        operations: what replicas do; see `operation`.
+        operations: draws the operations of replicas; see `operation`.
         specification: the value that a history should read as; replicas are then compared with it all along.
         examples: how many histories to draw.
         shrink: as for `check_laws`.

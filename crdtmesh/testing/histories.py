@@ -1,9 +1,9 @@
-"""Histories: what happened before what, kept beside a world, for comparison with a specification.
+"""Histories: the causal order of events, kept beside a world, for comparison with a specification.
 
 A specification is a function from a history to the expected value that knows nothing of dots, contexts or stores. A
-history is a set of events with what each had seen, closed under happened-before. Deltas arrive in any order, lost and
-repeated; a replica is compared when what it has applied is causally closed, and operates only then, so that "seen" is
-well defined.
+history is a set of events, each with the events that it had seen, closed under happened-before. Deltas arrive in any
+order, lost and repeated; a replica is compared when its applied events are causally closed, and operates only then, so
+that "seen" is well defined.
 
 Source of the idea: AntidoteDB's property tests; histories as in Burckhardt et al., POPL 2014.
 """
@@ -25,7 +25,7 @@ class Event:
 
     Attributes:
         at: which replica did it.
-        operation: what it did.
+        operation: the operation that the replica did.
         now_ms: when, by its wall clock.
         seen: the events it had seen, transitively.
         first_n: the number of its first primitive mutation among those of its replica; the two name it for good.
@@ -61,7 +61,7 @@ class Recorder:
         self.applied: list[set[Event]] = [set() for _ in self.world.replicas]
 
     def is_closed(self, at: int) -> bool:
-        """Whether a replica has applied the whole past of what it has applied."""
+        """Whether a replica has applied the whole past of each event that it has applied."""
         return all(event.seen <= self.applied[at] for event in self.applied[at])
 
     def deliver(self, at: int, index: int) -> None:
@@ -71,7 +71,7 @@ class Recorder:
         self.applied[at].add(event)
 
     def close(self, at: int) -> None:
-        """Deliver what the replica lacks of the past of what it has, newest first."""
+        """Deliver the events that the replica lacks in the past of its applied events, newest first."""
         for index in reversed(range(len(self.events))):
             event = self.events[index][0]
             if event not in self.applied[at] and any(event in other.seen for other in self.applied[at]):

@@ -23,10 +23,10 @@ def is_below(world: World, a: Delta[Any], b: Delta[Any]) -> bool:
 
 
 def mutate(world: World, state: Delta[Any], operation: Operation) -> tuple[Delta[Any] | None, LocalMutation]:
-    """What the first replica would make of an operation on a state that holds all of its own dots.
+    """The delta that the first replica would make of an operation on a state that holds all of its own dots.
 
     Returns:
-        The delta, None where the operation has no effect or is refused; and what gave out the dots.
+        The delta, None where the operation has no effect or is refused; and the mutation that gave out the dots.
     """
     replica = world.table.intern(REPLICA_IDS[0])
     last_n = world.everything().context.greatest(replica)
@@ -51,7 +51,7 @@ def join_is_least_upper_bound(world: World, a: Delta[Any], b: Delta[Any], c: Del
 
 
 def absorb_is_join(world: World, a: Delta[Any], b: Delta[Any]) -> None:
-    """Absorbing b in place gives what join gives, and names exactly what became different."""
+    """Absorbing b in place gives the same store as join, and names exactly the parts that changed."""
     expected = deltas.join(world.data_type, a, b)
     store, touched = world.data_type.absorb(world.data_type.copy(a.store), a.context, b)
     assert expected.store == store

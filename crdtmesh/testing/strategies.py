@@ -44,7 +44,7 @@ def worlds(
 
 
 def states_of(world: World) -> st.SearchStrategy[Delta[Any]]:
-    """A state of a world: of a replica now or earlier, or the join of some deltas, with whatever gaps that leaves."""
+    """A state of a world: of a replica now or earlier, or the join of some deltas, with any gaps that leaves."""
     known = [replica.delta() for replica in world.replicas] + world.snapshots + world.deltas
     join: Callable[[list[Delta[Any]]], Delta[Any]] = world.join
     if not world.deltas:

@@ -15,7 +15,7 @@ from crdtmesh.crdts.operations import Operation
 from crdtmesh.crdts.state import State
 
 REPLICA_IDS: Final = tuple(bytes([byte]) * 16 for byte in (7, 200, 42))
-"""Not in order of interning: whoever orders by the interned integer instead of these bytes is caught."""
+"""Not in order of interning: code that orders by the interned integer instead of these bytes is caught."""
 
 
 @dataclass(frozen=True)
@@ -24,7 +24,7 @@ class Step:
 
     Attributes:
         at: which replica takes it.
-        operation: what it does; None to take in what `source` names.
+        operation: the replica's operation; None to take in the delta or state that `source` names.
         source: draws a delta or a replica.
         now_ms: its wall clock.
     """
@@ -43,7 +43,7 @@ class World:
         data_type: the type of the state.
         table: the replica table that all share.
         replicas: the replicas, under `REPLICA_IDS`.
-        deltas: what their operations made.
+        deltas: the deltas of their operations.
         snapshots: whole states of theirs, of earlier times.
     """
 

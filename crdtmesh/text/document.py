@@ -1,4 +1,4 @@
-"""One whole Yjs document in pycrdt (yrs): what an open document is answered from, without a walk over all its updates.
+"""One whole Yjs document in pycrdt (yrs): the source of an open document's answers, without a walk over all updates.
 
 The library gets only updates that the data type `YDocument` has let pass, and each when all that it leans on is there.
 """
@@ -30,7 +30,7 @@ class Document:
         self._unread_bytes = 0
 
     def apply(self, update: bytes) -> bytes | None:
-        """Takes an update in; what of it is new here, as an update, or None for nothing."""
+        """Takes an update in; the part of it that is new here, as an update, or None for nothing."""
         ready = self._waiting.take(update)
         if ready is not None:
             self._unread.append(ready)
@@ -48,7 +48,7 @@ class Document:
         return self._waiting.has(update)
 
     def _read(self) -> None:
-        """Has the library take in what waits for that."""
+        """Has the library take in the unread updates."""
         unread, self._unread, self._unread_bytes = self._unread, [], 0
         if unread:
             with self._doc.transaction():
@@ -61,7 +61,7 @@ class Document:
         return self._doc.get_state()
 
     def missing(self, state_vector: bytes) -> bytes:
-        """What a document of another state vector lacks, as an update.
+        """The changes that a document of another state vector lacks, as an update.
 
         Args:
             state_vector: well-formed; the library trusts its counts.

@@ -1,9 +1,10 @@
 """One text in pycrdt (yrs, the YATA algorithm): the only module that knows the library.
 
 The library gets an update's blocks and deletions only when all they build on is there. It has a place for updates that
-wait, and must not be asked to use it: what comes out of there depends on the order in which updates came, and the time
-it takes grows with the square of what waits, so that a peer who sends updates that never can be applied would bring a
-node to a stop. Here whatever waits is kept by what it waits for, and an update costs O(its blocks · log of what waits).
+wait, and must not be asked to use it: the result depends on the order in which updates came, and the time grows with
+the square of the waiting updates, so that a peer who sends updates that never can be applied would bring a node to a
+stop. Here waiting blocks are kept by the client and clock that they wait for, and an update costs
+O(its blocks · log of the waiting blocks).
 
 Indices here are code points, as in Python; the library counts bytes of UTF-8, and clocks in UTF-16 code units.
 """
@@ -24,7 +25,7 @@ class Sequence:
     """A document of the library that holds one text.
 
     Args:
-        client_id: who writes here, at most 53 bits. Two writers under one id diverge silently and for ever.
+        client_id: the id of the writer here, at most 53 bits. Two writers under one id diverge silently and for ever.
     """
 
     __slots__ = (
@@ -52,13 +53,13 @@ class Sequence:
         self._made: list[bytes] = []
         # How far each client's blocks are there, with all that they build on.
         self._clocks: dict[int, int] = {}
-        # Those of them that the library does not have yet, and what is deleted and it does not know.
+        # The blocks of those that the library does not have yet, and the deletions that it does not know.
         self._ready: dict[int, list[Block]] = {}
         self._deletions: list[tuple[int, int, int]] = []
         self._is_flushed = True
         self._has_all = False
-        # By client, what waits until its clock gets to a number: a heap of that number, a number that breaks ties, and
-        # the client and the blocks that wait, with the place of the first one.
+        # By client, the blocks that wait until its clock gets to a number: a heap of that number, a number that breaks
+        # ties, and the client and the blocks that wait, with the place of the first one.
         self._waiting: dict[int, list[tuple[int, int, int, list[Block], int]]] = {}
         self._waited = 0
         # Observed for the document's whole life: older versions crashed when observers were taken off.
@@ -107,7 +108,7 @@ class Sequence:
                 heappush(self._waiting.setdefault(of, []), (until, self._waited, client, blocks, at))
                 return
             if ready and ready[-1].end != block.start:
-                # It begins with what another one brought; in one update each must begin where the one before it ends.
+                # The block overlaps an earlier one; in one update each must begin where the one before it ends.
                 self._flush()
                 ready = self._ready.setdefault(client, [])
             ready.append(block)
@@ -128,7 +129,7 @@ class Sequence:
             self._is_flushed = True
 
     def _flush(self) -> None:
-        """Give the library what is ready, and what is deleted of all it has then."""
+        """Give the library the ready blocks, and the deletions within all blocks that it has then."""
         deleted, kept = [], []
         for client, start, end in self._deletions:
             clock = self._clocks.get(client, 0)
@@ -144,7 +145,7 @@ class Sequence:
             self._made.clear()
 
     def has_all(self, updates: Iterable[bytes]) -> bool:
-        """Whether none of this writer's own updates waits for others: then what it writes next follows them.
+        """Whether none of this writer's own updates waits for others: then its next edit follows them.
 
         One that waits has taken its place in the writer's numbering, and the library doesn't have it: an edit would
         take that place again, and two contents under one number diverge silently.
@@ -152,7 +153,7 @@ class Sequence:
         if not self._has_all:
             written = self._clocks.get(self.client_id, 0)
             starts = (start for client, start in map(self.begins, updates) if client == self.client_id)
-            # Once it has all it keeps them: what is written here later follows.
+            # Once the library has all it keeps them: later edits here follow them.
             self._has_all = all(start < written for start in starts)
         return self._has_all
 
@@ -180,7 +181,7 @@ class Sequence:
         return self._take()
 
     def own_history(self, after: list[bytes]) -> bytes:
-        """One update with what this writer has written here, and all deletions, its own and those of others.
+        """One update with this writer's insertions here, and all deletions, its own and those of others.
 
         Args:
             after: earlier answers, whose contents are left out.

@@ -1,6 +1,6 @@
 """Columns and numbered names: how a batch on a stream is written and read, at either end.
 
-Decides the bound on numbers, when a batch is cut, and what counts as malformed. Each end numbers its own names.
+Decides the bound on numbers, when a batch is cut, and which batches are malformed. Each end numbers its own names.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class Numbers(Generic[T]):
         return name in self._given
 
     def take_new(self) -> list[tuple[int, T]]:
-        """What this batch has to tell. Where the next one could give too many numbers, it begins anew."""
+        """The new bindings for this batch. Where the next one could give too many numbers, numbering begins anew."""
         new = self._new
         if new:
             self._new = []
@@ -90,7 +90,7 @@ class NameBinder:
 
 
 class BoundNames(Generic[Address]):
-    """What the other end has bound on this stream. Handle 0 of a type URL is the empty one.
+    """The names that the other end has bound on this stream. Handle 0 of a type URL is the empty one.
 
     Args:
         address: makes an actor's address of its system, name and parent.

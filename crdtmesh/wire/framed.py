@@ -29,7 +29,7 @@ _HEADER_BYTES: Final = 4
 _HANGUP: Final = getattr(select, "POLLRDHUP", 0)
 
 Take = Callable[[bytes], Awaitable[None] | None]
-"""Takes a message; returns what is to be waited for before the next one, if anything is."""
+"""Takes a message; returns an awaitable to wait for before the next one, or None."""
 
 
 class FramedConnection(asyncio.Protocol):
@@ -43,7 +43,7 @@ class FramedConnection(asyncio.Protocol):
         self._unread_bytes = 0
         self._reader: asyncio.Future[None] | None = None
         self._take: Take | None = None
-        # What `_take` returned, until the reader waits for it.
+        # The awaitable that `_take` returned, until the reader waits for it.
         self._pausing: Awaitable[None] | None = None
         self._room: asyncio.Future[None] | None = None
         self._is_paused = False
@@ -131,7 +131,7 @@ class FramedConnection(asyncio.Protocol):
             self._hangup.register(socket.fileno(), _HANGUP)
 
     def data_received(self, data: bytes) -> None:
-        """Takes what came apart into messages."""
+        """Splits the bytes that came into messages."""
         partial = self._partial
         partial += data
         start, end = 0, len(partial)
@@ -154,7 +154,7 @@ class FramedConnection(asyncio.Protocol):
             self._wake()
 
     def eof_received(self) -> bool:
-        """The other end writes no more; what is to be sent to it still goes."""
+        """The other end writes no more; messages to it still go out."""
         self._is_ended = True
         self._wake()
         return True

@@ -1,7 +1,7 @@
 """Spawn's `InvocationRequest` to a call, and payloads between its oneofs and the two parts of an Any.
 
-Decides what an id or a time that was left out means, as far as the released SDKs differ in it. Leaves out what is
-served (`crdtmesh.edge.spawn_api`).
+Decides the meaning of an id or a time that was left out, as far as the released SDKs differ in it. Leaves out the API
+that is served (`crdtmesh.edge.spawn_api`).
 """
 
 from __future__ import annotations

@@ -28,7 +28,7 @@ def level_from_proto(number: values_pb2.Level, options: values_pb2.LevelOptions)
     if kind is None:
         raise LevelInvalid(f"level LOCAL, TO, MAJORITY or ALL expected, {number} found; use a level of this version")
     level = Level(kind, options.count, options.min_cap, options.extra)
-    # The text has a form for what is allowed, and for nothing else.
+    # The text has a form for each allowed level, and for nothing else.
     if parse_level(str(level)) != level:
         raise LevelInvalid(
             f"numbers of 1 to {LEVEL_COUNT_MAX} that belong to {kind.value} expected, {options.count}, "

@@ -1,8 +1,8 @@
 """Payloads: the two parts of an Any, and the plain Python values they stand for.
 
 Decides how a plain value travels: as JSON text in Spawn's `JSONType`, in which a dataclass is the object of its
-fields, and a live state what it reads as; `bytes` as `google.protobuf.BytesValue`; a protobuf message as itself; None
-as no payload at all (an empty type URL), and `NULL` as JSON's null. Leaves out what a payload means to an
+fields, and a live state its plain value; `bytes` as `google.protobuf.BytesValue`; a protobuf message as itself; None
+as no payload at all (an empty type URL), and `NULL` as JSON's null. Leaves out the meaning of a payload to an
 action (`crdtmesh.sdk.actors.binding`). Nodes pass payloads on unread; only the two ends, hosts and clients, come here.
 
 The two wrappers are written and read by hand: one string or bytes field needs no message object, and this runs once per
@@ -49,7 +49,7 @@ class PayloadError(ValueError):
     """A value can't be a payload, or a payload can't be read; nothing was sent or changed.
 
     Attributes:
-        outcome: as of the errors of calls, for who handles all alike.
+        outcome: as of the errors of calls, for a caller that handles all alike.
     """
 
     outcome: Literal["not_applied", "unknown"] = "not_applied"
@@ -87,7 +87,7 @@ def encode(value: Any) -> tuple[str, bytes]:
 
 
 def encode_object(value: Any) -> tuple[str, bytes]:
-    """As `encode`, of what is no message: a dict or a dataclass, say.
+    """As `encode`, of a value that is no message: a dict or a dataclass, say.
 
     Raises:
         PayloadError: it, or something in it, has no JSON form.
@@ -177,7 +177,7 @@ def unwrap(data: bytes) -> bytes:
         PayloadError: the bytes are no such message.
     """
     size = len(data)
-    # The usual case: one field, shorter than 128 bytes. Whatever else is legal (longer, repeated or unknown fields)
+    # The usual case: one field, shorter than 128 bytes. Any other legal form (longer, repeated or unknown fields)
     # goes the long way.
     if size >= 2 and data[0] == _TAG_LENGTH_DELIMITED_1 and data[1] == size - 2 and size < 0x82:
         return data[2:]
@@ -204,7 +204,7 @@ def _refuse_constant(name: str) -> Any:
 
 
 def _parts_of(value: Any) -> Any:
-    """The fields of a dataclass, or what a live state reads as; the encoder comes to what is in them next."""
+    """The fields of a dataclass, or the plain value of a live state; the encoder comes to their contents next."""
     kind: Any = type(value)
     if (names := _field_names(kind)) is not None:
         return {name: getattr(value, name) for name in names}

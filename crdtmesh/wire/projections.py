@@ -1,6 +1,6 @@
 """Spawn's projections: actors that follow others, and are told the state that an action left.
 
-They have one order for all events of a source, so each source is followed once, whatever its actions run.
+They have one order for all events of a source, so each source is followed once, whichever of its actions they follow.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _FOR_EVER_MS: Final = 100 * 366 * DAY_MS
 
 
 def projected(definition: ActorDefinition, settings: ActorSettings) -> ActorDefinition:
-    """An actor with what Spawn's settings of projections say: that it follows others, or is followed."""
+    """An actor's definition with Spawn's settings of projections applied: it follows others, or is followed."""
     projection = settings.projection_settings
     if definition.kind is Kind.PROJECTION and projection.subjects:
         routes: dict[str, dict[str, str]] = {}

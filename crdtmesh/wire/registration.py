@@ -37,7 +37,7 @@ from crdtmesh.wire.tags import (
 ACCEPTED: Final = "Accepted"
 _PLACEMENTS: Final = ("owner", "available")
 
-# One host declares what its code holds, one entry per actor name. 10,000 definitions of a kilobyte are 10 MB, the same
+# One host declares the actors of its code, one entry per name. 10,000 definitions of a kilobyte are 10 MB, the same
 # order as the largest message that the endpoint takes.
 DEFINITIONS_MAX: Final = 10_000
 
@@ -114,7 +114,7 @@ def _definition(system: str, name: str, actor: actor_pb2.Actor) -> ActorDefiniti
     tags = {**actor.state.tags, **actor.metadata.tags}
     declared = settings.state_type or tags.get(TYPE_TAG) or None
     timeout_ms = settings.deactivation_strategy.timeout.timeout
-    # The field is called seconds, and holds milliseconds. What a timer runs can be called by its name too.
+    # The field is called seconds, and holds milliseconds. A timer's action can be called by its name too.
     actions = {action.name for action in actor.actions} | {timer.action.name for timer in actor.timer_actions}
     state = actor.state
     # An id's parent says nothing at registration: one SDK puts a template's own name there.

@@ -17,7 +17,7 @@ BINARY_SUFFIX: Final = "-bin"
 
 _NAME: Final = re.compile(r"[a-z0-9][a-z0-9_.-]{0,127}")
 _VALUE: Final = re.compile(r"[ -~]*")
-# What HTTP/2 counts for a field beside its texts.
+# The bytes that HTTP/2 counts for a field beside its texts.
 _OVERHEAD_BYTES: Final = 32
 
 _RESERVED: Final = frozenset(
@@ -38,10 +38,10 @@ _RESERVED_PREFIXES: Final = ("access-control-", "connect-", "crdtmesh-", "grpc-"
 
 
 def check_field(name: str, value: str) -> None:
-    """Refuses what can't be a header or a trailer of an action's answer.
+    """Refuses a field that can't be a header or a trailer of an action's answer.
 
     Raises:
-        ValueError: says what was expected.
+        ValueError: names the expected form, or says that the name is reserved.
     """
     if not _NAME.fullmatch(name):
         raise ValueError(f"a header's name of lower-case letters, digits and -_. expected, got {name!r:.64}")

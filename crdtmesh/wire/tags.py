@@ -1,4 +1,4 @@
-"""Tags of a declaration that the mesh itself reads: released SDKs have no fields for what they say."""
+"""Tags of a declaration that the mesh itself reads: released SDKs have no fields for these settings."""
 
 from typing import Final
 

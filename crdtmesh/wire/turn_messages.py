@@ -1,9 +1,9 @@
-"""A turn as Spawn's `ActorInvocation`, and an `ActorInvocationResponse` as what the turn did.
+"""A turn as Spawn's `ActorInvocation`, and an `ActorInvocationResponse` as the turn's reply and effects.
 
 Used for hosts that get one message for each turn, with the whole state in it. Opaque states pass through unread. A
 replicated state goes out as `crdtmesh.v1.Value` and comes back as `crdtmesh.v1.Mutations`.
 
-What goes out is written by hand, as in `payloads`: it is a frame around bytes that are there already. A test holds it
+The invocation is written by hand, as in `payloads`: it is a frame around bytes that are there already. A test holds it
 against protobuf's own.
 """
 
@@ -29,7 +29,7 @@ from crdtmesh.wire.payloads import field
 from crdtmesh.wire.tags import EFFECTS_MAX
 
 STATE_MUTATIONS: Final = "type.googleapis.com/crdtmesh.v1.Mutations"
-"""The type URL of what an answer does to a replicated state."""
+"""The type URL of an answer's operations on a replicated state."""
 
 # Names have 256 bytes at most: 4 MB at worst.
 ADDRESSES_REMEMBERED_MAX: Final = 4_096
@@ -38,7 +38,7 @@ _NOOP: Final = field(5, b"", is_kept=True)
 
 
 class BadAnswer(Exception):
-    """What a host answered is no answer to its turn; nothing of it was used."""
+    """A host's message is no answer to its turn; nothing of it was used."""
 
 
 def encode_turn(
@@ -56,7 +56,7 @@ def encode_turn(
 
     Args:
         actor: whose turn.
-        action: what is called.
+        action: the name of the action to call.
         payload: the caller's, unread.
         extra: metadata and calling actor, if any.
         state: the whole state.
@@ -88,11 +88,11 @@ def decode_answer(
     Args:
         data: from a host.
         actor: whose turn it was.
-        state: what went out with the turn.
+        state: the state that went out with the turn.
         wall_ms: now, for effects that are scheduled by a delay.
 
     Returns:
-        Type URL and bytes of the reply, and what the turn did.
+        Type URL and bytes of the reply, and the turn's operations or effects.
 
     Raises:
         BadAnswer: it can't be read, is of another actor, or lacks `updated_context`, by which SDKs say that they have
@@ -169,7 +169,7 @@ def _opaque(context: protocol_pb2.Context) -> OpaqueState:
 def _operations(
     context: protocol_pb2.Context, actor: ActorAddress, state: StateUpdate | None
 ) -> tuple[Operation, ...] | InvalidOperation:
-    """What the answer does to a replicated state: mutations, or nothing when it sends the state back as it was."""
+    """The answer's operations on a replicated state: its mutations, or none when it sends the state back as it was."""
     type_url, data = context.state.type_url, context.state.value
     if not type_url or state is None:
         return ()
@@ -199,14 +199,14 @@ def _is_value(data: bytes, state: StateUpdate) -> bool:
 
 
 def workflow_from(workflow: protocol_pb2.Workflow, *, system: str, wall_ms: int) -> Workflow | None:
-    """What is to be done next; None for an empty message, which most SDKs always send.
+    """The workflow that follows a turn; None for an empty message, which most SDKs always send.
 
     Args:
         system: of actors that name none.
         wall_ms: now, for effects that are scheduled by a delay.
 
     Raises:
-        BadAnswer: it asks for too much.
+        BadAnswer: the workflow asks for too much.
     """
     if len(workflow.effects) > EFFECTS_MAX:
         raise BadAnswer(f"at most {EFFECTS_MAX} effects an answer expected, got {len(workflow.effects)}")

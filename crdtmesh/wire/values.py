@@ -2,7 +2,7 @@
 
 Decides how `crdtmesh.crdts.values.PlainValue` maps to `Data`: one field for each type, so `True`, `1`, `1.0` and `"1"`
 stay four things on the wire as they are in every store. Sequences come back as tuples. Leaves out the canonical bytes
-(`crdts.values`), whose rules hold here too: what they refuse is refused on the way in and on the way out.
+(`crdts.values`), whose rules hold here too: a value that they refuse is refused on the way in and on the way out.
 
 Driven by the SDK's host and client on one side, by the node's edge on the other.
 """
@@ -23,7 +23,7 @@ from crdtmesh.wire.gen.crdtmesh.v1 import values_pb2 as pb
 _MEMO_ENTRIES_MAX: Final = 2_048
 _MEMO_SIZE_BYTES_MAX: Final = 96
 """Remembered conversions of small mutations. Most turns do one of few things (`increment(1)`); 2,048 of at most 96
-bytes, with their objects, stay under 1 MiB in each direction. A full memo starts again: what is frequent is soon back.
+bytes, with their objects, stay under 1 MiB in each direction. A full memo starts again: frequent ones are soon back.
 """
 
 _BIG_INTEGER: Final = re.compile(r"-?[1-9][0-9]{18,40}")
@@ -37,10 +37,10 @@ def data_from_plain(value: PlainValue, *, depth: int = 0, is_read: bool = False)
     """The message of a plain value.
 
     Args:
-        value: what to convert.
+        value: the value to convert.
         depth: containers around it.
-        is_read: it is what a state reads as, or a part of that. There an integer may exceed 64 bits: what the replicas
-            of a counter added, each at most 2**63.
+        is_read: the value is a state's plain value, or a part of one. There an integer may exceed 64 bits: the sum of
+            the amounts that a counter's replicas added, each at most 2**63.
 
     Raises:
         InvalidValue: as `crdts.values.encode` does: no plain type, NaN, beyond 64 bits, no valid Unicode, too deep.
@@ -95,7 +95,7 @@ def value_from_plain(type_name: str, value: PlainValue) -> pb.Value:
 
 
 def fill_value(message: pb.Value, type_name: str, value: PlainValue) -> None:
-    """Writes into an empty message what `value_from_plain` gives: to copy a long one takes long, and in one go."""
+    """Fills an empty message as `value_from_plain` does: to copy a long one takes long, and in one go."""
     message.type = type_name
     message.data.SetInParent()
     _fill(message.data, value, -1, True)
@@ -111,7 +111,7 @@ def plain_from_value(value: pb.Value) -> tuple[str, PlainValue]:
 
 
 def mutations_from_operations(operations: Iterable[Operation]) -> pb.Mutations:
-    """The message of what a turn or an update did, in order.
+    """The message of the operations of a turn or an update, in order.
 
     Raises:
         InvalidValue: an argument has no wire form.

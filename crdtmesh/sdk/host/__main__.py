@@ -1,4 +1,4 @@
-"""`python -m crdtmesh.sdk.host`: the program; `host.py` has what it does."""
+"""`python -m crdtmesh.sdk.host`: the program; its code is in `host.py`."""
 
 import sys
 

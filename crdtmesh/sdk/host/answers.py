@@ -55,7 +55,7 @@ class Answers:
         self._failures.append(pb.TurnFailure(turn=turn, message=text, unknown_action=unknown_action, refusal=refusal))
 
     def tell(self, turn: int, fraction: float, text: str) -> None:
-        """Queues how far a job is, in the place of what it told before."""
+        """Queues how far a job is, in the place of its earlier report."""
         text = text[:STEP_CHARS_MAX].encode(errors="replace").decode()
         self._steps[turn] = pb.JobStep(turn=turn, fraction=fraction, text=text)
 

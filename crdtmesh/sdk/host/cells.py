@@ -29,16 +29,16 @@ _SCALARS: Final = frozenset({str, int, bool, float, bytes, type(None)})
 
 
 class Cell:
-    """One actor on this stream: its object, the host's copy of its state, and what waits for it.
+    """One actor on this stream: its object, the host's copy of its state, and its queue.
 
     Attributes:
         spec: its declaration; of an instance that of its template.
-        ref: who it is.
+        ref: its address.
         user: the object of its class; None until its first turn.
         state: the copy of a replicated state; None if it has none.
         opaque: the copy of an opaque state; None if it has none.
         is_busy: a turn waits for something.
-        queue: what came behind that turn.
+        queue: the turns and changes of state that came behind that turn.
     """
 
     __slots__ = ("is_busy", "opaque", "queue", "ref", "spec", "state", "user")
@@ -50,7 +50,7 @@ class Cell:
         self.state: LiveState | None = None
         self.opaque: OpaqueCopy | None = None
         self.is_busy = False
-        # Bounded by the node, which bounds each actor's mailbox and what a host may hold.
+        # Bounded by the node, which bounds each actor's mailbox and the turns that a host may hold.
         self.queue: deque[Turn | StateChange | OpaqueChange] = deque()
         self.forget()
 
@@ -155,12 +155,12 @@ class Waiting(NamedTuple):
 
 @types.coroutine
 def resume(waiting: Waiting) -> Generator[Any, Any, Any]:
-    """Goes on with a coroutine that was already stepped: what it waits for is handed to the task that awaits this."""
+    """Goes on with a coroutine that was already stepped: each future that it waits for goes to the awaiting task."""
     coroutine, variables, waits_for = waiting.coroutine, waiting.variables, waiting.waits_for
     while True:
         try:
             sent = yield waits_for
-        except BaseException as error:  # a cancellation: the coroutine decides what becomes of it
+        except BaseException as error:  # a cancellation: the coroutine decides how to handle it
             step: Callable[[Any], Any] = coroutine.throw
             sent = error
         else:

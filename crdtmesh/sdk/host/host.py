@@ -43,7 +43,7 @@ class Host:
     """Runs the actors of one system against one node.
 
     Args:
-        system: what is offered.
+        system: the actors to offer.
         endpoint: `HOST:PORT` or `unix:PATH` of a node.
         drain_timeout_s: how long `stop` lets running turns go on, in seconds.
 
@@ -173,7 +173,7 @@ def _serve(options: argparse.Namespace) -> int:
 
             options.endpoint = own_endpoint()
         target_of(options.endpoint)
-        # For actions that call others by a client; what the operator has set stays.
+        # For actions that call others by a client; an endpoint that the operator has set stays.
         os.environ["CRDTMESH_ENDPOINT"] = os.environ.get("CRDTMESH_ENDPOINT") or options.endpoint
         system = _load(options.system, options.parent_pid)
         if not system.actors:
@@ -254,7 +254,7 @@ async def _wait_for_node(node: socket.socket, host: Host) -> None:
 
 
 def _lend_output() -> int | None:
-    """Has standard error show what the actors print, since scripts read first that the node is ready.
+    """Has standard error show the actors' output, since scripts read first that the node is ready.
 
     Returns:
         The descriptor that standard output has meanwhile; None if there is none.

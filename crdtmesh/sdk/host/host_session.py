@@ -50,7 +50,7 @@ class HostSession:
 
     Args:
         channel: connected; stays the caller's.
-        system: what is offered.
+        system: the actors to offer.
         users: the objects of the actor classes, by actor name.
         calls: of its turns.
         on_registered: called when the node has taken the actors.
@@ -168,7 +168,7 @@ class HostSession:
         await self._turns.finish(waiting)
 
     async def _write(self) -> None:
-        """Sends what has gathered, as often as there is something."""
+        """Sends the answers that have gathered, as often as there are any."""
         turns = self._turns
         is_told = False
         try:
@@ -213,7 +213,7 @@ class HostSession:
 
 
 def registration(system: System) -> protocol_pb2.RegistrationRequest:
-    """What a host says it offers, in Spawn's words."""
+    """The actors that a host offers, in Spawn's words."""
     actors = {name: _declared(spec, system.name) for name, spec in system.actors.items()}
     return protocol_pb2.RegistrationRequest(
         service_info=protocol_pb2.ServiceInfo(

@@ -1,4 +1,4 @@
-"""The host's copy of an opaque state: whether a turn changed it, and what the node is told then.
+"""The host's copy of an opaque state: whether a turn changed it, and the new state for the node if so.
 
 A handler may change `ctx.state` in place or assign a new one. A turn that changed it answers with the whole state, one
 that did not with none.
@@ -48,7 +48,7 @@ class OpaqueCopy:
         """
         if self._value is _UNSET:
             self._value = self._type.decode(self._type_url, self._data)
-            # Other code may have written the same state in other bytes; what a turn leaves is compared with ours.
+            # Other code may have written the same state in other bytes; a turn's new state is compared with ours.
             self._type_url, self._data = self._type.encode(self._value)
         return self._value, dict(self._kept_tags)
 
@@ -62,7 +62,7 @@ class OpaqueCopy:
         Complexity: O(state).
 
         Raises:
-            PayloadError: what the handler left is no state of the declared class.
+            PayloadError: the value that the handler left is no state of the declared class.
         """
         type_url, data = self._type.encode(value)
         tags = dict(tags)
@@ -70,7 +70,7 @@ class OpaqueCopy:
         if is_same and tags == self._kept_tags:
             self._value = value
             return None
-        # Decoded anew: nobody could read back later what can't be now, and the handler may keep what it assigned.
+        # Decoded anew: a state that is unreadable now would be so later, and the handler may keep the assigned value.
         later = self._value if is_same else self._type.copy(type_url, data)
         self._changed = (type_url, data, later, tags)
         message = actor_pb2.ActorState() if told is None else told
@@ -88,7 +88,7 @@ class OpaqueCopy:
         return self._type.decode(self._type_url, self._data) if spare is _UNSET else spare
 
     def check(self, journal: Journal) -> None:
-        """Lets a turn pass whose events alone account for what the last `change` found.
+        """Lets a turn pass whose events alone account for the changes that the last `change` found.
 
         Raises:
             TypeError: it changed the state in another way, which a rebuild would undo.

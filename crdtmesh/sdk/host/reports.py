@@ -1,4 +1,4 @@
-"""What a host tells the process that follows its files (`reloading`)."""
+"""A host's reports to the process that follows its files (`reloading`)."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ _CONTRADICTED: Final = "contradicted"
 
 
 class Followed(Protocol):
-    """A host, by what the node said to its actors."""
+    """A host, by the node's answer to the registration of its actors."""
 
     registered: asyncio.Event
     contradicted: asyncio.Event
 
 
 class Reports:
-    """What a host tells of itself: one JSON text on each line.
+    """A host's reports on itself: one JSON text on each line.
 
     Args:
         descriptor: of the pipe to the process that follows its files.
@@ -45,7 +45,7 @@ class Reports:
                 self._tell(path)
 
     async def follow(self, host: Followed) -> None:
-        """Tells what the node says to the actors, and what they import later."""
+        """Reports the node's answer to the registration of the actors, and the files that they import later."""
         self.files()
         said = [asyncio.ensure_future(event.wait()) for event in (host.registered, host.contradicted)]
         try:

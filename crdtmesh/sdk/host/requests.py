@@ -1,8 +1,8 @@
 """Requests of a call whose method has a stream of them, as its handler reads them: `async for request in requests`.
 
 Such a handler runs in a task of its own, and its turns let it go on: each brings a request, or asks for an answer. A
-turn ends when the handler answers or waits for the next request. So between two turns it stands still, and what it
-changed before is on disk.
+turn ends when the handler answers or waits for the next request. So between two turns it stands still, and its
+earlier changes are on disk.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Coroutine
 from typing import Any, Final, cast
 
 WANTED: Final = object()
-"""What a handler says when it waits for the next request."""
+"""The marker by which a handler says that it waits for the next request."""
 
 _END: Final = object()
 
@@ -25,7 +25,7 @@ class Requests(AsyncIterator[Any]):
     def __init__(self) -> None:
         self._came: deque[Any] = deque()
         self._is_over = False
-        # What the handler says, each with what lets it go on.
+        # The handler's answers and markers, each with the future that lets it go on.
         self._said: asyncio.Queue[tuple[Any, asyncio.Future[None]]] = asyncio.Queue()
         self._standing: list[asyncio.Future[None]] = []
 
@@ -65,11 +65,11 @@ class Requests(AsyncIterator[Any]):
 
 
 async def said_by(made: Any, requests: Requests) -> AsyncGenerator[Any, None]:
-    """What a handler says from turn to turn: its answers, and `WANTED` whenever it waits for a request.
+    """The output of a handler from turn to turn: its answers, and `WANTED` whenever it waits for a request.
 
     Args:
-        made: what the handler's call gave: a coroutine, or a generator of answers.
-        requests: which it reads.
+        made: the result of the handler's call: a coroutine, or a generator of answers.
+        requests: the requests that the handler reads.
     """
     task = asyncio.get_running_loop().create_task(_run(made, requests))
     try:

@@ -1,8 +1,8 @@
 """Streams of answers: the generators of actions that `yield`. Each step of one is a turn of its own.
 
-A step runs from one `yield` to the next. It begins with the actor's state of that moment, what it changes is on disk
+A step runs from one `yield` to the next. It begins with the actor's state of that moment, its changes are on disk
 before its answer leaves, and between two steps the actor serves other calls. A generator whose reader went away is
-closed, at its `yield` or at what it waits for.
+closed, at its `yield` or at the `await` where it waits.
 
 Streams of an actor without state wait side by side, and a turn of theirs has as many steps as are done at once: up to
 `ANSWERS_MAX`. Those of an actor with one are in its queue, as all its turns are: a step that waits for a minute holds
@@ -93,7 +93,7 @@ class Streams:
     def step(
         self, route: Route, type_url: str, payload: bytes, extra: pb.TurnExtra | None
     ) -> tuple[Step, tuple[Any, ...]]:
-        """What a turn of such an action calls, in the place of the handler, and with which arguments.
+        """The function that a turn of a streaming action calls in the place of the handler, and its arguments.
 
         Raises:
             BindingError: the call is none for a stream, or the stream is lost.
@@ -125,7 +125,7 @@ class Streams:
             await self._end(stream)
 
     async def _next(self, name: str, stream: _Stream, user: object, context: Context[Any], *arguments: Any) -> Any:
-        """One step; gives its item, or what another actor is to answer to."""
+        """One step; gives its item, or the value to pipe to another actor."""
         if stream.generator is None or stream.context is None:
             made = stream.route.action.call(user, context, *arguments)
             stream.generator = _generator(made) if stream.requests is None else said_by(made, stream.requests)
@@ -188,7 +188,7 @@ def _whole(route: Route, type_url: str, payload: bytes) -> tuple[Callable[..., A
 
 
 def _take(requests: Requests, command: str, arguments: tuple[Any, ...]) -> tuple[Any, ...]:
-    """Adds what a turn brings to the requests of its call, which are the handler's argument."""
+    """Adds a turn's requests to those of its call, which are the handler's argument."""
     for request in arguments:
         requests.put(request)
     if command == "done":
@@ -197,10 +197,10 @@ def _take(requests: Requests, command: str, arguments: tuple[Any, ...]) -> tuple
 
 
 async def _fill(item: pb.StreamItem, stream: _Stream, generator: AsyncGenerator[Any, None], own: Context[Any]) -> Any:
-    """Puts into an item what a step says. Gives the item, or what the only answer to all requests is piped as.
+    """Puts a step's output into an item. Gives the item, or the only answer to all requests if that is piped.
 
     Raises:
-        BindingError: it would have another actor answer in the place of the stream.
+        BindingError: the handler would have another actor answer in the place of the stream.
     """
     try:
         value = await _first(stream, generator)
@@ -261,7 +261,7 @@ def _add_more(item: pb.StreamItem, stream: _Stream, generator: AsyncGenerator[An
             item.is_end = True
             return
         except Exception as error:
-            # What it had asked for is not done.
+            # The effects that the handler had asked for are dropped.
             stream.failure, own.asks = error, None
             return
         else:

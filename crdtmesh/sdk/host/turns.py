@@ -62,7 +62,7 @@ TURNS_AT_ONCE: Final = 32
 """Turns between two chances to send answers. A message costs as much as two or three turns, at its two ends."""
 
 # The node tells us when a caller's deadline has passed, and the caller that the outcome is unknown. Our own timer is
-# for a node that does not; were it as early, what it makes of the turn could come first and be taken for a failure.
+# for a node that does not; were it as early, the timer's end of the turn could come first and be taken for a failure.
 _DEADLINE_GRACE_S: Final = 0.25
 
 
@@ -74,7 +74,7 @@ class Turns:
     """The turns of one stream.
 
     Args:
-        system: what is declared.
+        system: the declared actors.
         users: the objects of the actor classes, by actor name; kept from one stream to the next.
         calls: of the turns.
         answered: called after answers were added to `answers`.
@@ -212,7 +212,7 @@ class Turns:
         return task
 
     async def close(self) -> None:
-        """Cancels what still runs and waits for it; the stream is gone, so nothing is answered any more."""
+        """Cancels the running tasks and waits for them; the stream is gone, so nothing is answered any more."""
         for cell in self._cells.values():
             cell.queue.clear()
         own = asyncio.current_task()
@@ -305,7 +305,7 @@ class Turns:
         except KeyboardInterrupt:
             raise
         except BaseException as error:
-            # What a handler raises ends its turn, never the host of all the others: `sys.exit` of a parser of arguments
+            # A handler's exception ends its turn, never the host of all the others: `sys.exit` of a parser of arguments
             # does it, or the panic of an extension module.
             self._fail(cell, turn, error, context)
         return None
@@ -505,7 +505,7 @@ def _check_unassigned(cell: Cell, context: Context[Any]) -> None:
     """Refuses a turn that replaced a replicated state by assignment, since the new object would be lost.
 
     Raises:
-        TypeError: says what to do.
+        TypeError: names the remedy.
     """
     if cell.opaque is not None or context.state is cell.state:
         return
@@ -538,7 +538,7 @@ def _effects(cell: Cell, turn: int, context: Context[Any]) -> pb.TurnEffects | N
 
 
 def _encode(state: LiveState | None, result: Any, effects: pb.TurnEffects | None) -> tuple[str, bytes, bytes]:
-    """Type URL and bytes of a result, and the bytes of what the turn did to a replicated state."""
+    """Type URL and bytes of a result, and the bytes of the turn's operations on a replicated state."""
     type_url, payload = payloads.encode(result)
     mutations = b"" if state is None else values.mutations_to_bytes(state.pending)
     size = len(payload) + len(mutations) + (0 if effects is None else effects.ByteSize())

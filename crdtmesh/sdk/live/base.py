@@ -1,7 +1,7 @@
 """The base of live objects, with the methods by which the host runs turns on them.
 
 A live object holds the state as it reads at the start of a turn. The handler's operations are checked, recorded and
-applied to the local copy at once; what they mean for other replicas is computed by the node. When the turn ends, the
+applied to the local copy at once; their effect on other replicas is computed by the node. When the turn ends, the
 host sends the pending operations and commits, or rolls back.
 """
 
@@ -16,7 +16,7 @@ from crdtmesh.crdts.errors import InvalidValue, shorten
 from crdtmesh.crdts.operations import Operation
 from crdtmesh.crdts.values import VALUE_DEPTH_MAX, PlainValue
 
-# Their values are what the mesh gives back. A float may be -0.0, which it does not.
+# The mesh gives values of these classes back as they are. A float may be -0.0, which it does not.
 _SETTLED: Final = frozenset({str, int, bool, bytes, type(None)})
 
 
@@ -52,7 +52,7 @@ class Readable(abc.ABC):
     @property
     @abc.abstractmethod
     def value(self) -> Any:
-        """The plain value, with what this turn has changed so far."""
+        """The plain value, with this turn's changes so far."""
 
     def read_out(self) -> Any:
         """The value that `wire.payloads` sends in place of it."""
@@ -85,14 +85,14 @@ class LiveState(Readable):
 
     @abc.abstractmethod
     def load_value(self, value: PlainValue) -> None:
-        """Takes a whole state over: what the data type's `value` reads as; None for a state that nobody has changed.
+        """Takes a whole state over, as the data type's `value` gives it; None for a state that nobody has changed.
 
         Raises:
             ValueError: the value is none of this type.
         """
 
     def apply_change(self, added: Sequence[PlainValue], removed: Sequence[PlainValue]) -> None:
-        """Takes over what other writers changed in a set.
+        """Takes over other writers' changes to a set.
 
         Raises:
             ValueError: the type is no set.
@@ -106,12 +106,12 @@ class LiveState(Readable):
         return self._operations
 
     def commit(self) -> None:
-        """Ends a turn: what it did is the state now."""
+        """Ends a turn: its changes are part of the state now."""
         self._operations = []
 
     @abc.abstractmethod
     def roll_back(self) -> None:
-        """Undoes what is pending."""
+        """Undoes the pending operations."""
 
     def _record(self, name: str, *arguments: PlainValue) -> None:
         self._operations.append(Operation(name, arguments))
@@ -147,7 +147,7 @@ def normal(value: Any) -> PlainValue:
 
 
 def plain(value: Any, depth: int = 0) -> Any:
-    """A value in which each live object, at any depth, is replaced by what it reads as; itself if there is none."""
+    """A value in which each live object, at any depth, is replaced by its plain value; itself if there is none."""
     if isinstance(value, Readable):
         return value.value
     if depth > VALUE_DEPTH_MAX or type(value) not in {list, tuple, dict}:

@@ -23,7 +23,7 @@ class Count(Snapshot[int]):
 
     @property
     def value(self) -> int:
-        """The count, with what this turn has added so far."""
+        """The count, with this turn's updates so far."""
         return self._value
 
     def reset(self) -> None:
@@ -108,7 +108,7 @@ class PNCounter(Count):
 
 
 class ExactCounter(PNCounter):
-    """A counter that goes up and down; of what is concurrent with a `reset`, exactly that survives it."""
+    """A counter that goes up and down; exactly the updates concurrent with a `reset` survive it."""
 
     __slots__ = ()
 
@@ -118,8 +118,8 @@ class ExactCounter(PNCounter):
 class BoundedCounter(Snapshot[tuple[int, Mapping[str, int]]]):
     """A counter that never goes below zero.
 
-    A node may take away what it added, or what was transferred to it; `rights` lists who may take how much. A handler
-    that takes more than its node may is refused by the node when the turn ends, and leaves nothing.
+    A node may take away the amounts that it added, or that were transferred to it; `rights` lists each node's share. A
+    handler that takes more than its node may is refused by the node when the turn ends, and leaves nothing.
     """
 
     __slots__ = ()
@@ -132,7 +132,7 @@ class BoundedCounter(Snapshot[tuple[int, Mapping[str, int]]]):
 
     @property
     def value(self) -> int:
-        """The count, with what this turn has changed so far."""
+        """The count, with this turn's changes so far."""
         return self._value[0]
 
     @property
@@ -181,7 +181,7 @@ class BoundedCounter(Snapshot[tuple[int, Mapping[str, int]]]):
     def reclaim(self, gone: str) -> None:
         """Takes over the rights of a node's run that is over for good, named by its replica id in hex as in `rights`.
 
-        Only for who knows that it is over: what it still spends would be spent twice.
+        Only for a caller who knows that the run is over: any amount that it still spends would be spent twice.
         """
         self._record("reclaim", gone)
 

@@ -29,12 +29,12 @@ class _View(Readable):
 
     @property
     def _held(self) -> Any:
-        """What is there now, shared with the document."""
+        """The value at this view's path now, shared with the document."""
         return self._document._at(self._path)
 
     @property
     def value(self) -> Any:
-        """What is there, as fresh plain data: dicts, tuples and scalars."""
+        """The value at this view's path, as fresh plain data: dicts, tuples and scalars."""
         return _fresh(self._held)
 
     def _item(self, step: str | int) -> Item:
@@ -51,7 +51,7 @@ class _View(Readable):
 class JsonObject(_View, EditableKeyed[Item]):
     """An object within a document: `doc["a"]["b"] = 1`.
 
-    It names a place. After `doc["a"] = ...` a view of `doc["a"]` shows what is there now.
+    It names a place. After `doc["a"] = ...` a view of `doc["a"]` shows the new value.
     """
 
     __slots__ = ()
@@ -89,8 +89,8 @@ class JsonObject(_View, EditableKeyed[Item]):
 class JsonList(_View):
     """A list within a document: `doc["steps"].insert(0, "begin")`.
 
-    Indices are those of this moment. The mesh keeps elements apart by identity: what others insert, move or delete
-    meanwhile does not make a change here hit another element.
+    Indices are those of this moment. The mesh keeps elements apart by identity: concurrent inserts, moves and
+    deletes do not make a change here hit another element.
     """
 
     __slots__ = ()
@@ -107,11 +107,11 @@ class JsonList(_View):
         self._document._edit("insert", self._path, lambda held: (*held[:at], written, *held[at:]), at, written)
 
     def append(self, value: Any) -> None:
-        """Puts an element at the end; raises what `insert` does."""
+        """Puts an element at the end; raises as `insert` does."""
         self.insert(len(self), value)
 
     def extend(self, items: Iterable[Any]) -> None:
-        """Puts elements at the end; raises what `insert` does."""
+        """Puts elements at the end; raises as `insert` does."""
         written = cast("tuple[PlainValue, ...]", normal(tuple(items)))
         require_room(self._path, written)
         if written:
@@ -120,7 +120,7 @@ class JsonList(_View):
     def move(self, index: int, to: int) -> None:
         """Takes an element elsewhere.
 
-        It stays the same element: who changes it meanwhile changes it where it went.
+        It stays the same element: a writer who changes it meanwhile changes it where it went.
 
         Args:
             index: where it is; from the end if negative.
@@ -162,7 +162,7 @@ class JsonList(_View):
         raise ValueError(f"{shorten(value)} is not in the list")
 
     def remove(self, value: Any) -> None:
-        """Takes the first element out that reads as the value; raises what `index` does."""
+        """Takes the first element out that reads as the value; raises as `index` does."""
         del self[self.index(value)]
 
     @overload
@@ -214,7 +214,7 @@ class JsonDocument(Snapshot[dict[str, PlainValue]], EditableKeyed[Item]):
 
     @property
     def value(self) -> dict[str, PlainValue]:
-        """The document as fresh plain data, with what this turn has changed so far; lists are tuples."""
+        """The document as fresh plain data, with this turn's changes so far; lists are tuples."""
         return cast("dict[str, PlainValue]", _fresh(self._value))
 
     def set(self, fields: Mapping[str, Any]) -> None:
@@ -234,7 +234,7 @@ class JsonDocument(Snapshot[dict[str, PlainValue]], EditableKeyed[Item]):
             self._value = {}
 
     def update(self, fields: Mapping[str, Any]) -> None:
-        """Sets several keys of the root in one change, and leaves the others; raises what `set` does."""
+        """Sets several keys of the root in one change, and leaves the others; raises as `set` does."""
         self._root.update(fields)
 
     @property
@@ -247,7 +247,7 @@ class JsonDocument(Snapshot[dict[str, PlainValue]], EditableKeyed[Item]):
         return dict(value or {})
 
     def _at(self, path: _Path) -> Any:
-        """What is at a path; KeyError or IndexError for a view whose place is gone."""
+        """The value at a path; KeyError or IndexError for a view whose place is gone."""
         held: Any = self._value
         for step in path:
             held = held[step]
@@ -270,7 +270,7 @@ class JsonDocument(Snapshot[dict[str, PlainValue]], EditableKeyed[Item]):
         self._change(path, change)
 
     def _change(self, path: _Path, change: Callable[[Any], PlainValue]) -> None:
-        """Puts a changed container in the place of the one at a path; what others hold of the old value stays."""
+        """Puts a changed container in the place of the one at a path; the old value stays intact for its holders."""
         self._value = cast("dict[str, PlainValue]", _changed(self._value, path, change))
 
     def __getitem__(self, key: str) -> Item:

@@ -27,10 +27,10 @@ class EditableKeyed(Keyed[V]):
     __slots__ = ()
 
     def pop(self, key: str, *default: Any) -> Any:
-        """Takes a key out, and returns what was there as plain data; the default if nothing was.
+        """Takes a key out, and returns its item as plain data; the default if the key is absent.
 
         Raises:
-            KeyError: nothing was there, and there is no default.
+            KeyError: the key is absent, and there is no default.
         """
         if default and key not in self:
             return default[0]

@@ -16,7 +16,7 @@ V = TypeVar("V")
 
 
 class _Map(Entries[str, V]):
-    """What the maps of this module have in common."""
+    """The common base of the maps of this module."""
 
     __slots__ = ()
 
@@ -44,7 +44,7 @@ class _Map(Entries[str, V]):
 class LWWMap(_Map[T], EditableKeyed[T]):
     """A map from text to values: `ctx.state["k"] = 1`. Of concurrent writes of a key the later one holds.
 
-    `Context[LWWMap[int]]` says of what class the values are.
+    `Context[LWWMap[int]]` names the class of the values.
     """
 
     __slots__ = ()
@@ -57,7 +57,7 @@ class LWWMap(_Map[T], EditableKeyed[T]):
 
     @property
     def value(self) -> dict[str, T]:
-        """Key to value, with what this turn has changed so far."""
+        """Key to value, with this turn's changes so far."""
         return FixedDict({key: _normal(value) for key, value in self._value.items()})
 
     def put(self, key: str, value: T) -> None:
@@ -72,7 +72,7 @@ class LWWMap(_Map[T], EditableKeyed[T]):
         self._editable()[key] = written
 
     def update(self, entries: Mapping[str, T]) -> None:
-        """Writes several keys, and leaves the others; raises what `put` does."""
+        """Writes several keys, and leaves the others; raises as `put` does."""
         written = {key: _normal(value) for key, value in entries.items()}
         for key in written:
             require_text(key)
@@ -92,7 +92,7 @@ class LWWMap(_Map[T], EditableKeyed[T]):
 
 
 def _normal(value: T) -> T:
-    """A value as the mesh would give it back, which is of the same class to whoever reads it."""
+    """A value as the mesh would give it back, which is of the same class to its reader."""
     return cast("T", normal(value))
 
 
@@ -109,7 +109,7 @@ class PNCounterMap(_Map[int], Keyed[int]):
 
     @property
     def value(self) -> dict[str, int]:
-        """Key to count, with what this turn has changed so far."""
+        """Key to count, with this turn's changes so far."""
         return FixedDict(self._value)
 
     def increment(self, key: str, amount: int = 1) -> None:
@@ -159,7 +159,7 @@ class ORMultiMap(_Map[dict[bytes, PlainValue]], Keyed[tuple[PlainValue, ...]]):
 
     @property
     def value(self) -> dict[str, tuple[PlainValue, ...]]:
-        """Key to values, with what this turn has changed so far."""
+        """Key to values, with this turn's changes so far."""
         return FixedDict({key: tuple(held.values()) for key, held in self._value.items()})
 
     def add_binding(self, key: str, value: PlainValue) -> None:
@@ -184,7 +184,7 @@ class ORMultiMap(_Map[dict[bytes, PlainValue]], Keyed[tuple[PlainValue, ...]]):
                 del self._value[key]
 
     def put(self, key: str, values: Iterable[PlainValue]) -> None:
-        """Makes these the values of a key, by adding and removing only what differs.
+        """Makes these the values of a key, by adding and removing only the values that differ.
 
         Raises:
             InvalidOperation: the key is no text, or `values` is a text or bytes; nothing was changed.
@@ -201,7 +201,7 @@ class ORMultiMap(_Map[dict[bytes, PlainValue]], Keyed[tuple[PlainValue, ...]]):
                 del self._value[key]
 
     def _bound(self, key: str) -> dict[bytes, PlainValue]:
-        """The values of one key, to be changed in place; what they were before the turn stays."""
+        """The values of one key, to be changed in place; those from before the turn stay intact."""
         bindings = self._editable()
         if key not in bindings or bindings[key] is self._before.get(key):
             bindings[key] = dict(bindings.get(key, {}))

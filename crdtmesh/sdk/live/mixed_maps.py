@@ -95,7 +95,7 @@ class MixedMap(LiveState):
 
     @property
     def value(self) -> dict[str, PlainValue]:
-        """Key to type to what the live object there reads as."""
+        """Key to type to the plain value of the live object there."""
         read: dict[str, dict[str, PlainValue]] = {}
         for (key, type_name), child in self._written.items():
             read.setdefault(key, {})[type_name] = normal(child.value)
@@ -121,7 +121,7 @@ class MixedMap(LiveState):
 
 
 class RemovedWithKey(MixedMap):
-    """Base of maps in which removing a key takes out what was seen, and an absent key can't be removed."""
+    """Base of maps in which removing a key takes out the updates that were seen, and an absent key can't be removed."""
 
     __slots__ = ()
 

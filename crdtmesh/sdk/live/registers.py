@@ -17,7 +17,7 @@ from crdtmesh.sdk.live.snapshot import Snapshot
 class LWWRegister(Snapshot[PlainValue], Generic[T]):
     """One value; of concurrent writes all nodes keep the same one, that with the later stamp.
 
-    Lists come back as tuples. What is read can't be changed in place: to change a dict, set it anew.
+    Lists come back as tuples. A value that is read can't be changed in place: to change a dict, set it anew.
     """
 
     __slots__ = ()
@@ -30,7 +30,7 @@ class LWWRegister(Snapshot[PlainValue], Generic[T]):
 
     @property
     def value(self) -> T | None:
-        """The value, with what this turn has set; None for a register that was never set, or cleared."""
+        """The value, with this turn's writes; None for a register that was never set, or cleared."""
         return cast("T | None", normal(self._value) if isinstance(self._value, dict | tuple) else self._value)
 
     def set(self, value: T) -> None:
@@ -114,10 +114,10 @@ class MVRegister(Elements[T]):
         self._value = {key: plain}
 
     def resolve(self, choose: Callable[[tuple[T, ...]], T]) -> None:
-        """Writes what `choose` makes of the values, if there are several.
+        """Writes the value that `choose` makes of the values, if there are several.
 
         Raises:
-            InvalidValue: the mesh can't hold what it chose; nothing was changed.
+            InvalidValue: the mesh can't hold the chosen value; nothing was changed.
         """
         if len(self._value) > 1:
             key, plain = identify(choose(self.value))
@@ -143,7 +143,7 @@ class Extreme(Snapshot[int | float | None]):
 
     @property
     def value(self) -> int | float | None:
-        """The number, with what this turn has set; None for a register that was never set, or cleared."""
+        """The number, with this turn's writes; None for a register that was never set, or cleared."""
         return self._value
 
     def set(self, number: float) -> None:
@@ -202,16 +202,16 @@ class Flag(Snapshot[bool]):
 
     @property
     def value(self) -> bool:
-        """Whether it is on, with what this turn has done."""
+        """Whether the flag is on, with this turn's changes."""
         return self._value
 
     def enable(self) -> None:
-        """Turns it on, over what this node has seen."""
+        """Turns the flag on, over the updates that this node has seen."""
         self._record("enable")
         self._value = True
 
     def disable(self) -> None:
-        """Turns it off, over what this node has seen."""
+        """Turns the flag off, over the updates that this node has seen."""
         self._record("disable")
         self._value = False
 
@@ -240,6 +240,6 @@ class DWFlag(Flag):
     type_name: ClassVar[str] = "DWFlag"
 
     def reset(self) -> None:
-        """Forgets what this node has seen, and so is off. An enable concurrent with it survives."""
+        """Forgets the updates that this node has seen, and so is off. A concurrent enable survives."""
         self._record("reset")
         self._value = False

@@ -24,7 +24,7 @@ class Elements(Entries[bytes, PlainValue], Generic[T]):
 
     @property
     def value(self) -> tuple[T, ...]:
-        """The elements, with what this turn has changed so far."""
+        """The elements, with this turn's changes so far."""
         return cast("tuple[T, ...]", tuple(self._value.values()))
 
     def _parse(self, value: PlainValue) -> dict[bytes, PlainValue]:
@@ -56,7 +56,7 @@ class Elements(Entries[bytes, PlainValue], Generic[T]):
 
 
 def holds_alike(elements: dict[bytes, PlainValue], other: object) -> bool:
-    """Whether something is a collection of the same elements, in whatever order.
+    """Whether something is a collection of the same elements, in any order.
 
     Args:
         elements: by their canonical bytes.
@@ -86,13 +86,13 @@ class ORSet(LiveState, Generic[T]):
         super().__init__()
         # Canonical bytes to element. Python's own equality would merge 1, 1.0 and True.
         self._elements: dict[bytes, PlainValue] = {}
-        # What the turn changed, newest last: keys, each with the element that was there before.
+        # The turn's changes, newest last: keys, each with the element that was there before.
         self._undo: list[tuple[bytes, PlainValue | _Absent]] = []
         self.load_value([cast("PlainValue", element) for element in elements])
 
     @property
     def value(self) -> tuple[T, ...]:
-        """The elements, with what this turn has changed so far."""
+        """The elements, with this turn's changes so far."""
         return cast("tuple[T, ...]", tuple(self._elements.values()))
 
     def add(self, element: T) -> None:
@@ -138,7 +138,7 @@ class ORSet(LiveState, Generic[T]):
         self._undo.clear()
 
     def apply_change(self, added: Sequence[PlainValue], removed: Sequence[PlainValue]) -> None:
-        """Takes over what other writers added and removed."""
+        """Takes over other writers' additions and removals."""
         for element in removed:
             self._elements.pop(values.encode(element), None)
         for element in added:
@@ -225,7 +225,7 @@ class RWSet(Elements[T]):
 class TwoPhaseSet(Elements[T]):
     """A set whose removed elements never return, until a `reset`.
 
-    Elements are told apart as the mesh does: `True`, `1`, `1.0` and `"1"` are four. What was removed before this
+    Elements are told apart as the mesh does: `True`, `1`, `1.0` and `"1"` are four. An element removed before this
     turn is not in the copy here, so an add of it shows until the turn ends, and then has no effect.
     """
 

@@ -28,7 +28,7 @@ class Snapshot(LiveState, Generic[V]):
         self._operations = []
 
     def _parse(self, value: PlainValue) -> V:
-        """The value to keep; raises ValueError for what is none of the type."""
+        """The value to keep; raises ValueError for a value that is none of the type."""
         raise NotImplementedError
 
     def roll_back(self) -> None:
@@ -48,7 +48,7 @@ class Entries(Snapshot[dict[K, V]]):
     __slots__ = ()
 
     def _editable(self) -> dict[K, V]:
-        """The value, to be changed in place; what it was before the turn stays."""
+        """The value, to be changed in place; the one from before the turn stays intact."""
         if self._value is self._before:
             self._value = dict(self._value)
         return self._value

@@ -23,7 +23,7 @@ class Text(Snapshot[str]):
 
     @property
     def value(self) -> str:
-        """The text, with what this turn has changed so far."""
+        """The text, with this turn's changes so far."""
         return self._value
 
     def insert(self, index: int, text: str) -> None:
@@ -39,7 +39,7 @@ class Text(Snapshot[str]):
             self._value = self._value[:at] + written + self._value[at:]
 
     def append(self, text: str) -> None:
-        """Inserts text at the end; raises what `insert` does."""
+        """Inserts text at the end; raises as `insert` does."""
         self.insert(len(self._value), text)
 
     def delete(self, index: int, count: int = 1) -> None:
@@ -54,7 +54,7 @@ class Text(Snapshot[str]):
             self._value = self._value[:at] + self._value[at + count :]
 
     def set(self, text: str) -> None:
-        """Begins a new text in place of this one, whatever others insert into this one meanwhile.
+        """Begins a new text in place of this one, regardless of concurrent inserts into this one.
 
         Raises:
             InvalidOperation: the mesh can't hold the text; nothing was changed.
@@ -63,7 +63,7 @@ class Text(Snapshot[str]):
         self._value = text
 
     def clear(self) -> None:
-        """Takes away the whole text, and what others insert into it meanwhile."""
+        """Takes away the whole text, and concurrent inserts into it."""
         if self._value:
             self._record("clear")
             self._value = ""

@@ -21,8 +21,8 @@ _PARTS_MAX: Final = 64
 class YDocument(LiveState):
     """A whole Yjs document, which people edit too: `ctx.state.text("body").insert(0, "Dear ")`.
 
-    What `text`, `map`, `array` and `xml` give are the shared types of the library pycrdt, with its methods; indices in
-    a text are bytes of UTF-8 there. The library comes with the extra `text`.
+    `text`, `map`, `array` and `xml` give the shared types of the library pycrdt, with its methods; indices in a
+    text are bytes of UTF-8 there. The library comes with the extra `text`.
     """
 
     __slots__ = ("_doc", "_is_applying", "_parts")
@@ -38,12 +38,12 @@ class YDocument(LiveState):
 
     @property
     def value(self) -> bytes:
-        """The whole document as one update of Yjs, version 1, with what this turn has changed so far."""
+        """The whole document as one update of Yjs, version 1, with this turn's changes so far."""
         return pack(merged(map(parse, self._all_parts())))
 
     @property
     def doc(self) -> Doc[Any]:
-        """The library's document; what is changed in it is changed in the state."""
+        """The library's document; a change to it is a change to the state."""
         if self._doc is None:
             self._doc = _library()(allow_multithreading=True)
             self._doc.observe(self._changed)
@@ -97,7 +97,7 @@ class YDocument(LiveState):
 
     @property
     def pending(self) -> list[Operation]:
-        """What the turn did: all its edits are one update."""
+        """The operations of the turn: all its edits are one update."""
         operations = self._operations
         first = len(operations)
         while first and operations[first - 1].name == "merge":
@@ -134,7 +134,7 @@ class YDocument(LiveState):
             self._doc = None
 
     def _all_parts(self) -> list[bytes]:
-        """What makes the document, with this turn's changes."""
+        """The updates that make the document, with this turn's changes."""
         parts = list(self._parts)
         for operation in self._operations:
             if operation.name == "merge":

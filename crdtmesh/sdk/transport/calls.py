@@ -1,9 +1,9 @@
 """The client's calls: the queue, the calls in flight on the stream, and the batches made of them.
 
-Decides what a broken stream means: a call that was written is `unknown`, a call that was not yet written goes out on
-the next stream. So does one that was written behind a call that the node refused because it is shutting down: it takes
-none after the first that it refused so. Leaves out connections (`client`). No I/O; driven by the client's reader and
-writer.
+Decides the meaning of a broken stream: a call that was written is `unknown`, a call that was not yet written goes out
+on the next stream. So does one that was written behind a call that the node refused because it is shutting down: it
+takes none after the first that it refused so. Leaves out connections (`client`). No I/O; driven by the client's reader
+and writer.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ GRACE_S: Final = 0.25
 """Time after a call's deadline in which the node's own answer is awaited, since it knows the outcome."""
 
 REPLIES_AT_ONCE: Final = 32
-"""Replies between two chances to send what their callers ask next, as `turns.TURNS_AT_ONCE` is for hosts."""
+"""Replies between two chances to send their callers' next calls, as `turns.TURNS_AT_ONCE` is for hosts."""
 
 CALL_SIZE_BYTES_MAX: Final = 15 * 1024 * 1024
 """Largest payload and metadata of one call. A node takes messages of 16 MiB, and a larger one would end the stream with
@@ -190,8 +190,8 @@ class Calls:
     def receive(self, batch: pb.ReplyBatch, leave: Callable[[], bool]) -> Iterator[None]:
         """Hands replies to their callers; one for a call that is not in flight is for a caller that stopped waiting.
 
-        Stops after each part of a large batch: its callers may go on, and what they ask next is on its way while the
-        others get theirs.
+        Stops after each part of a large batch: its callers may go on, and their next calls are on their way while the
+        others get their replies.
 
         Args:
             batch: from the node.

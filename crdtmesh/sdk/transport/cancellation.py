@@ -11,9 +11,9 @@ import grpc.aio
 
 @contextlib.contextmanager
 def kept_cancellation() -> Iterator[None]:
-    """Has a cancellation of this task end what gRPC is awaited for inside.
+    """Has a cancellation of this task end the wait for gRPC inside the block.
 
-    Where the call has just ended for a reason of its own, gRPC tells that reason instead, and who was cancelled would
+    Where the call has just ended for a reason of its own, gRPC tells that reason instead, and the cancelled task would
     go on: a client that is closed when its node dies would connect again and again.
     """
     task = asyncio.current_task()

@@ -1,4 +1,4 @@
-"""Connecting to a node's gRPC endpoint: what an address may be, the options of a channel, and how to wait for it."""
+"""Connecting to a node's gRPC endpoint: the forms of an address, the options of a channel, and how to wait for it."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ _IN_NO_HEADER: Final = re.compile(r"[^!-~]")
 
 
 class _Process:
-    """What matters of this process. It is noted at each fork, since to ask for a process id costs a tenth of a call."""
+    """This process's standing with gRPC. Noted at each fork, since to ask for a process id costs a tenth of a call."""
 
     has_opened = False
     """It has opened a channel, or was forked from one that had."""
@@ -107,7 +107,7 @@ class Credentials:
     """Credentials of a client at an endpoint beyond this machine, and the authority that it trusts.
 
     Attributes:
-        authority: file with the certificates of who signs for the cluster, PEM.
+        authority: file with the certificates of the authority that signs for the cluster, PEM.
         token: as `crdtmesh tokens issue` printed it; empty without one.
         certificate: file with the client's private key and certificate, PEM; None without one.
     """
@@ -261,10 +261,10 @@ async def open_channel(address: str, *, timeout_s: float) -> Any:
 
 
 async def close_channel(channel: Any) -> None:
-    """Closes a channel, and returns when gRPC has told what there was to tell of its calls.
+    """Closes a channel, and returns when gRPC has delivered the last events of its calls.
 
-    A program may run one event loop after another. What gRPC tells a loop that is closed ends as a traceback, printed
-    by the next loop. gRPC tells in order, so the end of one more call, which has no time and goes nowhere, comes last.
+    A program may run one event loop after another. An event of gRPC for a closed loop ends as a traceback, printed by
+    the next loop. Events come in order, so the end of one more call, which has no time and goes nowhere, comes last.
     """
     try:
         with contextlib.suppress(grpc.aio.AioRpcError), kept_cancellation():

@@ -58,7 +58,7 @@ def read(kind: type[D], message: Any, **others: object) -> D:
 
 @functools.cache
 def _readers(kind: type[Any]) -> list[tuple[str, str, Callable[[Any], object]]]:
-    """Name of each value, name of its field, and what makes one of the other."""
+    """Name of each value, name of its field, and the function that makes the value of the field."""
     hints = get_type_hints(kind)
     names = [field.name for field in dataclasses.fields(kind)]
     return [(name, name.removeprefix("is_").removeprefix("are_"), _reader(hints[name])) for name in names]

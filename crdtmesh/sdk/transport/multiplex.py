@@ -30,7 +30,7 @@ _STATUS: Final = {code.value[0]: code for code in grpc.StatusCode}
 _NO_TRAILERS: Final[Mapping[str, str]] = MappingProxyType({})
 
 Response = tuple[bytes, Mapping[str, str]]
-"""What a method answers, and its trailing metadata."""
+"""The serialized answer of a method, and its trailing metadata."""
 
 
 class Parts(NamedTuple):
@@ -38,8 +38,8 @@ class Parts(NamedTuple):
 
     Attributes:
         kind: of the message.
-        head: what many requests begin with, such as the key and the options of updates. It travels once.
-        rest: what is new in this one.
+        head: the part that many requests begin with, such as the key and the options of updates. It travels once.
+        rest: the part that is new in this request.
     """
 
     kind: Any
@@ -70,7 +70,7 @@ _Waiting = tuple[asyncio.Future[Response], float]
 
 
 class _Next:
-    """What goes out next: calls in columns, and others."""
+    """The next message to go out: calls in columns, and others."""
 
     __slots__ = ("heads", "ids", "others", "rests", "size", "timeouts_ms")
 
@@ -101,7 +101,7 @@ class UnaryStream:
         self._ids = itertools.count(1)
         self._heads: Numbers[tuple[str, bytes]] = Numbers()
         self._waiting: dict[int, _Waiting] = {}
-        # What has come of long responses.
+        # The pieces of long responses that have come so far.
         self._pieces: dict[int, list[bytes]] = {}
         self._next = _Next()
         self._is_flush_due = False
@@ -182,7 +182,7 @@ class UnaryStream:
                 self._flush_soon()
 
     def _flush_soon(self) -> None:
-        """What one turn of the loop asks goes out as one message, or as a few long ones."""
+        """The calls of one turn of the loop go out as one message, or as a few long ones."""
         if not self._is_flush_due:
             self._is_flush_due = True
             self._loop.call_soon(self._flush)
@@ -264,7 +264,7 @@ class UnaryStream:
         self._timer = self._loop.call_at(deadline, self._expire)
 
     def _expire(self) -> None:
-        """Fails the calls whose time is over; what waits for them tells the node."""
+        """Fails the calls whose time is over; the task that waits for each tells the node."""
         self._timer = None
         now = self._loop.time()
         for future, deadline in self._waiting.values():

@@ -1,8 +1,9 @@
 """The client's connection: one stream to one of several nodes, over which all calls go.
 
-What was asked for in one turn of the event loop goes out as one message. When the stream breaks it goes on with the
+The calls of one turn of the event loop go out as one message. When the stream breaks the client goes on with the
 next address: calls in flight raise `ConnectionLost` with outcome "unknown", calls not yet sent are sent there. A node
-that is shutting down is left as soon as it has answered what it took; what it refuses goes to the next one, too.
+that is shutting down is left as soon as it has answered the calls that it took; those that it refuses go to the next
+node, too.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ _UNTOLD_S: Final = 0.02
 # A busy machine holds a node up for a second or two: a call with little time must not cost the others their answers.
 _SILENT_S_MIN: Final = 3.0
 _REFUSED_BY_LEAVERS: Final = frozenset({"Actors.Invoke", "State.Update", "State.Delete"})
-"""What a node takes none of once it has refused one because it is shutting down."""
+"""The methods of which a node takes no call once it has refused one because it is shutting down."""
 
 
 class NodeStream:
@@ -46,7 +47,7 @@ class NodeStream:
     Args:
         addresses: of the nodes.
         in_flight_max: calls that may be under way at once; further ones wait.
-        hint: what to do where there is no node, to be said behind the reason.
+        hint: advice for when there is no node, to be said behind the reason.
 
     Attributes:
         address: of the node that is connected now.
@@ -97,7 +98,7 @@ class NodeStream:
         if self._task is not None:
             self._task.cancel()
             await asyncio.wait([self._task])
-        self._is_connected.set()  # who waits for a connection is told that there will be none
+        self._is_connected.set()  # a caller that waits for a connection is told that there will be none
         self._calls.close()
 
     def call(
@@ -210,7 +211,7 @@ class NodeStream:
                     raise not_sent()
                 answer = await calls.call(method, request, timeout_s=left_s, metadata=metadata)
             except NotConnected:
-                # The connection has gone, and the stream that tells of it has not ended yet. What is asked of the node
+                # The connection has gone, and the stream that tells of it has not ended yet. A call about the node
                 # itself is not for the next one.
                 if method.startswith("Cluster.") or loop.time() + _UNTOLD_S >= deadline:
                     raise
@@ -222,7 +223,7 @@ class NodeStream:
             except NodeDraining as error:
                 if method in _REFUSED_BY_LEAVERS and is_refused_by_leaver(error):
                     self._leaver = channel
-                # What is asked of the node itself is not for another one.
+                # A call about the node itself is not for another one.
                 if method.startswith("Cluster.") or not is_refused_by_leaver(error) or not self._leave():
                     raise
             else:
@@ -334,7 +335,7 @@ class NodeStream:
             await asyncio.wait([writer])
 
     def _receive(self, batch: actors_pb2.ReplyBatch) -> Awaitable[None] | None:
-        """Hands out replies; returns what hands out the others of a large batch."""
+        """Hands out replies; returns the coroutine that hands out the others of a large batch."""
         self._heard_at = asyncio.get_running_loop().time()
         parts = self._calls.receive(batch, self._leave)
         if next(parts, self) is not self:
@@ -351,7 +352,7 @@ class NodeStream:
             self._has_work.set()
 
     def _flush(self) -> None:
-        """Sends the calls of the last turn of the loop; what has to wait is left to `_write`."""
+        """Sends the calls of the last turn of the loop; those that have to wait are left to `_write`."""
         self._is_flush_due = False
         stream, calls = self._direct, self._calls
         if stream is not None and not self._is_leaving:
@@ -365,7 +366,7 @@ class NodeStream:
         loop = asyncio.get_running_loop()
         try:
             while True:
-                # Only now is the next batch taken: what gathers during a write goes out together.
+                # Only now is the next batch taken: the calls that gather during a write go out together.
                 while self._calls.has_work and not (self._is_leaving or is_ended(stream)):
                     await stream.write(self._calls.take_batch(loop.time()))
                 if self._is_leaving and not (self._unary or self._calls.are_awaited):
@@ -397,7 +398,7 @@ class NodeStream:
             self._watch(again_at)
         self._has_work.set()
         if silent_since is not None and is_connected and self._heard_at <= silent_since:
-            # What it said may be here and unread, if something held up this loop.
+            # The node's replies may be here and unread, if something held up this loop.
             patience_s = max(_UNREAD_S, silent_since + _SILENT_S_MIN - loop.time())
             loop.call_later(patience_s, self._give_up, self._stream, self._heard_at)
 

@@ -1,7 +1,7 @@
 """Pace of a reader: messages that came while it was busy are read together, so that they can be joined.
 
 A connection holds thousands of short messages before its node notices that nobody reads them. One after the other they
-would show a slow reader what was so minutes ago.
+would show a slow reader the state of minutes ago.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ BUSY_SHARE: Final = 0.1
 """Of the time that the reader was busy, so much goes into the search for more: a quick one waits for nothing."""
 
 TAKEN_MAX: Final = 1_024
-"""Messages that are taken together. What comes behind them waits at the node, which joins it itself."""
+"""Messages that are taken together. Later messages wait at the node, which joins them itself."""
 
 
 class Paced(Generic[T]):
@@ -36,7 +36,7 @@ class Paced(Generic[T]):
         self._given_s: float | None = None
 
     async def take(self) -> list[T]:
-        """The next message, and what has come behind it.
+        """The next message, and those that have come behind it.
 
         Raises:
             CallError: as the stream does.
@@ -60,6 +60,6 @@ class Paced(Generic[T]):
         return message.result()
 
     def close(self) -> None:
-        """Gives up what is being read, before its stream is closed."""
+        """Gives up the read under way, before its stream is closed."""
         if self._next is not None and not self._next.cancel() and not self._next.cancelled():
             self._next.exception()  # nobody is to be warned that it was not looked at

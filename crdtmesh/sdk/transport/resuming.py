@@ -31,7 +31,7 @@ from crdtmesh.sdk.transport.times import deadline_in
 from crdtmesh.sdk.transport.unary import call_error
 
 _HOSTLESS: Final = (HostLost, NoHost, PeerLost, UnknownActor)
-"""What a node says while the actor hosts beside it are still on their way back."""
+"""The errors that a node gives while the actor hosts beside it are still on their way back."""
 
 
 class Dialer:
@@ -58,7 +58,7 @@ class Dialer:
         """The channel to a node that is connected.
 
         Args:
-            failure: what ended the attempt before; None for the first one.
+            failure: the error that ended the attempt before; None for the first one.
 
         Raises:
             NotConnected: there was no node in time, or the client was closed.
@@ -81,7 +81,7 @@ class Resumed:
     An iterator with a plain `close`, not a generator: one that is dropped with its event loop has nothing to await.
 
     Args:
-        open_call: makes the call; gets what ended the one before, None for the first.
+        open_call: makes the call; gets the error that ended the one before, None for the first.
         what: the call's name in error messages.
         hosts_timeout_s: how long a node that came back may lack the actor's host, in seconds.
     """
@@ -95,7 +95,7 @@ class Resumed:
         self._backoff = Backoff()
         self._call: Any = None
         self._messages: Any = None
-        # What ended the last call, until the next one has brought a message.
+        # The error that ended the last call, until the next one has brought a message.
         self._failure: CallError | None = None
         self._hosts_until = 0.0
 

@@ -39,7 +39,7 @@ async def open_stream(channel: Any, method: Callable[..., Any], parse: Callable[
 
 
 async def each(call: Any, take: Callable[[Any], Awaitable[None] | None]) -> None:
-    """Hands on each answer of a call from `open_stream` until it ends; what `take` returns is waited for in between.
+    """Hands on each answer of a call from `open_stream` until it ends; a result of `take` is awaited in between.
 
     Raises:
         grpc.RpcError: the call failed.
@@ -91,7 +91,7 @@ class ShortCall:
         self._parse = parse
 
     async def read(self) -> Any:
-        """The next answer; at the end what gRPC says of it."""
+        """The next answer; at the end gRPC's EOF, or the error that ended the call."""
         message = await self._connection.read()
         if message is None:
             self._connection.close()

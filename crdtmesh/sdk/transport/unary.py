@@ -53,7 +53,7 @@ _CODE: Final = "crdtmesh-error"
 # The same as `?revision=` in Spawn's HTTP.
 REVISION_METADATA: Final = "crdtmesh-revision"
 
-# So begins what gRPC says of a call for which it had no connection. A node that shuts down takes none any more, and
+# So begins gRPC's message for a call for which it had no connection. A node that shuts down takes none any more, and
 # still serves those that are open, so a client finds out by its next call.
 _UNSENT: Final = "failed to connect to all addresses"
 
@@ -144,7 +144,7 @@ class UnaryCalls:
         self._stream = await UnaryStream.open(self._channel)
 
     async def _opened(self, opening: asyncio.Task[None], timeout_s: float) -> float:
-        """Waits for the stream: that is shorter than many calls without it. Gives what is left of the timeout."""
+        """Waits for the stream: that is shorter than many calls without it. Gives the rest of the timeout."""
         now_s = asyncio.get_running_loop().time
         began_s = now_s()
         await asyncio.wait({opening}, timeout=timeout_s / 2)
