@@ -1,8 +1,8 @@
-"""Access control of the endpoints: decides who a caller is, and which methods its role may use.
+"""Access control of the endpoints: identifies a caller, and decides which methods its role may use.
 
 On loopback and Unix sockets every caller is `local`, an operator: it is on this machine already. Elsewhere, and where a
-web page or a proxy sent the request, a token or a certificate names the caller and its role, or a ticket what it may
-do; a caller without any is refused.
+web page or a proxy sent the request, a token or a certificate names the caller and its role, or a ticket its
+rights; a caller without any is refused.
 Policies limit calls to actors wherever they come in. Each refusal is counted, and logged at a bounded rate: the audit
 log is the event `access.refused`.
 """
@@ -30,7 +30,7 @@ from crdtmesh.runtime.errors import ErrorCode
 _LOG: Final = logging.getLogger("crdtmesh.access")
 _LOGS_PER_S: Final = 10.0
 
-# What proxies add to requests that they pass on; clients of their own don't send any of these.
+# Headers that proxies add to requests that they pass on; clients of their own don't send any of these.
 PROXY_FIELDS: Final = ("x-forwarded-for", "forwarded", "via", "x-real-ip", "x-forwarded-proto", "x-forwarded-host")
 
 # Clients whose rate is remembered; each takes 200 bytes.
@@ -42,10 +42,10 @@ class Principal:
     """Somebody at an endpoint.
 
     Attributes:
-        role: what it may do.
+        role: decides which methods it may use.
         name: of the token or certificate.
         token: hash of the token that let it in; empty for none.
-        ticket: what it may do at most, if a ticket let it in; the name is that of who asked for the ticket.
+        ticket: the limit of its rights, if a ticket let it in; the name is that of the caller that asked for it.
     """
 
     role: str
@@ -58,7 +58,7 @@ class Principal:
 
     @property
     def judged_as(self) -> str:
-        """Whom policies mean: with a ticket nobody may more than who asked for it."""
+        """The name that policies judge: with a ticket nobody may do more than the caller that asked for it."""
         return self.name if self.ticket is not None else str(self)
 
 
@@ -110,7 +110,7 @@ METHODS: Final[Mapping[str, frozenset[str]]] = {
     "crdtmesh.v1.Cluster/Changes": _READERS,
     "crdtmesh.v1.Cluster/RemoveMember": _OPERATORS,
     "crdtmesh.v1.Cluster/Leave": _OPERATORS,
-    # Who may have which right is decided there.
+    # Which caller may have which right is decided there.
     "crdtmesh.v1.Tickets/Issue": _READERS,
     # Methods of users' own services, in all protocols.
     "contract": _CALLERS,
@@ -125,7 +125,7 @@ METHODS: Final[Mapping[str, frozenset[str]]] = {
 
 
 def is_operator(principal: Principal) -> bool:
-    """Whether somebody may see what passes between others, such as the arguments of calls."""
+    """Whether a principal may see the data that passes between others, such as the arguments of calls."""
     return principal.role in _OPERATORS
 
 
@@ -136,8 +136,8 @@ class Forbidden(Exception):
     """Refused; nothing was done.
 
     Attributes:
-        is_anonymous: nothing said who it is, so another try with a token may do.
-        is_expired: who was let in before is not any more; it is anonymous, too.
+        is_anonymous: nothing identified the caller, so another try with a token may do.
+        is_expired: a caller that was let in before is not any more; it is anonymous, too.
         is_too_often: a later try may do.
     """
 
@@ -203,7 +203,7 @@ class Access:
         wall_s: the time, in seconds since 1970.
 
     Attributes:
-        needs_certificate: whether each client beyond this machine shows a certificate, whatever else it shows.
+        needs_certificate: whether each client beyond this machine shows a certificate, even with other credentials.
         ticket_keys: finds the keys of tickets: the first one signs, all count.
     """
 
@@ -245,7 +245,7 @@ class Access:
         host: str = "",
         foreign: str = "",
     ) -> None:
-        """Finds out who makes a request, and whether the role may.
+        """Identifies the caller of a request, and checks that its role may use the method.
 
         Args:
             method: as in `METHODS`.
@@ -391,7 +391,7 @@ class Access:
         name = parse(names[0]) if len(names) == 1 else None
         if name is None or name.cluster != self._cluster:
             return None
-        # A node's certificate is for links; what a node wants here its operator can have by a token.
+        # A node's certificate is for links; for access here, the node's operator can use a token.
         return None if name.role == "node" else Principal(name.role, name.name)
 
     def _refuse(self, why: str, **fields: str) -> None:

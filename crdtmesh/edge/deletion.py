@@ -29,13 +29,13 @@ class Removal:
         self._pending = pending
 
     async def delete(self, named: ActorAddress) -> bool | CallFailure:
-        """One actor; whether there was something to remove, or what went wrong.
+        """Deletes one actor; whether there was something to remove, or the failure.
 
         After a failure some of its entries may be removed: calling again removes the rest.
         """
         actor = self._engine.runtime.instances.resolve(named)
         found = False
-        # The state comes last: it says what there is of its history, also to who calls again after a failure.
+        # The state comes last: it names the entries of its history, also for a new call after a failure.
         state = EntryKey(actor.system, state_key(actor), OPAQUE_TYPE)
         for key in [*entries_of(self._engine.replica, state), *self._entries(actor)]:
             removal = removal_of(key.type_name)
@@ -55,6 +55,6 @@ class Removal:
         return found
 
     def _entries(self, actor: ActorAddress) -> list[EntryKey]:
-        """The state, and what was put aside of it, whatever type they have."""
+        """The entries of the state, of any type, including those that were put aside."""
         keys = [EntryKey(actor.system, state_key(actor), name) for name in registry.names()]
         return [key for key in keys if self._engine.replica.read(key) is not None]

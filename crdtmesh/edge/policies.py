@@ -1,4 +1,4 @@
-"""Access policies: who may call which action. Spawn's files are understood, with lists and globs.
+"""Access policies: which caller may call which action. Spawn's files are understood, with lists and globs.
 
 A policy is a file `*.policy` of lines `key: value`; a value is a list, separated by commas, of names in which `*`
 stands for any text and `?` for one character. A key that is left out matches everything. Lines that begin with `#` are
@@ -17,7 +17,7 @@ A name with such characters is written with `?` in their place.
 | `type` | `allow` or `deny` |
 | `actors`, `actor_systems` | the actor that calls, as Spawn means it; a call of no actor has the empty name |
 | `actions` | the action that is called |
-| `callers` | who is connected: `ROLE/NAME` of its token or certificate, `local` on loopback and Unix sockets |
+| `callers` | the connected client: `ROLE/NAME` of its token or certificate, `local` on loopback and Unix sockets |
 | `target_actors`, `target_systems` | the actor that is called, or the template that it is an instance of |
 
 An actor may be named with its system, `shops/milk`, as on the command line.
@@ -76,7 +76,7 @@ class Policy:
 
     Attributes:
         name: of the file, for the log.
-        allows: what it does with a call that matches.
+        allows: whether a call that matches is allowed, not denied.
         patterns: one for each field of an attempt; None where everything matches.
     """
 

@@ -1,4 +1,4 @@
-"""Private entries: what the mesh keeps for itself, such as calls for later with their arguments.
+"""Private entries: the data that the mesh keeps for itself, such as calls for later with their arguments.
 
 Operators may read them as any other entry. For everybody else they are not there, as in the list of kept calls the
 arguments are not.
@@ -15,7 +15,7 @@ from crdtmesh.runtime.schedule.scheduled_calls import PREFIX
 
 
 def is_private(system: str, key: str) -> bool:
-    """Whether the one whose request is served may not read what is under a key."""
+    """Whether the caller whose request is served may not read the entries under a key."""
     is_own = SEPARATOR in key or (system == MESH_SYSTEM and key.startswith(PREFIX))
     return is_own and not is_operator(current())
 

@@ -1,4 +1,4 @@
-"""Spawn requests: what a call or a spawn asks of the runtime, and how Spawn's messages answer it.
+"""Spawn requests: calls and spawns as requests to the runtime, and their answers in Spawn's messages.
 
 Serves the gRPC and the HTTP endpoint. Leaves out how a request was read (`grpc_api`, `http_api`).
 """
@@ -38,14 +38,14 @@ HOST_PERIOD_S: Final = 0.05
 
 
 class Invoked(NamedTuple):
-    """How a call ended: Spawn's answer to it, and what precisely went wrong, if anything did."""
+    """How a call ended: Spawn's answer to it, and the precise failure, if there was one."""
 
     response: protocol_pb2.InvocationResponse
     failure: CallFailure | None
 
 
 class Spawned(NamedTuple):
-    """How a request for instances ended: Spawn's answer to it, and what precisely went wrong, if anything did."""
+    """How a request for instances ended: Spawn's answer to it, and the precise failure, if there was one."""
 
     response: protocol_pb2.SpawnResponse
     failure: CallFailure | None
@@ -72,7 +72,7 @@ class SpawnApi:
         Args:
             system: the actor system when the request names none; empty when it must.
             timeout_ms: the caller's deadline when its metadata have none; 0 for the node's default.
-            json_type_url: what the caller's SDK calls JSON, if its payload doesn't say; empty for the actor's own name.
+            json_type_url: the name of JSON in the caller's SDK, if its payload has none; empty for the actor's own.
         """
         wall_ms = time.time_ns() // 1_000_000
         asked = invocation_from(request, system=system, wall_ms=wall_ms)
@@ -119,7 +119,7 @@ class SpawnApi:
         Args:
             payload: for the action.
             timeout_ms: the caller's deadline; 0 for the node's default.
-            extra: what few calls carry; its caller is who is spoken for.
+            extra: the fields that few calls carry; its caller is the actor that is spoken for.
             is_enqueued: nobody waits for the reply, and None says that the call is in the mailbox.
         """
         caller = None if extra is None else extra.caller
@@ -194,7 +194,7 @@ def spawn_refused(message: str) -> protocol_pb2.SpawnResponse:
 
 
 def invocation_refused(message: str) -> protocol_pb2.InvocationResponse:
-    """The answer to what could not even be read as a call."""
+    """The answer to a request that could not even be read as a call."""
     return protocol_pb2.InvocationResponse(
         status=protocol_pb2.RequestStatus(status=protocol_pb2.ERROR, message=message)
     )
@@ -211,7 +211,7 @@ def _not_spawned(
 
 
 def _unserved(asked: Invocation) -> str | None:
-    """What the request asks for and this version doesn't do; silence would be worse."""
+    """The reason why a request can't be served, or None; silence would be worse."""
     if not asked.actor.system:
         return "system.name is empty; name the actor system"
     if not asked.actor.name:

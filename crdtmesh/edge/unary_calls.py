@@ -39,7 +39,7 @@ class PendingCalls:
         self._limit = logs.RateLimit(5.0)
 
     def deliver_replies(self, columns: ReplyColumns) -> None:
-        """Wakes those who wait."""
+        """Wakes the callers that wait."""
         for call, type_url, payload in zip(columns.ids, columns.type_urls, columns.payloads, strict=True):
             self._wake(call, (NO_PAYLOAD if type_url == STATE_REPEATED else type_url, payload))
         for failure in columns.failures:
@@ -127,7 +127,7 @@ class PendingCalls:
         return await self._wait(call, future)
 
     def give_up(self) -> None:
-        """Answers all who wait that nobody knows what becomes of their calls: the node stops."""
+        """Answers all waiting callers that the outcome of their calls is unknown: the node stops."""
         for call in [*self._waiting]:
             message = "the node was stopped with the call under way"
             self._wake(call, CallFailure(call, ErrorCode.DRAINING, Outcome.UNKNOWN, message))

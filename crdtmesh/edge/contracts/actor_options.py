@@ -1,4 +1,4 @@
-"""Options of a contract's services: they say of actors what released SDKs leave out when they register them.
+"""Options of a contract's services: the settings of actors that released SDKs leave out of a registration.
 
 service Sales {
 option (spawn.actors.actor) = {
@@ -20,7 +20,7 @@ OptionOf = Callable[[str], Any]
 
 
 def with_options(request: RegistrationRequest, option_of: OptionOf) -> RegistrationRequest:
-    """A registration with what the contract says: which actors follow others, and who is followed."""
+    """A registration with the contract's options: which actors follow others, and which are followed."""
     merged = RegistrationRequest()
     merged.CopyFrom(request)
     for name, actor in merged.actor_system.registry.actors.items():

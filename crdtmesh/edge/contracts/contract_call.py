@@ -109,7 +109,7 @@ class ContractCall:
                     check_field(name, value)
                     fields[name] = value
         except ValueError as error:
-            # A host of another SDK: what it sends must not end a head of HTTP.
+            # A host of another SDK: its fields must not end a head of HTTP.
             item = actors_pb2.StreamItem(outcome=values_pb2.OUTCOME_UNKNOWN)
             item.status.code, item.status.message = grpc.StatusCode.INTERNAL.value[0], f"the actor's answer: {error}"
         self.reads_requests = item.reads_requests

@@ -28,7 +28,7 @@ _LOG: Final = logging.getLogger(__name__)
 _SHIPPED: Final = Path(__file__).parent / "protos"
 # Thousands of files take seconds.
 _TIMEOUT_S: Final = 60.0
-# Windows finds files whatever the case of their names.
+# Windows finds files regardless of the case of their names.
 _SUFFIX: Final = ".proto"
 # Of Google's own files.
 _GOOGLES: Final = re.compile(rb"^\s*package\s+google\b", re.MULTILINE)
@@ -101,7 +101,7 @@ def _is_wanted(folder: Path, path: Path) -> bool:
     """Whether a file below a folder `google` is more than a copy of Google's, which is there to be imported.
 
     A service among those is wanted: an actor may stand in for it. In another place than its own such a copy would
-    declare again what others import.
+    declare again the names that other files import.
     """
     text = (folder / path).read_bytes()
     return _GOOGLES.search(text) is None or (path.parts[0] == "google" and _SERVICE.search(text) is not None)

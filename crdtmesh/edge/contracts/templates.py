@@ -17,7 +17,7 @@ from crdtmesh.errors import ConfigError
 _PART: Final = re.compile(
     r"(?P<slash>/?)\{(?P<field>[^={}]+)(?:=(?P<inner>[^{}]+))?\}|(?P<rest>/?\*\*/?)|(?P<star>\*)|(?P<text>[^{}*/]+|/)"
 )
-# What is not text in a template.
+# The parts of a template that are not text.
 _WILD: Final = re.compile(r"\{[^=}]*=?|[}*]")
 # Characters that need no escape in a path, as far as templates have them.
 _PLAIN: Final = "/:@!$&'()+,;=%"

@@ -365,7 +365,7 @@ class Transcoding:
                     yield method.full_name, "its HTTP path: streams of requests are served by gRPC"
 
     def actor_option(self, name: str) -> Any:
-        """What the service of an actor says of it by the option `spawn.actors.actor`; None when it says nothing."""
+        """The option `spawn.actors.actor` of an actor's service; None when it isn't set."""
         found = (self._option(service, _ACTOR) for service in self.services if service.name == name)
         return next((option for option in found if option is not None), None)
 

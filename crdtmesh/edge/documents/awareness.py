@@ -1,4 +1,4 @@
-"""Presence as providers write it (y-protocols' awareness): for each client a clock and what it shows of itself.
+"""Presence as providers write it (y-protocols' awareness): for each client a clock and the state that it shows.
 
 A client renews its own state every 15 seconds, and raises its clock with each change. No I/O.
 """
@@ -12,14 +12,14 @@ from typing import Any, Final, NamedTuple, NoReturn
 from crdtmesh.edge.documents.encoding import Reader, pack_number, pack_text
 
 GONE: Final = "null"
-"""What stands for a client that has left."""
+"""The state of a client that has left."""
 
 STATE_CHARS_MAX: Final = 16 * 1024
 """Longest state: a name, a colour and a selection have some 300 characters; a small picture of a face fits too."""
 
 
 class ClientState(NamedTuple):
-    """What one client shows of itself.
+    """The state that one client shows.
 
     Attributes:
         client: its id in the document.
@@ -36,8 +36,8 @@ def read_states(update: bytes, on_left_out: Callable[[str], object] | None = Non
     """The states that a provider sent, without those that can't be shown to others.
 
     Args:
-        update: what it sent.
-        on_left_out: hears why a state was left out. Its sender goes on: what people write is worth more.
+        update: the provider's awareness update.
+        on_left_out: hears why a state was left out. Its sender goes on: people's edits are worth more.
 
     Raises:
         Malformed: they are none.

@@ -1,7 +1,7 @@
 """The WebSocket of an editor, once it is open: takes messages one after the other, and sends others within a bound.
 
-asyncio calls it with what came, and it calls the door. The tasks and queues of a general server between these would
-cost as much as the rest of a keystroke's way. A reader that is too slow is closed, and comes back.
+asyncio calls it with the received bytes, and it calls the door. The tasks and queues of a general server between these
+would cost as much as the rest of a keystroke's way. A reader that is too slow is closed, and comes back.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ MESSAGE_BYTES_MAX: Final = 8 << 20
 # Up to here a longer one is read, so that its sender hears why it is refused; beyond, the connection just ends.
 READ_BYTES_MAX: Final = 2 * MESSAGE_BYTES_MAX
 
-# What a reader may be behind, beside the message that it is taking: a minute of a busy document, or a large picture.
+# A reader's largest backlog, beside the message that it is taking: a minute of a busy document, or a large picture.
 QUEUED_BYTES_MAX: Final = 16 << 20
 
 # Messages that are worked off before others get their turn.
@@ -32,7 +32,7 @@ _BUSY_MAX: Final = 16
 # Providers take a node that has said nothing for 30 s for lost, and don't see the pings of WebSocket itself.
 LOOK_INTERVAL_S: Final = 12.0
 
-# A client that is told to go has so long to take what is left.
+# A client that is told to go has so long to take the remaining messages.
 FAREWELL_S: Final = 5.0
 
 _NO_TEXT: Final = 1003
@@ -43,7 +43,7 @@ TRY_AGAIN: Final = 1013
 _PING: Final = frame_of(b"", PING)
 
 Wait: TypeAlias = Callable[[], Awaitable[object]]
-"""What has to be awaited before the next message is taken."""
+"""A step that has to be awaited before the next message is taken."""
 
 
 class Connection(asyncio.Protocol):
@@ -51,7 +51,7 @@ class Connection(asyncio.Protocol):
 
     Args:
         transport: on which the handshake was answered.
-        server: what served it until then, and hears of its end.
+        server: the protocol that served the connection until then, and hears of its end.
         still_here: a message that changes nothing, for when nothing else is to be said.
     """
 
@@ -80,7 +80,7 @@ class Connection(asyncio.Protocol):
         self._timer = self._loop.call_later(LOOK_INTERVAL_S, self._look)
         transport.set_protocol(self)
 
-    # --- what the door calls
+    # --- methods that the door calls
 
     def read(self, take: Callable[[bytes], Wait | None]) -> None:
         """Begins to take messages, those first that have come."""
@@ -105,7 +105,7 @@ class Connection(asyncio.Protocol):
         self._unsent_bytes += len(frame)
 
     def close(self, code: int, reason: str) -> None:
-        """Ends the connection behind what waits; the first word counts."""
+        """Ends the connection behind the queued messages; the first code and reason count."""
         if self._is_closing:
             return
         # A close frame has 123 bytes for words.
@@ -117,7 +117,7 @@ class Connection(asyncio.Protocol):
         """Waits until it has ended."""
         await self._ended.wait()
 
-    # --- what asyncio calls
+    # --- methods that asyncio calls
 
     def data_received(self, data: bytes) -> None:
         """Takes the messages that have come with this."""
@@ -225,7 +225,7 @@ class Connection(asyncio.Protocol):
         self._look_for_farewell()
 
     def _look_for_farewell(self) -> None:
-        """Ends when the client has closed, too. What else it says now it says again when it comes back."""
+        """Ends when the client has closed, too. It sends its other unread messages again when it comes back."""
         if any(kind == CLOSE for kind, _ in self._unread):
             self._transport.close()
         self._unread.clear()

@@ -25,7 +25,7 @@ from crdtmesh.runtime.messages import CallerId, ChannelMessage
 # Each is a watch on the node, which has some for others too.
 DOCUMENTS_MAX: Final = 512
 
-# Of presence: about what people take for at once.
+# Of presence: about the delay that people take for at once.
 INTERVAL_S: Final = 0.05
 SWEEP_INTERVAL_S: Final = 2.0
 
@@ -90,10 +90,10 @@ class Documents:
         self._tell_soon()
 
     def take_presence(self, document: OpenDocument, participant: Participant, update: bytes) -> None:
-        """Takes what a provider says of who is there.
+        """Takes a provider's presence update.
 
         Raises:
-            Malformed: it says nothing.
+            Malformed: the update can't be read.
         """
         place = f"{document.key.system}/{document.key.key}"[:128]
         rejected = self._engine.client_rejected
@@ -118,7 +118,7 @@ class Documents:
     # --- a channel's listener
 
     def deliver_message(self, message: ChannelMessage) -> None:
-        """Takes what a node says of its editors."""
+        """Takes a node's news of its editors."""
         try:
             node, told = read_news(message)
         except Malformed as error:
@@ -177,7 +177,7 @@ class Documents:
             self._telling = asyncio.get_running_loop().call_later(INTERVAL_S, self._tell)
 
     def _tell(self) -> None:
-        """Tells what has changed, here and elsewhere."""
+        """Tells the changes of presence, to editors here and to other nodes."""
         self._telling = None
         for name, document in self._open.items():
             self._gather(name, document)

@@ -3,7 +3,7 @@
     /mesh/y/SYSTEM/ROOM     y-websocket: a document for each connection; a room may have slashes
     /mesh/hocuspocus        Hocuspocus: documents called SYSTEM/ROOM, many on one connection
 
-Editors in browsers see nothing of an HTTP error. So each connection is taken, and whoever may not stay is told why and
+Editors in browsers see nothing of an HTTP error. So each connection is taken, and one that may not stay is told why and
 closed with a code that providers know.
 """
 
@@ -43,7 +43,7 @@ class Door:
     """Serves editors.
 
     Args:
-        access: who may do what.
+        access: decides which editor may read or write which document.
         on_rejected: hears of messages that can't be read, by reason and detail.
         others: routes of other paths.
     """
@@ -57,7 +57,7 @@ class Door:
         self._visits: dict[Visit, None] = {}
 
     def routes(self, raw_path: str) -> Mapping[str, Route]:
-        """What serves a path for who asks for no WebSocket: at ours a word on how to use it."""
+        """The routes of a path for a request that asks for no WebSocket: at ours a word on how to use it."""
         return {"GET": _HINT} if _is_ours(raw_path.partition("?")[0]) else self._others.routes(raw_path)
 
     @staticmethod
@@ -96,7 +96,7 @@ class Door:
         return handshake
 
     def _refusal(self, entrance: Entrance, name: Name | None) -> web.Response | None:
-        """The answer to who is not let in at all; providers wait the longer, the more often they get one."""
+        """The answer to an editor that is not let in at all; providers wait the longer, the more often they get one."""
         strangers = 0 if name is not None else sum(each.is_stranger for each in self._visits)
         if len(self._visits) >= SOCKETS_MAX or strangers >= STRANGERS_MAX:
             words = "too many editors are connected to this node; ask another one"

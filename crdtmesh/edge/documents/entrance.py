@@ -1,4 +1,4 @@
-"""Access to documents: who may open which, and write it, by tickets, tokens, or as an operator on this machine."""
+"""Access to documents: the right to open or write one, by tickets, tokens, or as an operator on this machine."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ METHOD: Final = "documents"
 
 
 class Entrance:
-    """Judges what one connection asks for."""
+    """Judges one connection's requests for documents."""
 
     def __init__(self, access: Access, request: Request) -> None:
         self._access = access
@@ -35,7 +35,7 @@ class Entrance:
         """Lets somebody open a document; whether to write.
 
         Args:
-            shown: a ticket or a token; empty for what the request itself shows.
+            shown: a ticket or a token; empty for the credentials of the request itself.
 
         Raises:
             Forbidden: not at all.
@@ -68,5 +68,5 @@ class Entrance:
         return may_write
 
     def lasting(self, end: Callable[[], object]) -> AbstractContextManager[None]:
-        """While what was let in last is open: it is ended when its token counts no more."""
+        """While the document that was admitted last is open: `end` is called when its token counts no more."""
         return self._access.lasting(end)

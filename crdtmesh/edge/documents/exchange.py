@@ -1,8 +1,8 @@
-"""Presence between nodes: what each node's own editors show, as messages of a channel that are never stored.
+"""Presence between nodes: the states of each node's own editors, as messages of a channel that are never stored.
 
-A node speaks for its own connections only. What changed within `INTERVAL_S` leaves as one message, so a flood at one
+A node speaks for its own connections only. The changes within `INTERVAL_S` leave as one message, so a flood at one
 node costs the others some messages a second. A message that is lost is made good by the next one: a node renews its
-clients every 12 seconds. A node that opens a document asks who is there.
+clients every 12 seconds. A node that opens a document asks for the states of the other nodes' editors.
 """
 
 from __future__ import annotations
@@ -35,11 +35,11 @@ class Name(NamedTuple):
 
 
 class News(NamedTuple):
-    """What a node says of a document.
+    """A node's news of presence at a document.
 
     Attributes:
         states: of its own editors, those that changed.
-        asks: it wants to hear of all others.
+        asks: the node wants to hear of all others.
     """
 
     states: list[ClientState]
@@ -61,10 +61,10 @@ def pack_news(node: str, news: Mapping[Name, News]) -> Iterator[ChannelMessage]:
 
 
 def read_news(message: ChannelMessage) -> tuple[str, dict[Name, News]]:
-    """Which node says what.
+    """The node that sent a message, and its news by document.
 
     Raises:
-        Malformed: nobody can tell.
+        Malformed: the message can't be read.
     """
     if message.publisher is None or message.type_url != _TYPE:
         raise Malformed(f"presence expected on this channel, got {message.type_url[:64]!r}")

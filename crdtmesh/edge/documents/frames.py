@@ -19,7 +19,7 @@ TOO_BIG: Final = 1009
 """Close codes."""
 
 # The first byte of a frame has its kind, and says whether it is the last one of its message; 0 goes on with the kind
-# of the frame before it. The second has its length: up to 125, or what stands for two or eight bytes behind it.
+# of the frame before it. The second has its length: up to 125, or a mark that stands for two or eight bytes behind it.
 _KIND: Final = 0x0F
 _OF_CONNECTION: Final = 0x08
 _RESERVED: Final = 0x70
@@ -35,7 +35,7 @@ _UNMASKED_AT_ONCE: Final = 16 * 1024
 
 
 class BadFrame(MeshError):
-    """What no client may send.
+    """A frame that no client may send.
 
     Attributes:
         code: with which its connection is closed.
@@ -57,7 +57,7 @@ def frame_of(content: bytes, kind: int = BINARY) -> bytes:
 
 
 class FrameReader:
-    """Puts messages together from what comes on one connection.
+    """Puts messages together from the bytes that come on one connection.
 
     Args:
         size_bytes_max: of a message; a longer one is refused before it is there.
@@ -67,7 +67,7 @@ class FrameReader:
 
     def __init__(self, size_bytes_max: int) -> None:
         self._size_bytes_max = size_bytes_max
-        # What came and was not read, in one piece however it came, and the size at which the next frame is whole.
+        # The unread bytes, in one piece however they came, and the size at which the next frame is whole.
         self._rest = bytearray()
         self._wanted = 0
         # A message of which further frames are to come, and its kind.

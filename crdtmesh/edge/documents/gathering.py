@@ -13,7 +13,7 @@ from crdtmesh.replication.update import Update
 from crdtmesh.runtime.messages import CallFailure, ReplyColumns
 
 INTERVAL_S: Final = 0.02
-"""Between two commits of all documents. Who types alone never waits; among many, 10 ms in the mean."""
+"""Between two commits of all documents. A lone writer never waits; among many, 10 ms in the mean."""
 
 _Done: TypeAlias = Callable[[CallFailure | None], None]
 
@@ -43,7 +43,7 @@ class Gathering:
 
         Args:
             done: hears that it is on the disk, or why not.
-            by: who made it.
+            by: the principal that made the change.
         """
         call = next(self._calls)
         self._writing[call] = done
@@ -52,7 +52,7 @@ class Gathering:
         self._engine.woken().update(self._caller, call, update)
 
     def deliver_replies(self, columns: ReplyColumns) -> None:
-        """Takes what the engine answers; documents go on when it has done its turn."""
+        """Takes the engine's replies; documents go on when the engine has done its turn."""
         self._loop.call_soon(self._tell, columns)
 
     def _wake_all(self) -> None:

@@ -1,10 +1,10 @@
 """Messages between an editor's provider and a node: those of y-websocket, and those of Hocuspocus. No I/O.
 
-What both say of one document is the same. In the protocol of y-websocket a connection is for one document, and a
+Both have the same messages about one document. In the protocol of y-websocket a connection is for one document, and a
 message may hold several of these; in that of Hocuspocus each has the document's key in front of it.
 
-    0 sync        0 state vector: send me what I lack; 1 the answer to that; 2 a change
-    1 presence    who is there, see `awareness`
+    0 sync        0 state vector: send me the changes that I lack; 1 the answer to that; 2 a change
+    1 presence    the states of clients, see `awareness`
     2 auth        a provider's token; the node's answer
     3 query       send me all presence
     5 stateless   a text for the application
@@ -35,33 +35,33 @@ _PINGS: Final = (b"\x09", b"\x0a")
 
 @dataclass(frozen=True, slots=True)
 class Asked:
-    """A provider wants what a document of this state vector lacks."""
+    """A provider wants the changes that a document of this state vector lacks."""
 
     state_vector: bytes
 
 
 @dataclass(frozen=True, slots=True)
 class Update:
-    """A provider has changed the document, or answers with what the node lacked."""
+    """A provider has changed the document, or answers with the changes that the node lacked."""
 
     update: bytes
 
 
 @dataclass(frozen=True, slots=True)
 class Presence:
-    """Who is there, as the provider knows it; see `awareness`."""
+    """The states of clients, as the provider knows them; see `awareness`."""
 
     update: bytes
 
 
 @dataclass(frozen=True, slots=True)
 class PresenceAsked:
-    """A provider wants to know who is there."""
+    """A provider asks for the states of all clients."""
 
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """What a provider of Hocuspocus shows to be let in; empty for nothing."""
+    """The token or ticket that a provider of Hocuspocus shows to be let in; empty for none."""
 
     text: str
 
@@ -80,10 +80,10 @@ Message: TypeAlias = Asked | Update | Presence | PresenceAsked | Token | Statele
 
 
 def read_all(data: bytes) -> list[Message]:
-    """What a message of y-websocket holds.
+    """The messages that one WebSocket message of y-websocket holds.
 
     Raises:
-        Malformed: it is none.
+        Malformed: the data is no such message.
     """
     reader = Reader(data)
     messages = [_read(reader)]
@@ -143,12 +143,12 @@ def _checked(state_vector: bytes) -> bytes:
 
 
 def ask(state_vector: bytes) -> bytes:
-    """Asks for what this node lacks."""
+    """Asks for the changes that this node lacks."""
     return b"\x00\x00" + pack_bytes(state_vector)
 
 
 def answer(update: bytes) -> bytes:
-    """What the provider lacks."""
+    """The changes that the provider lacks."""
     return b"\x00\x01" + pack_bytes(update)
 
 
@@ -158,7 +158,7 @@ def change(update: bytes) -> bytes:
 
 
 def presence(update: bytes) -> bytes:
-    """Who is there."""
+    """The states of clients."""
     return b"\x01" + pack_bytes(update)
 
 

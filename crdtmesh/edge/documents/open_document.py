@@ -1,7 +1,7 @@
 """One document that is open here: its copy for answers, its participants, and the way of their changes to the disk.
 
-A change is shown to the others when it is on this node's disk, and then told as saved to its writer (`saving`). What
-other nodes and other clients write comes by a watch, as soon as it is on the disk of one node. So the copy holds
+A change is shown to the others when it is on this node's disk, and then told as saved to its writer (`saving`). The
+changes of other nodes and other clients come by a watch, as soon as they are on the disk of one node. So the copy holds
 nothing that a restart could lose.
 """
 
@@ -116,10 +116,10 @@ class OpenDocument:
         self._following = asyncio.create_task(self._follow())
 
     async def opened(self) -> None:
-        """Waits until the copy has what this node has.
+        """Waits until the copy has all changes that this node has.
 
         Raises:
-            WatchEnded, WatchRefused: it can't be read.
+            WatchEnded, WatchRefused: the document can't be read.
         """
         await asyncio.shield(self._is_read)
 
@@ -141,9 +141,9 @@ class OpenDocument:
     # --- providers
 
     def greet(self, participant: Participant) -> None:
-        """Asks a provider for the changes that this node lacks, and tells it who takes part.
+        """Asks a provider for the changes that this node lacks, and tells it which editors take part.
 
-        One of Hocuspocus that may only read is asked, too: it counts what it has written until it hears of it.
+        One of Hocuspocus that may only read is asked, too: it counts its own changes until it hears of them.
         """
         if participant.may_write or participant.key is not None:
             participant.send(messages.ask(self._copy.state_vector()))
@@ -204,7 +204,7 @@ class OpenDocument:
         Raises:
             CodecError: the bytes are no change.
         """
-        # An echo brings nothing, and is answered when what it repeats is on this disk, too.
+        # An echo brings nothing, and is answered when the change that it repeats is on this disk, too.
         *parts, last = [b""] if update in self._told else split(update, BATCH_BYTES_MAX)
         if not (self._unsaved or self._writing):
             self._gathering.wake(self._save)
@@ -282,7 +282,7 @@ class OpenDocument:
         if made is None:
             return
         if not self._is_read.done():
-            return  # whoever waits for it asks for the whole
+            return  # a provider that waits for the copy asks for the whole
         self._told.add(made)
         send_all([each for each in self.participants.values() if each is not writer], messages.change(made))
 

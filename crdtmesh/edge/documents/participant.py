@@ -13,7 +13,7 @@ from crdtmesh.edge.documents.encoding import pack_text
 from crdtmesh.edge.documents.frames import frame_of
 
 RESET = 4205
-"""Close code: the provider connects again, and sends what was not saved."""
+"""Close code: the provider connects again, and sends the changes that were not saved."""
 UNAUTHORIZED = 4401
 FORBIDDEN = 4403
 TOO_LATE = 4408
@@ -26,10 +26,10 @@ class Participant:
     """One provider at one document.
 
     Attributes:
-        connection: of it, and maybe of others.
+        connection: of this provider, and maybe of others.
         key: stands in front of each message, in the protocol of Hocuspocus; None in that of y-websocket.
         may_write: whether its changes count.
-        principal: who it is.
+        principal: the identity with which the provider was let in.
         number: of this participant; no other one of this run has it.
     """
 

@@ -1,4 +1,4 @@
-"""A large document in parts, so that whoever opens it over a slow line hears a whole message every few seconds.
+"""A large document in parts, so that an editor that opens it over a slow line hears a whole message every few seconds.
 
 Providers take a node for lost that has said none for 30 s, and begin anew: 5 MB in one message never arrive over
 1 Mbit/s. A single value, such as a picture, is one part.
@@ -22,7 +22,7 @@ _NOTHING: Final = b"\x00"
 
 
 class Parts:
-    """Cuts what providers lack. What new ones get is kept, since cutting takes long and they come together."""
+    """Cuts the changes that providers lack. The parts for new ones are kept: cutting is slow and they come together."""
 
     __slots__ = ("_copy", "_state_vector", "_whole")
 
@@ -32,7 +32,7 @@ class Parts:
         self._whole: list[bytes] = []
 
     async def missing(self, copy: Document, state_vector: bytes) -> list[bytes]:
-        """What a document of another state vector lacks, as updates. Complexity: O(what it lacks), in a thread."""
+        """The updates that a document of another state vector lacks. Complexity: O(their size), in a thread."""
         if state_vector != _NOTHING:
             return await asyncio.to_thread(split, copy.missing(state_vector), PART_BYTES_MAX)
         since = copy.missing(self._state_vector) if copy is self._copy else None

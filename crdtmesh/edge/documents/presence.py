@@ -1,16 +1,16 @@
 """Presence at one document, on all nodes: the states of clients that count, and those that others are to hear of.
 
-Providers send back whatever they hear of each other, also that somebody has gone. So a client id belongs to whoever
-brought it first, a connection here or another node, for as long as that one is there: what others say of it changes
-nothing. A client may come again by another connection, also at another node, when its owner has gone.
+Providers send back all that they hear of each other, also that somebody has gone. So a client id belongs to the owner
+that brought it first, a connection here or another node, for as long as that owner is there: states that others send
+for the id change nothing. A client may come again by another connection, also at another node, when its owner has gone.
 
 A client is there for as long as its connection. Browsers let the timers of hidden pages rest, so the node renews for
-them what others forget after 30 s. It does so as well when somebody comes: who loses a connection forgets the others
-and not their clocks, and takes later ones only.
+them the states that others forget after 30 s. It does so as well when somebody comes: a provider that loses a
+connection forgets the others and not their clocks, and takes later ones only.
 
 A renewed clock is one step ahead of the client's own, so the client is told its own state with it. It takes that if it
 has changed nothing meanwhile, and else is there already. Two steps would overwrite a change that is under way; so
-would another window of the same browser, which passes on what it hears. Hence one step at each `sweep`.
+would another window of the same browser, which passes on the states that it hears. Hence one step at each `sweep`.
 
 Changes gather until they are taken, and only the last one of each client is told: a flood costs its sender. No I/O.
 """
@@ -24,12 +24,12 @@ from typing import Final, TypeAlias
 from crdtmesh.edge.documents.awareness import GONE, ClientState
 
 Owner: TypeAlias = int | str
-"""Who brought a client id: the number of a connection of this node, or the name of another node."""
+"""The source of a client id: the number of a connection of this node, or the name of another node."""
 
 # Editors forget a client of which they have heard nothing for 30 s.
 RENEWAL_NS: Final = 12_000_000_000
 
-# Of a client at another node. With a sweep every two seconds, who vanished is gone within 30 s everywhere.
+# Of a client at another node. With a sweep every two seconds, one that vanished is gone within 30 s everywhere.
 SILENCE_NS_MAX: Final = 27_000_000_000
 
 # Longer than an echo is under way.
@@ -44,12 +44,12 @@ OWN_CLIENTS_MAX: Final = 64
 
 @dataclass(slots=True)
 class _Client:
-    """What is known of a client.
+    """The record of a client.
 
     Attributes:
         state: the last one, with the clock that others hear.
         heard: the last clock that its owner had for it.
-        owner: who brought it; the last one who did, for a client that has gone.
+        owner: the connection or node that brought the client; the last one that did, for a client that has gone.
         is_itself: whether it is the provider at the other end of its connection, which speaks of itself first.
         seen_ns: when others heard of it last.
         offered: the last clock with which it was told its own state.
@@ -92,7 +92,7 @@ class Presence:
         self._has_come = False
 
     def take(self, owner: Owner, states: Iterable[ClientState], *, now_ns: int) -> bool:
-        """Takes what a connection or another node says; whether a client has come by a connection.
+        """Takes states from a connection or another node; whether a client has come by a connection.
 
         Complexity: O(states), and O(clients) for a client that comes.
         """
@@ -113,7 +113,7 @@ class Presence:
                 has_come = has_come or isinstance(owner, int)
                 speaks = known is not None and known.is_there and isinstance(known.owner, int)
                 if known is not None and speaks and state.clock <= known.state.clock:
-                    # Another window passed on what this one says a little later by itself.
+                    # Another window passed on the state that this one sends a little later by itself.
                     known.owner, known.is_itself = owner, True
                     continue
             clock = state.clock if known is None else max(known.state.clock + 1, state.clock)
@@ -122,7 +122,7 @@ class Presence:
         return has_come
 
     def renew(self) -> None:
-        """Somebody has come who may have forgotten the clients of this node: with the next sweep all hear of them."""
+        """A newcomer may have forgotten the clients of this node: with the next sweep all hear of them."""
         self._has_come = True
 
     def tell_elsewhere(self) -> None:
@@ -138,9 +138,10 @@ class Presence:
                 self._lose(client)
 
     def sweep(self, *, now_ns: int) -> None:
-        """Renews the clients of this node, lets those go that their node has forgotten, and forgets who went long ago.
+        """Renews the clients of this node, lets those go that their node has forgotten, and forgets those long gone.
 
-        To be called every some seconds: what a client says before it hears a state has to come before the next one.
+        To be called every some seconds: a change that a client sends before it hears a state has to come before the
+        next sweep.
         """
         has_come, self._has_come = self._has_come, False
         for number, client in list(self._clients.items()):
@@ -160,26 +161,26 @@ class Presence:
                 self._lose(client)
 
     def states(self) -> list[ClientState]:
-        """Everybody who is there."""
+        """The states of all clients that are there."""
         return [client.state for client in self._clients.values() if client.is_there]
 
     def owner(self, number: int) -> Owner | None:
-        """Who brought a client; None for one that nobody knows."""
+        """The connection or node that brought a client; None for one that nobody knows."""
         client = self._clients.get(number)
         return None if client is None else client.owner
 
     def take_untold(self) -> list[ClientState]:
-        """What connections here are to hear, emptied; each but its own client's."""
+        """The states that connections here are to hear, emptied; each but its own client's."""
         untold, self._untold = self._untold, {}
         return [self._clients[number].state for number in untold if number in self._clients]
 
     def take_untold_elsewhere(self) -> list[ClientState]:
-        """What other nodes are to hear, emptied: each node speaks for its own connections."""
+        """The states that other nodes are to hear, emptied: each node speaks for its own connections."""
         untold, self._untold_elsewhere = self._untold_elsewhere, {}
         return [self._clients[number].state for number in untold if number in self._clients]
 
     def take_own(self) -> list[tuple[int, ClientState]]:
-        """What connections are to hear of their own clients so that these go on from our clocks, emptied."""
+        """The states that connections are to hear of their own clients so that these go on from our clocks, emptied."""
         own, self._own = self._own, {}
         return [
             (client.owner, client.state._replace(clock=client.offered))

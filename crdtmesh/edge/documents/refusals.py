@@ -1,7 +1,7 @@
 """Refused editors: some are kept for a while, since their providers come back as soon as a connection ends.
 
-Those of y-websocket before 3.1 do so eight times a second, whatever the reason, and for ever. One whose connection is
-not even made waits up to 2.5 s. So the more there are, the less is done for each.
+Those of y-websocket before 3.1 do so eight times a second, regardless of the reason, and for ever. One whose connection
+is not even made waits up to 2.5 s. So the more there are, the less is done for each.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ class Refusals:
 
     @property
     def are_many(self) -> bool:
-        """Whether who is to be refused is better not let in before."""
+        """Whether an editor that is to be refused is better not let in before."""
         return self._count >= TOLD_MAX
 
     def add(self) -> float:

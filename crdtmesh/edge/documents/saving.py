@@ -24,8 +24,8 @@ class Change(NamedTuple):
 
     Attributes:
         writer: the provider that sent it.
-        update: it, or a part of it; empty for one that the document has.
-        whole: what the writer has sent; None for a part that others follow.
+        update: the update, or a part of it; empty for one that the document has.
+        whole: the update as the writer has sent it; None for a part that others follow.
     """
 
     writer: Participant
@@ -34,7 +34,7 @@ class Change(NamedTuple):
 
 
 class Saving:
-    """Tells the writers of one document what is saved.
+    """Tells the writers of one document which changes are saved.
 
     Args:
         pending: asks for the level.
@@ -67,7 +67,7 @@ class Saving:
             self._task.cancel()
 
     async def _reach(self) -> None:
-        # Without operations it waits until the others have what it saw.
+        # Without operations the update waits until the others have the changes that it saw.
         update = Update(self._key, (), level=self._level, wants_value=False)
         while self._waiting:
             asked, self._waiting = self._waiting, []

@@ -1,4 +1,4 @@
-"""Updates that editors were told lately: some providers send back whatever they hear, and that is nothing to be saved.
+"""Updates that editors were told lately: some providers send back each one they hear, and an echo is not to be saved.
 
 pycrdt's provider does so, which Jupyter and programs in Python use, and every page with two providers for one document.
 """

@@ -1,4 +1,4 @@
-"""A visit: what one editor's connection opens, writes and leaves, in the protocol of y-websocket or of Hocuspocus."""
+"""A visit: one editor's connection opens, writes and leaves documents, in the protocol of y-websocket or Hocuspocus."""
 
 from __future__ import annotations
 
@@ -33,10 +33,10 @@ NO_LIBRARY: Final = "this node lacks a library for documents: pip install 'crdtm
 
 
 class Visit:
-    """What one connection has open.
+    """The documents that one connection has open.
 
     Attributes:
-        is_stranger: it has not shown yet who it is.
+        is_stranger: the editor has not identified itself yet.
     """
 
     def __init__(
@@ -53,7 +53,7 @@ class Visit:
         self._on_rejected = on_rejected
         # By the key of Hocuspocus; the one document of y-websocket has None.
         self._open: dict[str | None, tuple[Participant, OpenDocument]] = {}
-        # Keys of documents that were refused here; what else comes for them says nothing of who it is.
+        # Keys of documents that were refused here; further messages for them don't identify the editor.
         self._refused: set[str] = set()
         # Keys of documents that one editor has left, each with the end of the time in which another one may speak.
         self._parting: dict[str | None, asyncio.TimerHandle] = {}
@@ -65,7 +65,7 @@ class Visit:
         self.is_stranger = True
 
     def be_known(self) -> None:
-        """It has had its time to show who it is."""
+        """The editor has had its time to identify itself."""
         if not self._is_let_in:
             self._connection.close(TOO_LATE, "a document expected on this connection")
 
@@ -165,7 +165,7 @@ class Visit:
         return self._take(key, message)
 
     def _begin(self, key: str, token: messages.Token, question: messages.Asked | None = None) -> Wait | None:
-        """Opens a document of Hocuspocus, and answers what was asked with it."""
+        """Opens a document of Hocuspocus, and answers the question that came with the opening."""
         if len(self._open) >= DOCUMENTS_EACH_MAX:
             self._refuse(key, FORBIDDEN, f"{DOCUMENTS_EACH_MAX} documents are open on this connection")
             return None

@@ -1,4 +1,4 @@
-"""Schemas of actions that the hosts of this node have told, for those who list actors."""
+"""Schemas of actions that the hosts of this node have told, for clients that list actors."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from typing import Final
 
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
-# Of all systems together. What is beyond is called without a form of its own.
+# Of all systems together. An action beyond the limit is called without a form of its own.
 SIZE_BYTES_MAX: Final = 4 * 1024 * 1024
 
 
 class ActionSchemas:
-    """What hosts say of their actions; the latest host of a system counts, also when it is gone."""
+    """The schemas that hosts tell of their actions; the latest host of a system counts, also when it is gone."""
 
     def __init__(self) -> None:
         self._by_system: dict[str, dict[str, list[actors_pb2.ActionSchema]]] = {}

@@ -38,7 +38,7 @@ from crdtmesh.wire.invocations import address_from
 ACTORS_MAX: Final = 1_000
 # Calls that are told of, where nobody says how many.
 OPEN_CALLS: Final = 100
-# What `?revision=` is to Spawn's HTTP.
+# The counterpart of `?revision=` in Spawn's HTTP.
 REVISION_METADATA: Final = "crdtmesh-revision"
 
 
@@ -135,7 +135,7 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
     async def Subscribe(  # noqa: N802
         self, request: actors_pb2.SubscribeRequest, context: Context
     ) -> None:
-        """What is broadcast on a channel."""
+        """The messages that are broadcast on a channel."""
         await subscribe(self._engine, request, context, system=self._system)
 
     async def Publish(  # noqa: N802
@@ -220,7 +220,7 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
     async def History(  # noqa: N802
         self, request: actors_pb2.HistoryRequest, context: Context
     ) -> actors_pb2.HistoryResponse:
-        """What an actor did."""
+        """One page of an actor's events."""
         (named,) = self._named((request.actor,))
         return await history(
             self._engine, self._pending, request, self._engine.runtime.instances.resolve(named), context
@@ -229,7 +229,7 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
     async def Job(  # noqa: N802
         self, request: actors_pb2.JobRequest, context: Context
     ) -> actors_pb2.JobState:
-        """What became of a job."""
+        """The state of a job."""
         return await job_state(self._engine, self._pending, self._access, request)
 
     async def Calls(  # noqa: N802

@@ -1,4 +1,4 @@
-"""Values that all voters agree on, for the service `State`: their changes, and what a read above `local` may tell."""
+"""Values that all voters agree on, for the service `State`: their changes, and their reads above `local`."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _MS_NS: Final = 1_000_000
 
 
 def swap_of(key: EntryKey, request: SwapRequest, *, timeout_ms: int) -> Update:
-    """The write of a value: whatever stands there, or if it is what the request expects.
+    """The write of a value: unconditional, or only if the present value is the one that the request expects.
 
     Raises:
         InvalidValue: a value is none that the mesh can hold.
@@ -62,7 +62,7 @@ def swapped(request: SwapRequest, kind: str, payload: bytes) -> state_pb2.SwapRe
 async def read_confirmed(
     engine: Engine, pending: PendingCalls, key: EntryKey, level: Level, *, timeout_ms: int
 ) -> PlainValue:
-    """What a register reads as after it was joined from a level; None for nothing.
+    """The value of a register after it was joined from a level; None for nothing.
 
     A value that was written under a ballot is told only if so many voters have promised no higher one: else another
     node may write without it. Then the value is written again.

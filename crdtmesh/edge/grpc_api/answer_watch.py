@@ -28,7 +28,7 @@ from crdtmesh.wire.invocations import address_from
 from crdtmesh.wire.tags import ON_CANCEL_METADATA, ON_OPEN_METADATA
 
 INTERVAL_MS: Final = 50
-"""Changes within so much time cause one call. It bounds what an action that changes its own state costs, too."""
+"""Changes within so much time cause one call. It also bounds the cost of an action that changes its own state."""
 
 _MS_NS: Final = 1_000_000
 

@@ -35,7 +35,7 @@ class PeerSilent(RuntimeRefusal):
 
 
 class ClusterView(Protocol):
-    """What the node tells of itself and of others."""
+    """The node's view of itself and of other nodes."""
 
     @property
     def name(self) -> str:
@@ -56,7 +56,7 @@ class ClusterView(Protocol):
         """
 
     async def explain(self, key: EntryKey, peer: str) -> tuple[Explanation, Explanation | None]:
-        """What this node and, if one is named, a peer know of an entry; without a type, of the only one under the key.
+        """An entry as this node and, if one is named, a peer know it; without a type, the only entry under the key.
 
         Raises:
             TypeUnclear: no type is named, and there is not one.
@@ -110,7 +110,7 @@ class ClusterServicer(cluster_pb2_grpc.ClusterServicer):
     async def Explain(  # noqa: N802
         self, request: cluster_pb2.ExplainRequest, context: Context
     ) -> cluster_pb2.ExplainResponse:
-        """What this node knows of one entry."""
+        """One entry as this node knows it."""
         key = request.key
         refuse_private(key.system, key.key)
         node = await self._node(context)

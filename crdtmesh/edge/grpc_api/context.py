@@ -16,32 +16,32 @@ class Context(Protocol):
         """Sends one message of a stream."""
 
     async def send_initial_metadata(self, initial_metadata: Sequence[tuple[str, str]]) -> None:
-        """Sends what goes out before the first message."""
+        """Sends the headers, which go out before the first message."""
 
     async def abort(self, code: Any, details: str = "", trailing_metadata: Sequence[tuple[str, str]] = ()) -> None:
         """Ends the call with a status; raises."""
 
     def set_trailing_metadata(self, trailing_metadata: Sequence[tuple[str, str]]) -> None:
-        """Sets what goes out behind the response."""
+        """Sets the trailers, which go out behind the response."""
 
     def time_remaining(self) -> float | None:
         """Seconds until the caller's deadline; None when it has none."""
 
 
 class CallerContext(Context, Protocol):
-    """And what says who calls."""
+    """A context that also identifies the caller."""
 
     def peer(self) -> str:
         """From where: `unix:...`, `ipv4:HOST:PORT` or `ipv6:...`."""
 
     def auth_context(self) -> Mapping[str, Sequence[bytes]]:
-        """What TLS verified of the caller."""
+        """The properties of the caller that TLS verified."""
 
     def invocation_metadata(self) -> Sequence[tuple[str, str | bytes]] | None:
         """The caller's headers."""
 
     async def send_initial_metadata(self, initial_metadata: Sequence[tuple[str, str | bytes]]) -> None:
-        """Sends what goes out before the first message."""
+        """Sends the headers, which go out before the first message."""
 
     async def abort(
         self, code: Any, details: str = "", trailing_metadata: Sequence[tuple[str, str | bytes]] = ()
@@ -49,11 +49,11 @@ class CallerContext(Context, Protocol):
         """Ends the call with a status; raises."""
 
     def set_trailing_metadata(self, trailing_metadata: Sequence[tuple[str, str | bytes]]) -> None:
-        """Sets what goes out behind the response."""
+        """Sets the trailers, which go out behind the response."""
 
 
 def timeout_ms_of(context: Context) -> int:
-    """What the caller's deadline leaves for the node, so that its answer gets there in time; 0 without a deadline."""
+    """The node's part of the caller's time, so that its answer arrives before the deadline; 0 without a deadline."""
     left_s = context.time_remaining()
     return 0 if left_s is None else max(1, node_part_ms(left_s * 1000))
 

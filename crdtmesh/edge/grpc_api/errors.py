@@ -45,7 +45,7 @@ STATUS: Final[Mapping[ErrorCode, grpc.StatusCode]] = {
 
 
 def trailers(code: ErrorCode, outcome: Outcome, refusal: str = "") -> tuple[tuple[str, str], ...]:
-    """What says precisely what happened, beside the text."""
+    """The trailers that give the precise code, outcome and refusal, beside the text."""
     found = ((ERROR_TRAILER, code.name.lower()), (OUTCOME_TRAILER, outcome.name.lower()))
     return (*found, (REFUSAL_TRAILER, refusal)) if refusal else found
 

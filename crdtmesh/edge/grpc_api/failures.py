@@ -24,7 +24,7 @@ S = TypeVar("S")
 
 Method = Callable[[Any, Any, Context], Awaitable[Any]]
 
-# What an error that has no code of its own is to a client; the first kind that fits counts.
+# The code that a client gets for an error that has none of its own; the first kind that fits counts.
 _CODES: Final[dict[type[Exception], ErrorCode]] = {
     LevelUnreached: ErrorCode.TIMEOUT,
     UnknownType: ErrorCode.INVALID_REQUEST,

@@ -40,7 +40,7 @@ TURN_OVERHEAD_BYTES: Final = 200
 # Two hosts that mean different things by one actor try to connect again and again.
 NOTICES_REMEMBERED: Final = 64
 
-# What a host reads as one message, less the names of an actor and its action.
+# The largest message that a host reads, less the names of an actor and its action.
 TURN_SIZE_BYTES_MAX: Final = MESSAGE_SIZE_BYTES_MAX - 16 * 1024
 
 
@@ -56,7 +56,7 @@ class HostStream:
         self._host: HostId | None = None
         self._notices: list[str] = []
         self._told: deque[str] = deque(maxlen=NOTICES_REMEMBERED)
-        # What comes behind the last turn, once the host wants to end.
+        # The marker that comes behind the last turn, once the host wants to end.
         self._last: TurnColumns | None = None
         self._pump: Pump[TurnColumns] = Pump(context.write, self._batches, passed=passed(context))
         self._spans = tracing.Spans() if tracing.is_on() else None
@@ -123,7 +123,7 @@ class HostStream:
         asyncio.get_running_loop().call_soon(self._engine.host_answered, self._host, (), failures)
 
     def deliver_notice(self, message: str) -> None:
-        """Queues words for the people behind the host; what it hears of again and again, it is told once."""
+        """Queues words for the people behind the host; a notice that comes again and again is told once."""
         if message in self._told:
             return
         self._told.append(message)
@@ -263,7 +263,7 @@ def _trace(columns: TurnColumns, spans: tracing.Spans) -> None:
 
 
 def _merged(items: list[TurnColumns]) -> Iterator[TurnColumns]:
-    """Joins what gathered, as far as the order within a batch allows: releases, then states, then turns."""
+    """Joins the items that gathered, as far as the order within a batch allows: releases, then states, then turns."""
     whole = items[0]
     for more in items[1:]:
         if (more.states and whole.turns) or (more.released and (whole.turns or whole.states)):
@@ -284,7 +284,7 @@ def _merged(items: list[TurnColumns]) -> Iterator[TurnColumns]:
 
 
 def _done(batch: actors_pb2.HostBatch, mutations: Iterable[bytes]) -> Iterator[Operations]:
-    """What each turn of a batch did."""
+    """The operations of each turn of a batch."""
     if not batch.effects:
         return map(_operations, mutations)
     effects = {effect.turn: effect for effect in batch.effects}
@@ -356,14 +356,14 @@ def _state_update(update: StateUpdate, actor: int) -> actors_pb2.StateUpdate:
 
 
 def _metadata_size(extra: CallExtra | None) -> int:
-    """What the metadata of a turn take of its message, in bytes at most."""
+    """The size of a turn's metadata in its message, in bytes at most."""
     return 0 if extra is None else 4 * sum(len(name) + len(text) for name, text in extra.metadata.items())
 
 
 def _extra(turn: int, extra: Any) -> actors_pb2.TurnExtra:
     message = actors_pb2.TurnExtra(turn=turn)
     metadata = message.metadata
-    for name, text in extra.metadata.items():  # a third of what the constructor takes for them
+    for name, text in extra.metadata.items():  # a third of the constructor's time for them
         metadata[name] = text
     if extra.caller is not None:
         system, name, parent = extra.caller

@@ -1,4 +1,4 @@
-"""Guard of incoming gRPC calls: who may make them, and bytes that can't be parsed.
+"""Guard of incoming gRPC calls: against callers that may not make them, and bytes that can't be parsed.
 
 Unparsable bytes end their call as the client's mistake, and are counted. gRPC alone would report an error of the
 server, of unknown outcome, and log a traceback for each. Connections that don't speak HTTP/2 and messages above the
@@ -47,7 +47,7 @@ class ServerByPath:
     """Stands in for a server while services are added to it: their methods are found by the path of a call.
 
     gRPC can be told of each method too, and then awaits the next call of each by itself: every call costs it a look at
-    all of them, which was a tenth of what the node spends on an update.
+    all of them, which was a tenth of the node's cost of an update.
     """
 
     def __init__(self, server: grpc.aio.Server) -> None:
@@ -99,7 +99,7 @@ class GuardedServer:
         return self.own(path) or self._find_other(path)
 
     def guarded(self, method: str, handler: Any) -> Any:
-        """A handler behind its guard; `method` says who may use it."""
+        """A handler behind its guard; `method` decides which roles may use the handler."""
         if handler.request_streaming and not handler.response_streaming:
             parse = _batch_reader(handler.request_deserializer)
             behavior = self._entered(method, handler.stream_unary)
@@ -109,7 +109,7 @@ class GuardedServer:
             behavior = self._shortcuts.passing(handler.stream_stream, parse, serialize)
             return grpc.stream_stream_rpc_method_handler(self._entered(method, behavior), parse, serialize)
         if handler.response_streaming:
-            # Who it is comes before what it says: a stranger's message is not worth reading.
+            # The caller is judged before its message is parsed: a stranger's message is not worth reading.
             behavior = self._entered(method, self._unary(handler.unary_stream, handler.request_deserializer))
             return grpc.unary_stream_rpc_method_handler(behavior, None, handler.response_serializer)
         behavior = self._entered(method, self._unary(handler.unary_unary, handler.request_deserializer))
@@ -127,7 +127,7 @@ class GuardedServer:
         return serve
 
     def _entered(self, method: str, behavior: Behavior) -> Behavior:
-        """A behavior that only those reach who may; where everyone may, it costs nothing."""
+        """A behavior that only permitted callers reach; where everyone is permitted, the guard costs nothing."""
         is_open = self._access.is_open
         if is_open and self._access.is_public:
             return behavior
@@ -192,7 +192,7 @@ class GuardedServer:
 
 
 def _batch_reader(parse: Callable[[bytes], Any]) -> Callable[[bytes], Any]:
-    """A parser that raises what the servicers of streams end the stream for."""
+    """A parser that raises `MalformedBatch`, for which the servicers of streams end the stream."""
 
     def read(data: bytes) -> Any:
         try:

@@ -1,4 +1,4 @@
-"""`Actors.Job`: what became of a job, for whoever may call its action."""
+"""`Actors.Job`: the state of a job, for any caller that may call its action."""
 
 from __future__ import annotations
 

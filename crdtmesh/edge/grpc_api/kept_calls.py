@@ -1,4 +1,4 @@
-"""Kept calls, of the service `Actors`: what operators see of them and do with them."""
+"""Kept calls, of the service `Actors`: the methods by which operators list and manage them."""
 
 from __future__ import annotations
 

@@ -24,7 +24,7 @@ def is_long(view: EntryView | None) -> bool:
 
 
 async def read_into(message: values_pb2.Value, view: EntryView) -> None:
-    """Writes into an empty message what an entry reads as at the moment of the call."""
+    """Writes into an empty message the value of an entry at the moment of the call."""
     if is_long(view):
         await asyncio.to_thread(_read, message, view.copied())
     else:
@@ -34,7 +34,7 @@ async def read_into(message: values_pb2.Value, view: EntryView) -> None:
 async def add_entries(
     entries: RepeatedEntries, views: Iterable[EntryView], *, count_max: int, size_bytes_max: int
 ) -> tuple[Sequence[int], bool]:
-    """Adds the first entries to those of a response, with what they read as at the moment of the call.
+    """Adds the first entries to those of a response, with their values at the moment of the call.
 
     They are written where they are to stand: to copy a long one takes as long as to read it, and in one go.
 

@@ -46,8 +46,8 @@ class Messages:
 
     Args:
         pending: calls of clients.
-        access: knows who may call which action.
-        system: what is meant when a request names none.
+        access: knows which client may call which action.
+        system: the actor system when a request names none.
     """
 
     def __init__(self, engine: Engine, pending: PendingCalls, access: Access, *, system: str) -> None:
@@ -93,7 +93,7 @@ class Messages:
                         if each.HasField("rejected")
                     ]
                     self._engine.host_answered(host, answers, failures)
-            # It went in order: what it did not take is for the next one, and no message was the cause.
+            # The reader went in order: messages that it did not take are for the next one, and none was the cause.
             left = [TurnFailure(turn, "the reader has gone", ErrorCode.NO_HOST) for turn in reader.open]
             self._engine.host_answered(host, (), left)
         finally:
@@ -108,10 +108,10 @@ class Messages:
 
 
 class _Reader:
-    """What one reader is to be sent. The runtime gives it a window of messages, and more when it took some.
+    """The queue of one reader. The runtime gives the reader a window of messages, and more when it took some.
 
     Attributes:
-        open: messages that it has not taken yet.
+        open: messages that the reader has not taken yet.
     """
 
     def __init__(self) -> None:
@@ -129,7 +129,7 @@ class _Reader:
         """Nobody reads these."""
 
     async def write(self, context: Context) -> None:
-        """Sends what is queued, for ever."""
+        """Sends the queued messages, for ever."""
         while True:
             await context.write(await self._queue.get())
 

@@ -1,7 +1,7 @@
 """One `Multiplex.Unary`: unary calls that come by a stream, each served by the method that it names.
 
-A method sees no difference, and its guard judges each call: who may make it is decided there. Calls in columns may go
-past both, if they ask for a state and can be answered without a task (`quick_states`).
+A method sees no difference, and its guard judges each call: the caller's rights are checked there. Calls in columns may
+go past both, if they ask for a state and can be answered without a task (`quick_states`).
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ IN_FLIGHT_MAX: Final = 1_024
 
 APART_CALLS_MIN: Final = 32
 """Behind so many calls in columns, if they are half of those under way, the engine has its turn before more are taken.
-The disk writes what these have changed while the next ones are worked off, and their answers leave apart. Else all
+The disk writes the changes of these calls while the next ones are worked off, and their answers leave apart. Else all
 calls of a client would get into step: then client, node and disk wait for each other."""
 
 PIECE_BYTES_MAX: Final = 1024 * 1024
@@ -42,7 +42,7 @@ OpenStates = Callable[[Callable[[Answers], None]], QuickStates]
 
 
 class _Head(NamedTuple):
-    """What calls in columns begin with; see `Head` in the protocol."""
+    """The common beginning of calls in columns; see `Head` in the protocol."""
 
     method: str
     request: bytes
@@ -215,7 +215,7 @@ class _UnaryStream:
 
 
 class _CallContext:
-    """What a method sees of such a call: the stream's context, but for what belongs to one call."""
+    """The context that a method sees of such a call: the stream's, but for the parts that belong to one call."""
 
     def __init__(self, stream: CallerContext, call: pb.UnaryCall, metadata: Sequence[tuple[str, str | bytes]]) -> None:
         self._stream = stream

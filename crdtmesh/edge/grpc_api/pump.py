@@ -1,6 +1,6 @@
 """Batching writer of a stream: the items that gather during one write are the next message.
 
-What comes while nothing is written leaves at once where the stream has a connection of its own (`shortcuts`).
+An item that comes while nothing is written leaves at once where the stream has a connection of its own (`shortcuts`).
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from crdtmesh.edge.grpc_api.shortcuts import PassedContext
 
 Item = TypeVar("Item")
 
-# What one stream may owe its reader. A reader that is slower than this is not read from until it catches up.
+# The bytes that one stream may owe its reader. A reader that is slower than this is not read from until it catches up.
 QUEUED_BYTES_MAX: Final = 16 * 1024 * 1024
 
 
@@ -22,7 +22,7 @@ class Pump(Generic[Item]):
 
     Args:
         write: sends one message; the stream's own.
-        batches: turns what has gathered into messages.
+        batches: turns the gathered items into messages.
         passed: the stream's context, if messages can be sent there at once.
     """
 
@@ -53,7 +53,7 @@ class Pump(Generic[Item]):
             try:
                 for message in self._batches([item]):
                     self._direct.send(message)
-            except Exception as error:  # of this stream alone, and not of who had something for it
+            except Exception as error:  # of this stream alone, and not of the sender of the item
                 self._failure, self._direct = error, None
                 self._ready.set()
             return

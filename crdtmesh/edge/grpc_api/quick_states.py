@@ -1,8 +1,8 @@
 """Requests to `State` that come in columns: served where they are read, without a task for each.
 
-A task with a context of its own costs as much as an update itself. So what asks for nothing that has to be waited for
-in between goes without one: one entry, no session, nothing long. Everything else, what can't be read, and what its
-caller may not do takes the way of all unary calls, which judges and answers in the same words.
+A task with a context of its own costs as much as an update itself. So a request that asks for nothing that has to be
+waited for in between goes without one: one entry, no session, nothing long. All other requests, also unreadable ones
+and those that their caller may not make, take the way of all unary calls, which judges and answers in the same words.
 """
 
 from __future__ import annotations
@@ -44,11 +44,11 @@ REST_BYTES_MAX: Final = 1_024
 
 _REMEMBERED_MAX: Final = 2_048
 _REMEMBERED_BYTES_MAX: Final = 96
-"""What short requests ask is remembered, as `values.mutations_from_bytes` does: many say the same of different keys."""
+"""Short requests' operations are remembered, as by `values.mutations_from_bytes`: many repeat for different keys."""
 
 Take = Callable[[int, bytes, int], bool]
-"""Takes a call: its number, what its request has behind the head, and its timeout in milliseconds. False if it is none
-for here; then nothing was done."""
+"""Takes a call: its number, the rest of its request behind the head, and its timeout in milliseconds. False if the call
+is none for here; then nothing was done."""
 
 
 class Answers(NamedTuple):
@@ -60,10 +60,10 @@ class Answers(NamedTuple):
 
 
 Asked = tuple[Sequence[Operation], str]
-"""What is to be done, and its operation id."""
+"""The operations of a request, and its operation id."""
 
 Finish = Callable[[str, bytes], bytes]
-"""Makes the response to a call of the runtime's reply: its kind, and what the entry reads as."""
+"""Makes the response to a call of the runtime's reply: its kind, and the entry's value."""
 
 _GET: Final = "crdtmesh.v1.State/Get"
 _UPDATE: Final = "crdtmesh.v1.State/Update"
@@ -100,11 +100,11 @@ class QuickStates:
         return number in self._waiting
 
     def begin(self, path: str, request: bytes) -> Take | None:
-        """What takes the calls with this head; None if none of them is for here.
+        """The function that takes the calls with this head; None if none of them is for here.
 
         Args:
             path: of the method, as gRPC has it.
-            request: what their requests begin with.
+            request: the common beginning of their requests.
         """
         method = path.removeprefix("/")
         try:
@@ -265,7 +265,7 @@ class QuickStates:
         return True
 
     def _asked(self, rest: bytes) -> Asked | None:
-        """What a request says behind its head; None if it says more than is done here."""
+        """The operations and operation id behind a request's head; None if it says more than is done here."""
         if len(rest) > REST_BYTES_MAX:
             return None
         try:
@@ -295,7 +295,7 @@ class QuickStates:
         self._engine.close_caller(self._caller)
 
     def deliver_replies(self, columns: ReplyColumns) -> None:
-        """Answers what is done."""
+        """Answers the calls that are done."""
         answers = Answers([], [], [])
         for number, kind, payload in zip(columns.ids, columns.type_urls, columns.payloads, strict=True):
             finish = self._waiting.pop(number, None)

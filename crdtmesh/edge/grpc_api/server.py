@@ -1,4 +1,4 @@
-"""The gRPC server: ports, the Unix socket, health and reflection. Glue only; what a call does is in the servicers.
+"""The gRPC server: ports, the Unix socket, health and reflection. Glue only; the work of a call is in the servicers.
 
 Driven from the node. A port that is taken is an error, never shared; a socket file left by a process that is gone is
 replaced.
@@ -34,7 +34,7 @@ from crdtmesh.wire.framed import MESSAGE_SIZE_BYTES_MAX
 from crdtmesh.wire.gen.crdtmesh.v1 import shortcuts_pb2_grpc
 from crdtmesh.wire.gen.spawn.actors import healthcheck_pb2_grpc
 
-# What an actor is given, 12 KiB, and a long token beside it.
+# The metadata that an actor is given, 12 KiB, and a long token beside it.
 METADATA_SIZE_BYTES_MAX: Final = 16 * 1024
 
 # Calls that came in one moment and wait to be taken. gRPC refuses some by chance from 1,000 on, with no word of why: a
@@ -123,7 +123,7 @@ class _Health(health.aio.HealthServicer):  # type: ignore[misc]  # it has no typ
 
 
 class _Reflection(reflection_pb2_grpc.ServerReflectionServicer):  # type: ignore[misc]  # it has no types
-    """Reflection of what is served now."""
+    """Reflection of the services that are served now."""
 
     current: reflection.aio.ReflectionServicer
 
@@ -179,7 +179,7 @@ class GrpcServer:
     Args:
         services: to be served, beside health and reflection.
         on_rejected: called with reason and detail for each message that could not be read.
-        access: who may do what.
+        access: decides which caller may use which method.
         changing: further services; None without.
         open_states: opens the quick way to states for a stream; None without.
     """
@@ -329,7 +329,7 @@ def prepare_socket(path: Path, flag: str) -> None:
     """Makes the folder, and removes the socket of a process that is gone.
 
     Args:
-        flag: what sets another path, for messages.
+        flag: the option that sets another path, for messages.
 
     Raises:
         StartError: the path can't be had.

@@ -84,7 +84,7 @@ class SharedPort:
 
 
 class _Newcomer(asyncio.Protocol):
-    """A connection that has not said what it is."""
+    """A connection that has not shown its protocol yet."""
 
     def __init__(self, port: SharedPort) -> None:
         self._port = port
@@ -107,7 +107,7 @@ class _Newcomer(asyncio.Protocol):
 
 
 class _End(asyncio.Protocol):
-    """One of the two connections of a relay: what comes here leaves at the other, and no faster than it is read."""
+    """One of the two connections of a relay: bytes that come here leave at the other, no faster than they are read."""
 
     transport: asyncio.Transport
     other: _End

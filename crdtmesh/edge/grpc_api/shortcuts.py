@@ -1,7 +1,7 @@
 """Shortcut sockets: streams of programs on this machine carry their messages past gRPC.
 
-`proto/crdtmesh/v1/shortcuts.proto` has the protocol. A stream with a shortcut is still a gRPC call: gRPC decides who
-may make it and when it ends, and the connection of its messages ends with the call. Servicers see no difference.
+`proto/crdtmesh/v1/shortcuts.proto` has the protocol. A stream with a shortcut is still a gRPC call: gRPC decides which
+caller may make it and when it ends, and the connection of its messages ends with the call. Servicers see no difference.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ def passed(context: object) -> PassedContext | None:
 
 
 async def each(requests: AsyncIterator[Any], take: Callable[[Any], Awaitable[None] | None]) -> None:
-    """Hands on each message of a stream until that ends; what `take` returns is waited for before the next one."""
+    """Hands on each message of a stream until that ends; the result of `take` is awaited before the next one."""
     if isinstance(requests, _Messages):
         await requests.each(take)
         return
@@ -129,7 +129,7 @@ class Shortcuts(shortcuts_pb2_grpc.ShortcutsServicer):
         await connection.write(b"")
 
     def forget(self, key: str) -> None:
-        """No stream will come for a key: closes its connection, so that who waits there learns of it."""
+        """No stream will come for a key: closes its connection, so that the client that waits there learns of it."""
         connection = self._connections.pop(key, None)
         if connection is not None:
             connection.abort()

@@ -160,7 +160,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
         updates = [await self._entry_update(name, did, is_long=is_much) for name, did in named]
         (key, operations), *others = updates
         takes_long = is_much or self._engine.replica.takes_long(updates)
-        # What a long entry reads as after the update is not worked out in the turn of the update.
+        # The value of a long entry after the update is not worked out in the turn of the update.
         is_read_apart = takes_long or is_long(self._engine.replica.read(key))
         update = Update(
             key,
@@ -188,11 +188,11 @@ class StateServicer(state_pb2_grpc.StateServicer):
                 await self._read_into(response.other_values.add(), other)
         response.token = self._token(request, key.system, key.key)
         if response.token or response.other_values or is_read_apart:
-            await self._engine.committed()  # what the reply itself shows was on disk when it came
+            await self._engine.committed()  # the data in the reply itself was on disk when it came
         return response
 
     async def _read_into(self, message: values_pb2.Value, key: EntryKey) -> None:
-        """Writes into an empty message what an entry reads as; nothing is there after a removal."""
+        """Writes into an empty message the value of an entry; nothing is there after a removal."""
         view = self._engine.replica.read(key)
         if view is not None:
             await read_into(message, view)
@@ -231,13 +231,13 @@ class StateServicer(state_pb2_grpc.StateServicer):
     async def CompareAndSet(  # noqa: N802
         self, request: state_pb2.CompareAndSetRequest, context: Context
     ) -> state_pb2.SwapResponse:
-        """Writes a value that all voters agree on, if what stands there is what the caller expects."""
+        """Writes a value that all voters agree on, if the present value is the one that the caller expects."""
         return await self._swap(request, context)
 
     async def Swap(  # noqa: N802
         self, request: state_pb2.SwapRequest, context: Context
     ) -> state_pb2.SwapResponse:
-        """Writes a value that all voters agree on, and tells what stood there."""
+        """Writes a value that all voters agree on, and tells the previous value."""
         return await self._swap(request, context)
 
     async def _swap(self, request: SwapRequest, context: Context) -> state_pb2.SwapResponse:
@@ -291,7 +291,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
         raise Failed(failure.code, failure.message, failure.outcome, refusal=failure.refusal, token=token)
 
     async def _await_tokens(self, tokens: Sequence[str], context: Context) -> None:
-        """Waits until this node has what session tokens hold."""
+        """Waits until this node has the updates that session tokens stand for."""
         if not tokens:
             return
         timeout_ms = timeout_ms_of(context) or TIMEOUT_DEFAULT_MS
@@ -344,7 +344,7 @@ async def operations_of(mutations: values_pb2.Mutations, *, is_long: bool) -> tu
 
 
 def _bytes_of(token: str) -> bytes:
-    """What a token holds; by itself `base64` skips what it doesn't know, and reads another token from the rest."""
+    """The bytes of a token; by itself `base64` skips unknown characters, and reads another token from the rest."""
     return base64.b64decode(token.encode(), altchars=b"-_", validate=True)
 
 

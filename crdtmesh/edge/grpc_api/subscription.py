@@ -13,14 +13,14 @@ from crdtmesh.runtime.messages import NOOP_URL, ChannelMessage
 from crdtmesh.runtime.messaging.subscribers import Topic
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
-# What a listener may be behind: a second of a busy channel, and what its largest messages may be. What comes then is
-# left out and counted, since a publisher must not wait for a listener.
+# A listener's largest backlog: a second of a busy channel, and the size that its largest messages may have. Further
+# messages are left out and counted, since a publisher must not wait for a listener.
 QUEUED_MAX: Final = 1_024
 QUEUED_BYTES_MAX: Final = 4 << 20
 
 
 class Subscription:
-    """What waits to be sent to one listener.
+    """The messages that wait to be sent to one listener.
 
     Attributes:
         lagged: messages that were left out since the last one that was taken.
@@ -71,8 +71,8 @@ async def subscribe(engine: Engine, request: actors_pb2.SubscribeRequest, contex
     The initial metadata leave when this node has announced on its disk that somebody listens here.
 
     Args:
-        request: what to listen to.
-        system: what is meant when the request names none.
+        request: names the topic to listen to.
+        system: the actor system when the request names none.
     """
     subscription = Subscription()
     subscriber = engine.open_subscriber(subscription, Topic(request.system or system, request.topic))

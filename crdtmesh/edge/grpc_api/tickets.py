@@ -1,4 +1,4 @@
-"""The service `Tickets`: what an application lets web pages do."""
+"""The service `Tickets`: the rights that an application gives to web pages."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from crdtmesh.wire.gen.crdtmesh.v1 import tickets_pb2, tickets_pb2_grpc
 
 TTL_S_DEFAULT: Final = 300
 
-# What the caller must be able to do itself to have a ticket for it.
+# For each right, the method that the caller itself must be allowed to use to have a ticket with that right.
 _NEEDS: Final[dict[Right, str]] = {
     "call": "crdtmesh.v1.Actors/Invoke",
     "read": "crdtmesh.v1.State/Get",

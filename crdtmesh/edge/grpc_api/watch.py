@@ -25,8 +25,8 @@ async def watch(engine: Engine, request: state_pb2.WatchStateRequest, context: C
     """Serves one reader until it goes, or its watch ends.
 
     Args:
-        request: what to watch.
-        system: what is meant when the request names none.
+        request: selects the entries to watch.
+        system: the actor system when the request names none.
     """
     selection = _selection(request, system)
     interval_ms = request.interval_ms if request.HasField("interval_ms") else INTERVAL_MS_DEFAULT

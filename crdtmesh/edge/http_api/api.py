@@ -80,7 +80,7 @@ class HttpApi:
         api: does the calls.
         hosts: takes registrations.
         on_rejected: hears of requests that can't be read, by reason and detail.
-        access: decides which caller may do what.
+        access: decides which caller may use which method.
         contracts: services of the user's files; None without such files.
         page: of the mesh.
     """

@@ -79,7 +79,7 @@ class Connection(asyncio.Protocol):
         self._room: asyncio.Future[None] | None = None
         self.waits_since_s = self._loop.time()
 
-    # --- what asyncio calls
+    # --- methods that asyncio calls
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Begins."""
@@ -116,7 +116,7 @@ class Connection(asyncio.Protocol):
             self.serving.cancel()
         self._keeper.ended(self)
 
-    # --- what the server calls
+    # --- methods that the server calls
 
     def hand_over(self) -> None:
         """Has the successor go on, unless the connection has ended, which the successor would not learn."""

@@ -36,7 +36,7 @@ _LINES: Final = "application/x-ndjson"
 _EVENTS: Final = "text/event-stream"
 # An answer that is written faster than a thread begins.
 _SIZE_AT_ONCE_BYTES_MAX: Final = 16 * 1024
-# A page that an actor answers with has the node's own origin, and may hold what a stranger wrote: its scripts run, and
+# A page that an actor answers with has the node's own origin, and may hold a stranger's text: its scripts run, and
 # reach neither the node nor its actors.
 _SANDBOX: Final = (
     ("Content-Security-Policy", "sandbox allow-scripts allow-forms allow-popups allow-modals allow-downloads"),

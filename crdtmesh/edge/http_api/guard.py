@@ -35,7 +35,7 @@ def check_origin(request: Request, *, is_judged: bool = False) -> None:
         is_judged: whether it needs a token or a ticket anyhow, which a page that let its name lead here doesn't have.
 
     Raises:
-        Forbidden: with what was expected.
+        Forbidden: with the reason.
         ConnectionError: the connection has ended.
     """
     headers = request.headers
@@ -48,7 +48,7 @@ def check_site(request: Request) -> None:
     """Lets a GET that calls an actor pass if no foreign page has sent it: images and links send no `Origin`.
 
     Raises:
-        Forbidden: with what was expected.
+        Forbidden: with the reason.
     """
     site = request.headers.get("Sec-Fetch-Site", "none")
     if site not in ("none", "same-origin"):

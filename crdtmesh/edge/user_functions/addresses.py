@@ -25,8 +25,8 @@ from crdtmesh.networks import Address, AllowedNetwork
 ADDRESSES_MAX: Final = 16
 RESOLVE_TIMEOUT_S: Final = 5.0
 
-# RFC 1123; underscores, because compose files have them. What looks like a number is not a name but one of the old
-# spellings of an IPv4 address (decimal, octal, hexadecimal), which resolvers accept and people overlook.
+# RFC 1123; underscores, because compose files have them. A host that looks like a number is not a name but one of the
+# old spellings of an IPv4 address (decimal, octal, hexadecimal), which resolvers accept and people overlook.
 _NAME: Final = re.compile(
     r"(?=.{1,253}\Z)[A-Za-z0-9_](?:[A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?"
     r"(?:\.[A-Za-z0-9_](?:[A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?)*"
@@ -115,7 +115,7 @@ class CallbackPolicy:
             is_remote: whether a client on another machine named the host, which may then not be on loopback.
 
         Raises:
-            CallbackRefused: the host may not be called, with what to change.
+            CallbackRefused: the host may not be called, with the remedy.
         """
         if not 1 <= port <= 65_535:
             raise CallbackRefused(f"callback port 1 to 65535 expected, got {port}; name the user function's port")
@@ -137,7 +137,7 @@ class CallbackPolicy:
         """Refuses an address where no user function may be called; arguments as of `target`.
 
         Raises:
-            CallbackRefused: with what to change.
+            CallbackRefused: with the remedy.
         """
         real = _unmapped(address)
         self._check_port(port)

@@ -28,10 +28,10 @@ CONNECTIONS_MAX: Final = 128
 IDLE_MAX_S: Final = 1.0
 # For a call that comes alone, with nothing else under way. Where few threads serve all connections, one that was kept
 # may belong to the very thread that waits for this call, as in Spring Boot's example; a new one goes to another thread
-# (if that is not what accepts it: `docs/spawn.md`).
+# (unless the waiting thread is the one that accepts it: `docs/spawn.md`).
 IDLE_MAX_ALONE_S: Final = 0.005
 CONNECT_TIMEOUT_S: Final = 5.0
-# Linux only. What it is for: `_Connection.data_received`.
+# Linux only. Its purpose is told in `_Connection.data_received`.
 _QUICKACK: Final[int | None] = getattr(socket, "TCP_QUICKACK", None)
 
 
@@ -40,7 +40,7 @@ class Unreachable(Exception):
 
 
 class NoAnswer(Exception):
-    """The request was sent and the connection ended without an answer; what it did is unknown."""
+    """The request was sent and the connection ended without an answer; the request's outcome is unknown."""
 
 
 class UserFunction:

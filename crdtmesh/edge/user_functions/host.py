@@ -51,7 +51,7 @@ _WORDS_MAX: Final = 200
 
 # (outcome, seconds): one call to a user function has ended. Outcomes are `ok`, `cancelled` and names of error codes.
 OnCallback = Callable[[str, float], None]
-# (actor, action, type URL, payload): type URL and payload; a ValueError says what is wrong with the latter.
+# (actor, action, type URL, payload): type URL and payload; a ValueError names the fault of the latter.
 Translate = Callable[[ActorAddress, str, str, bytes], tuple[str, bytes]]
 
 
@@ -193,7 +193,7 @@ class HttpHost:
             strict=True,
         )
         for number, actor, action, type_url, payload, timeout_ms in turns:
-            timeout_ms = timeout_ms or FOREVER_MS  # noqa: PLW2901 - what has no deadline itself
+            timeout_ms = timeout_ms or FOREVER_MS  # noqa: PLW2901 - for a turn without a deadline
             turn = _Turn(number, actor, action, type_url, payload, timeout_ms, extras.get(number), states.get(actor))
             task = self._loop.create_task(self._run(host, turn))
             self._turns[number] = (task, self._loop.time() + timeout_ms / 1000)

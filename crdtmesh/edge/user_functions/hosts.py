@@ -76,7 +76,7 @@ class HttpHosts:
             self._resolving = asyncio.create_task(self._restore_later(unresolved), name="user functions")
 
     def _definitions(self, request: RegistrationRequest) -> list[ActorDefinition]:
-        """What a user function offers, with what the contract says of it."""
+        """The actors that a user function offers, with the contract's options for them."""
         if self._contracts is not None:
             request = with_options(request, self._contracts.transcoding.actor_option)
         return definitions_from(request)

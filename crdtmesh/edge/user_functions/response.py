@@ -14,7 +14,7 @@ from typing import Final, NamedTuple, TypeAlias, TypeVar
 
 T = TypeVar("T")
 
-# Servers send some hundred bytes of headers; 16 KiB is what most clients and proxies stop at.
+# Servers send some hundred bytes of headers; most clients and proxies stop at 16 KiB.
 HEAD_SIZE_BYTES_MAX: Final = 16 * 1024
 # Heads that were parsed: those of a server within one second differ in their length at most.
 HEADS_REMEMBERED_MAX: Final = 64
