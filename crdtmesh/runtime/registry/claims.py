@@ -21,7 +21,7 @@ _FOREVER: Final = 1 << 63
 
 
 class Claim:
-    """What a majority has said about the state of one activation; a state that merges is never asked for, and is fresh.
+    """The word of a majority on the state of one activation; a state that merges is never asked for, and is fresh.
 
     Attributes:
         ballot: that a majority has promised; none while not all voters compare ballots.
@@ -32,7 +32,7 @@ class Claim:
             was loaded, perhaps under a higher ballot; or the ballot has no number left for a write.
         overtaken: how often others took a higher ballot before a write was confirmed, since one was.
         is_refused: the present ballot is one of those.
-        fresh_until_ns: until when the state is taken for what a majority has.
+        fresh_until_ns: until when the state is taken for that of a majority.
         seen_until_ns: until when it is shown as that.
         asked_ns: when a majority was last asked for the state.
         told_ns: when the last write of the activation set out to a majority.

@@ -1,9 +1,9 @@
 """Conflicts of definitions: two hosts declare one actor with different kinds of actor or of state.
 
 Actions, timers, channels and timeouts may differ, as they do while a new version of a program takes over from an old
-one; then the latest registration counts. What an actor *is* may not: the host that came first stays until it leaves, on
-whatever node, and the other is refused until then. In a split both may have been taken; that is found when the nodes
-see each other again. Either way both sides are told.
+one; then the latest registration counts. The kinds of actor and state may not: the host that came first stays until it
+leaves, on any node, and the other is refused until then. In a split both may have been taken; that is found when the
+nodes see each other again. Either way both sides are told.
 """
 
 from collections.abc import Iterable, Mapping
@@ -21,7 +21,7 @@ Conflict = tuple[ActorAddress, str]
 
 
 class Conflicts:
-    """Contradictions among what hosts here and on other nodes declare."""
+    """Contradictions among the definitions of hosts here and on other nodes."""
 
     def __init__(self, kernel: Kernel, instances: Instances) -> None:
         self._kernel = kernel
@@ -30,19 +30,19 @@ class Conflicts:
         self._known: set[Conflict] = set()
 
     def tell(self, actor: ActorAddress, message: str) -> None:
-        """Tells the driver of one, and whom of the hosts here it concerns."""
+        """Tells the driver of a conflict, and which of the hosts here it concerns."""
         hosts = tuple(host for host, _ in self._hosts.declared(actor))
         self._kernel.emit(Conflicted(actor, hosts, message))
 
     def check(self, host: HostId | None, definitions: Iterable[ActorDefinition]) -> None:
-        """Lets definitions pass that contradict nobody who is there.
+        """Lets definitions pass that contradict no present host, here or on another node.
 
         Args:
             host: whose they are; its own earlier ones don't count. None for nobody's yet.
-            definitions: what is to be registered.
+            definitions: the definitions to register.
 
         Raises:
-            DefinitionConflict: for the first that does; says with whom.
+            DefinitionConflict: for the first that does; names the place of the other host.
         """
         for definition in definitions:
             address = definition.address
@@ -74,7 +74,7 @@ class Conflicts:
 
 
 def meaning(definition: ActorDefinition) -> tuple[bool, StateKind, str]:
-    """What may not differ between hosts of an actor."""
+    """The parts of a definition that may not differ between hosts of an actor."""
     return definition.is_template, definition.state, definition.type_name or ""
 
 

@@ -1,8 +1,8 @@
-"""Hosts of this node: what each declares, and which of them runs an actor.
+"""Hosts of this node: the definitions of each, and which of them runs an actor.
 
-Several hosts may declare one actor. The latest registration says what the actor is; every host whose declaration equals
-it may run it, and an activation is bound to the one that has the fewest. A definition outlives its hosts, so that a
-call is told `no_host` and not `unknown_actor`.
+Several hosts may declare one actor. The latest registration defines the actor; every host whose declaration equals
+the latest may run the actor, and an activation is bound to the one that has the fewest. A definition outlives its
+hosts, so that a call is told `no_host` and not `unknown_actor`.
 """
 
 from collections.abc import Iterator, Sequence
@@ -65,7 +65,7 @@ class Hosts:
         return host
 
     def lose(self, host_id: HostId) -> Host | None:
-        """Takes a host out. What it alone declared last gives way to what the remaining hosts declare."""
+        """Takes a host out. Definitions that it alone declared last give way to those of the remaining hosts."""
         host = self.retire(host_id)
         self._by_id.pop(host_id, None)
         return host
@@ -86,7 +86,7 @@ class Hosts:
         return host
 
     def definition(self, address: ActorAddress) -> ActorDefinition | None:
-        """What the actor is, with or without a host; an instance is what its template is."""
+        """The definition of an actor, with or without a host; an instance has that of its template."""
         definition = self._definitions.get(declared_as(address))
         return replace(definition, address=address) if definition is not None and address.parent else definition
 
@@ -99,7 +99,7 @@ class Hosts:
         return declared_as(address) in self._hosts_of
 
     def choose(self, address: ActorAddress) -> Host | None:
-        """The host for a new activation: of those that declare what the latest one does, the one with fewest bound.
+        """The host for a new activation: of those with the latest definition, the one with fewest bound.
 
         Ties go to the earlier registration. Complexity: O(hosts of this actor).
         """
@@ -126,7 +126,7 @@ class Hosts:
                 yield address, definition.channels
 
     def offers(self) -> list[ActorOffer]:
-        """What has a host, sorted by address."""
+        """The offers of the actors that have a host, sorted by address."""
         return [
             ActorOffer(
                 address=address,

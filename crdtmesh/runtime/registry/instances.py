@@ -2,8 +2,8 @@
 
 Released SDKs name an instance in several ways: with its template as parent, without it after a spawn, or with a
 parent on an actor that has none. `resolve` makes one address of them; a call of a pool goes to one of its members in
-turn. What was spawned is remembered in the system `_mesh`, so that every node knows it, after a restart of all of
-them too: under each instance's name the template that was named first.
+turn. Spawned instances are remembered in the system `_mesh`, so that every node knows them, after a restart of all
+nodes too: under each instance's name the template that was named first.
 """
 
 from collections.abc import Sequence
@@ -26,10 +26,10 @@ POOL_SIZE: Final = 16
 
 
 class Instances:
-    """Who is known: the actors that hosts here and other nodes offer, and the instances of their templates.
+    """The known actors: those that hosts here and other nodes offer, and the instances of their templates.
 
     Attributes:
-        remote_offers: what other nodes offer.
+        remote_offers: the offers of other nodes.
     """
 
     def __init__(self, replica: Replica, hosts: Hosts, remote_offers: RemoteOffers) -> None:
@@ -97,7 +97,7 @@ class Instances:
         return instance._replace(parent=self.template_of(parent) or instance.parent)
 
     def kind(self, address: ActorAddress) -> Kind | None:
-        """What a host here or another node declares of an actor; None for one that nobody does."""
+        """The kind of an actor, as a host here or another node declares it; None for an undeclared actor."""
         definition: ActorDefinition | None = self.hosts.definition(address)
         if definition is not None:
             return definition.kind
@@ -113,19 +113,19 @@ class Instances:
     def is_template(self, address: ActorAddress) -> bool:
         """Whether a live node offers it, or this one knows it.
 
-        Spawn takes any kind as a parent, and SDKs of its first protocol declare as NAMED what they spawn from.
+        Spawn takes any kind as a parent, and SDKs of its first protocol declare their templates as NAMED.
         """
         return self.kind(address) is not None
 
     def namesake(self, instance: ActorAddress) -> str:
-        """Who is called by an instance's name alone in its place, in words; empty when it is the instance itself."""
+        """The actor that an instance's name alone calls in its place, in words; empty for the instance itself."""
         if self.kind(instance._replace(parent="")) is not None:
             return "an actor of its own"
         template = self._template(instance.system, instance.name)
         return "" if template in {None, instance.parent} else f"an instance of {template!r}"
 
     def remember(self, instance: ActorAddress, *, wall_ms: int) -> None:
-        """Remembers what an instance was spawned from; the first template of a name stays.
+        """Remembers the template of an instance; the first template of a name stays.
 
         Raises:
             ReplicationError: nothing was changed.

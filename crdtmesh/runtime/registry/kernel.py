@@ -1,8 +1,8 @@
-"""Kernel of a runtime: what all of its parts share.
+"""Kernel of a runtime: the state that all of its parts share.
 
 A part is given the kernel and, by name, the parts that it asks. Some questions go the other way: the life cycle has
 calls that need another place, which the router finds, and the router asks the life cycle. These stand in the table
-`takers`, by what is needed, and are written down in one place: `wiring`.
+`takers`, by need, and are written down in one place: `wiring`.
 """
 
 import enum
@@ -22,7 +22,7 @@ from gossip.timers import Timers
 
 
 class Need(enum.Enum):
-    """What a part needs of one that is made after it, and what it gives along."""
+    """A need of a part that a part made after it sees to, and the subject that is passed along."""
 
     PLACE = enum.auto()
     """The turn has lost its place before it was handed out."""
@@ -33,7 +33,7 @@ class Need(enum.Enum):
     JOB = enum.auto()
     """The kept call of a job is due."""
     COMMAND = enum.auto()
-    """The turn is what a node asks of another one beside calls."""
+    """The turn is a command that a node sends to another one beside calls."""
     CONFIRM = enum.auto()
     """The value of an entry is to be confirmed under a new ballot."""
     UNROUTE = enum.auto()
@@ -55,10 +55,10 @@ class Kernel:
         now_ns, wall_ms: monotonic and wall-clock time, as the driver told last.
         live: the turns that have not ended, by number.
         timers: of all parts, but for the deadlines of turns.
-        events: what the driver is to hear, in order.
-        takers: by need, who sees to it, in this order.
-        awaited_rights: bounded counters of which this node is about to take back what its earlier runs held.
-        name_of: what people call the caller of a turn.
+        events: the events for the driver, in order.
+        takers: by need, the functions that see to it, in this order.
+        awaited_rights: bounded counters of which this node is about to take back the rights of its earlier runs.
+        name_of: gives the name of a turn's caller, for people.
         keeps_work: all nodes that could drop or misread them understand schedules, jobs, kept messages and histories
             (`abilities`); until then they are refused, or wait.
     """

@@ -5,11 +5,11 @@
 | QUEUED | in a mailbox, or not yet taken for a peer | it is taken out: not_applied |
 | DISPATCHED | with a host or a peer | the caller is told `unknown`; a host's answer is still applied |
 | RIDING | a read, answered by the node behind the turns before it | not_applied |
-| HELD | done, its reply waits for the commit of what it could have seen | unknown |
+| HELD | done, its reply waits for the commit of the writes that it could have seen | unknown |
 | DONE | replied to, or nobody waits | - |
 
 An activation binds an actor to one host of this node. A replicated state is local, so LOADING lasts no time; an opaque
-one waits in it until a majority was asked for what it has.
+one waits in it until a majority was asked for the state.
 
 |          | bound | loaded | load_failed | aged | redefined | idle | drained | host_lost |
 |----------|-------|--------|-------------|------|-----------|------|---------|-----------|
@@ -18,7 +18,7 @@ one waits in it until a majority was asked for what it has.
 | ACTIVE   |       |        |             | LOADING | DRAINING | COLD |        | COLD      |
 | DRAINING |       |        |             |      | DRAINING  |      | COLD    | COLD      |
 
-COLD activations are dropped; what waits in their mailbox is placed again.
+COLD activations are dropped; the calls in their mailbox are placed again.
 
 An opaque state ages: a node that stood still, or is cut off, does not know that another one has taken its actors over.
 So an activation that has had no word of a majority for `records.FRESH_NS` asks one again before it goes on.
@@ -40,12 +40,12 @@ class TurnPhase(enum.Enum):
 
 
 class TurnKind(enum.IntEnum):
-    """Who does the work of a call: `Turns` has a row for each."""
+    """The kind of work that a call is, for a host or the node: `Turns` has a row for each."""
 
     HANDLER = enum.auto()
     """A host's handler."""
     OWN = enum.auto()
-    """The same, called by the node itself: nobody waits, and what the answer asks for beside the state is ignored."""
+    """The same, called by the node itself: nobody waits, and the answer's requests beside the state are ignored."""
     READ = enum.auto()
     """The node: a default read action."""
     UPDATE = enum.auto()
@@ -66,7 +66,7 @@ class Phase(enum.Enum):
 
 
 class Happening(enum.Enum):
-    """What moves an activation on."""
+    """An event that moves an activation on."""
 
     BOUND = enum.auto()
     """A host was chosen."""
@@ -86,7 +86,7 @@ class Happening(enum.Enum):
 
 
 class Duty(enum.IntEnum):
-    """What a runtime does when its time has come; the parts that learn of a time arm it."""
+    """A task that a runtime does when its time has come; the parts that learn of a time arm it."""
 
     RETRY = enum.auto()
     """To place calls that have no place yet."""
@@ -96,7 +96,7 @@ class Duty(enum.IntEnum):
     """To end activations that another node owns."""
     PASSIVATE = enum.auto()
     DECIDE = enum.auto()
-    """To ask what became of refused writes."""
+    """To ask for the fates of refused writes."""
     SCHEDULE = enum.auto()
     """To make the calls of timers, and those that were for later."""
     JOBS = enum.auto()
@@ -121,4 +121,4 @@ TRANSITIONS: Final = MappingProxyType(
         (Phase.DRAINING, Happening.HOST_LOST): Phase.COLD,
     }
 )
-"""The whole life cycle; what is not in it can't happen."""
+"""The whole life cycle; a transition that is not in it can't happen."""

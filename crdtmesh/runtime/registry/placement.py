@@ -64,7 +64,7 @@ class Placement:
 
         Args:
             address: the actor.
-            state: what kind of state it has.
+            state: the kind of its state.
             is_available: an opaque state that another node may serve too when its owner is out of reach.
             has_local_host: a host on this node offers it.
             offering: other live nodes that offer it.

@@ -2,7 +2,7 @@
 
 The four refer to each other, so they stand together: a call knows where it waits, and each place knows its calls. A
 call's `caller` is None as soon as the caller has its reply, or no longer waits for one: so each call gets exactly one.
-`phases` has the tables of what a call and an activation go through.
+`phases` has the tables of the phases that a call and an activation go through.
 """
 
 from collections import deque
@@ -42,13 +42,13 @@ TOUCHED_MAX: Final = 1_024
 
 
 class Caller:
-    """Somebody who waits for replies: a stream or the unary calls of the edge, or a peer.
+    """A caller that waits for replies: a stream or the unary calls of the edge, or a peer.
 
     Attributes:
         id: the edge's number; None for a peer, and for the node itself.
         peer: name of the peer; None for a caller of the edge, and for the node itself.
         is_node: it is the node itself (`messaging.workflow_runner`).
-        calls: what it waits for, by its own ids.
+        calls: the calls that it waits for, by its own ids.
         out: replies that were not taken yet.
     """
 
@@ -67,31 +67,31 @@ class Turn:
 
     Attributes:
         number: this node's own number; the turn's id on a host's stream, and the call's id towards a peer.
-        caller: who waits; None when nobody does.
+        caller: the caller that waits for the reply; None when none does.
         id: the caller's number for it.
         call: the fields of `messages.Call`.
         activation: where it runs or waits; None while it has no place here.
         peer: where it was routed; None while it wasn't.
-        is_unheard: nobody waits for what becomes of it; its time begins with its turn.
-        is_void: what the host answers is thrown away: it ran on a copy that was wrong.
+        is_unheard: nobody waits for its outcome; its time begins with its turn.
+        is_void: the host's answer is thrown away: the turn ran on a copy that was wrong.
         has_written: it changed the state, in memory so far.
         type_url, payload, failure: the held reply.
         update: of an UPDATE; None otherwise.
-        operation_id: of what is not to be done twice; empty otherwise.
+        operation_id: of a call that is not to be done twice; empty otherwise.
         node: that is to run it; empty where any may.
         write_level: that the call asks for; None when it does not say.
-        run: what it wrote; None while it wrote nothing.
-        workflow: what its answer asks to be done when the reply may leave.
+        run: the events that it wrote; None while it wrote nothing.
+        workflow: the work that its answer asks for, to be done when the reply may leave.
         tried: peers that had no host for it.
         place_until_ns: until when it waits for its actor's node to be in reach; 0 while it never had to.
         stamp: of the latest write under a ballot that its reply shows; empty for none.
         looked_ns: when a majority was asked whether the state that it only looked at still stands; 0 for never.
         ballots: of an UPDATE of several entries: those under which it wrote opaque states.
-        left: the calls that are written with what it did.
+        left: the calls that are written with its changes.
         carried: calls inside the opaque state that its reply shows.
-        answer: that is kept for those who repeat it.
-        long: what it does to a replicated state, if that takes long; None otherwise.
-        shown: what is known of its actor's events and places once a majority has confirmed what its reply shows.
+        answer: that is kept for callers that repeat the call.
+        long: its update of a replicated state, if that takes long to apply; None otherwise.
+        shown: how far its actor's events and places are once a majority has confirmed the write that its reply shows.
     """
 
     # Defaults stand in the class, not in slots: most calls set none of them, and this saves a tenth of a call's cost.
@@ -157,7 +157,7 @@ class Activation:
 
     Attributes:
         definition: as its host declares it.
-        state: what kind of state the definition says.
+        state: the kind of state that the definition declares.
         key: the entry of its state; None for an actor without state.
         host: where its turns run.
         mailbox: calls that wait, in order.
@@ -167,17 +167,17 @@ class Activation:
         seen_version: the greatest version of the entry that is accounted for in `touched` or in the copy.
         touched: elements that others changed since the copy; None means that only the whole state will do.
         is_blocked: it waits for its host to have room.
-        resolves: what lost of an opaque state is shown to the actor.
+        resolves: the losers of an opaque state are shown to the actor.
         runs_apart: its turns go on beside each other.
-        resolved_version: the entry's version at which the actor was last shown that.
-        write_level: what its writes wait for unless a call says otherwise; None for this node's disk.
+        resolved_version: the entry's version at which the actor was last shown the losers.
+        write_level: the level that its writes wait for unless a call says otherwise; None for this node's disk.
         unconfirmed: the last write that has not reached its level yet; replies that show it wait for it too.
-        asks_majority: its state is opaque, and must be what a majority has.
-        claim: what a majority has said about that state.
+        asks_majority: its state is opaque, and must be that of a majority.
+        claim: the word of a majority on that state.
         inside: calls that its state has inside since its latest write.
         moving: how far its events have got; None while it wrote none.
         places: the same of the places that it notes as a follower.
-        latest: version, opaque state and history of what the last turn left: the next one needs them at once.
+        latest: version, opaque state and history that the last turn left: the next turn needs them at once.
         late_answers: answers of its host that wait for word of a majority.
         revised_ms: wall-clock time before which no further revision is due.
         memory: the opaque state of an actor without replicated state; as long-lived as the activation.
@@ -293,7 +293,7 @@ class Activation:
 
     @property
     def shown(self) -> "tuple[Shown | ShownPlaces, ...]":
-        """What its latest write shows of its events, and of those that it follows."""
+        """How far its own events, and those that it follows, are as of its latest write."""
         if self.places is None:
             return () if self.moving is None else (self.moving.latest,)
         return (self.places.latest,) if self.moving is None else (self.moving.latest, self.places.latest)
@@ -323,12 +323,12 @@ class Host:
 
     Attributes:
         id: the edge's number of its stream.
-        definitions: what it declares, in the order of declaration.
-        activations: what is bound to it.
+        definitions: the actors that it declares, in the order of declaration.
+        activations: the activations bound to it.
         turn_count: turns that it has not answered.
         apart: by actor and action, activations that have one turn each (`Turns.hand_apart`).
         blocked: activations that wait until it has room.
-        out: what was not taken yet.
+        out: the output for it that was not taken yet.
         keeps_state: it has a copy of each state that it works on; one that doesn't is given the whole state with each
             turn, and one turn of an actor at a time.
         window_max: turns of one actor that it may have in flight.
@@ -358,13 +358,13 @@ class Host:
         self.out: TurnColumns | None = None
 
     def definition(self, address: ActorAddress) -> ActorDefinition:
-        """What it declares of an actor that it may run; of an instance, what it declares of the template."""
+        """The host's definition of an actor that it may run; of an instance, its definition of the template."""
         definition = self.definitions[declared_as(address)]
         return replace(definition, address=address) if address.parent else definition
 
 
 class Peer:
-    """What passes between this node and a peer.
+    """The calls that pass between this node and a peer.
 
     Attributes:
         name: the peer's node name.

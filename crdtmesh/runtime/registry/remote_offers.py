@@ -31,7 +31,7 @@ class RemoteOffers:
         self.read_only: Collection[str] = ()
 
     def replace(self, offers: Mapping[str, Offers]) -> None:
-        """Takes what all other live nodes offer, by node name. Complexity: O(offers)."""
+        """Takes the offers of all other live nodes, by node name. Complexity: O(offers)."""
         self._live = frozenset(offers)
         nodes: dict[ActorAddress, list[str]] = {}
         self._offers = {}
@@ -50,7 +50,7 @@ class RemoteOffers:
         return node in self._live
 
     def offer(self, address: ActorAddress) -> ActorOffer | None:
-        """What the first of these nodes says of it."""
+        """The offer of an actor by the first of its `nodes`."""
         return self._offers.get(declared_as(address))
 
     def channels(self) -> Iterator[tuple[ActorAddress, tuple[Channel, ...]]]:

@@ -9,7 +9,7 @@ from crdtmesh.runtime.definition import STATE_TYPE_PREFIX, ActorDefinition, Stat
 
 
 class TypeRules:
-    """Which actors have which replicated data type as their state, whatever else their hosts call it.
+    """Which actors have which replicated data type as their state, where their hosts declare an opaque one.
 
     Args:
         rules: (pattern, name of the type); `*` stands for any characters and `?` for one. A pattern with a slash is

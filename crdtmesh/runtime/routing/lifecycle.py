@@ -95,7 +95,7 @@ class Lifecycle:
         return activation
 
     def keep(self, key: EntryKey, *, now_ns: int) -> Activation | None:
-        """An activation without a host, for what the node itself does to a state that all voters agree on.
+        """An activation without a host, for the node's own work on a state that all voters agree on.
 
         It gives way to one with a host. None when the node is at its bound.
         """
@@ -150,7 +150,7 @@ class Lifecycle:
                 own_work.ask(activation, now_ns=now_ns)
 
     def loaded(self, activation: Activation, problem: tuple[ErrorCode, str] | None, *, now_ns: int) -> None:
-        """The state of an activation is there; or it can't be had, and those who wait are told why."""
+        """The state of an activation is there; or it can't be had, and the waiting callers are told why."""
         if activation.phase is Phase.COLD:
             return
         if problem is None and now_ns - activation.claim.asked_ns > LOAD_TIMEOUT_NS:
@@ -192,12 +192,12 @@ class Lifecycle:
             self._move(activation, now_ns)
 
     def host_leaving(self, host: Host, *, now_ns: int) -> None:
-        """A host is to end: its activations end behind their turns in flight, and what waits goes elsewhere."""
+        """A host is to end: its activations end behind their turns in flight, and waiting calls go elsewhere."""
         for activation in list(host.activations.values()):
             self._move(activation, now_ns)
 
     def _move(self, activation: Activation, now_ns: int) -> None:
-        """Ends an activation behind its turns in flight; what waits for it is placed again."""
+        """Ends an activation behind its turns in flight; the calls that wait for it are placed again."""
         activation.happen(Happening.REDEFINED)
         if not activation.in_flight:
             self._turns.drained.append(activation)
@@ -230,7 +230,7 @@ class Lifecycle:
                 self._move(activation, now_ns)
 
     def settle_drained(self, *, now_ns: int) -> None:
-        """Ends activations whose last turn in flight was answered, and places what waited for them."""
+        """Ends activations whose last turn in flight was answered, and places the calls that waited for them."""
         drained = self._turns.drained
         while drained:
             activation = drained.pop()
@@ -243,7 +243,7 @@ class Lifecycle:
     # --- end
 
     def host_lost(self, host: Host, *, now_ns: int) -> None:
-        """A host is gone: what it had is `host_lost`, what waited for it is placed again."""
+        """A host is gone: the turns that it had are `host_lost`, the calls that waited for it are placed again."""
         waiting: list[Turn] = []
         apart = [activation for beside in host.apart.values() for activation in beside]
         for activation in [*host.activations.values(), *apart]:
@@ -252,7 +252,7 @@ class Lifecycle:
         self._place_again(waiting, now_ns)
 
     def _take_from_host(self, activation: Activation, why: str) -> list[Turn]:
-        """Ends an activation whose turns in flight are lost; gives what waited behind them."""
+        """Ends an activation whose turns in flight are lost; gives the calls that waited behind them."""
         waiting: list[Turn] = []
         for turn in activation.in_flight:
             if turn.phase is TurnPhase.RIDING:
@@ -269,15 +269,15 @@ class Lifecycle:
     def give_up(self, *, now_ns: int) -> None:
         """Gives up turns that their hosts have not ended long after their deadline; their actors begin anew.
 
-        A handler that can't be stopped, or an answer that a host has lost, would hold an actor for ever. What such a
-        turn answers later is ignored.
+        A handler that can't be stopped, or an answer that a host has lost, would hold an actor for ever. A later
+        answer to such a turn is ignored.
         """
         overdue = self._turns.overdue
         for turn in overdue.due(now_ns):
             activation = turn.activation
             if turn.phase is not TurnPhase.DISPATCHED or activation is None:
                 continue
-            # Turns of an actor run one after the other: whatever is late, the first one is what holds it.
+            # Turns of an actor run one after the other: if any is late, the first one holds it up.
             first, host = activation.in_flight[0], activation.host
             if (due_ns := first.deadline_ns + self._overdue_ns) > now_ns:
                 overdue.add(due_ns, turn.number)

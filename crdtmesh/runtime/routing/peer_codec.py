@@ -32,9 +32,9 @@ PAYLOAD_BYTES_MAX: Final = MESSAGE_BYTES_MAX
 # Of metadata, names and words, which are far shorter.
 TEXT_BYTES_MAX: Final = 64 << 10
 TEXT_CHARS_MAX: Final = TEXT_BYTES_MAX // 4
-"""What fits for sure: a character has 4 bytes at most."""
+"""The length of a text that fits for sure: a character has 4 bytes at most."""
 
-# What stands around payload and texts of one call or reply: the names of a known actor, 256 bytes each, and numbers.
+# The bytes around payload and texts of one call or reply: the names of a known actor, 256 bytes each, and numbers.
 ENVELOPE_BYTES_MAX: Final = 4 << 10
 
 # Metadata of one call: as many entries as an HTTP server takes headers.

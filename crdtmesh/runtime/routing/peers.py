@@ -1,7 +1,7 @@
 """Calls to other nodes and from them: one record for each peer, a batch for each flush.
 
-A call goes to a peer once and is not passed on from there. What was sent and is lost with the link is `unknown`; what
-was not sent yet is placed again by the runtime.
+A call goes to a peer once and is not passed on from there. A call that was sent and is lost with the link is
+`unknown`; one that was not sent yet is placed again by the runtime.
 """
 
 from collections.abc import Iterable
@@ -67,7 +67,7 @@ class Routes:
         self.reachable[name] = peer
 
     def down(self, name: str) -> tuple[Caller | None, list[Turn]]:
-        """A link is down: what was sent is `peer_lost`.
+        """A link is down: the calls that were sent are `peer_lost`.
 
         Returns:
             The peer as a caller, whose calls are to be cancelled, and the calls that were not sent yet.
@@ -103,7 +103,7 @@ class Routes:
         self._mark(peer)
 
     def _name_caller(self, turn: Turn) -> None:
-        """Has the peer know a client of this node by its name. What a client says of itself is left out."""
+        """Has the peer know a client of this node by its name. A name that a client gives itself is left out."""
         extra = turn.call[6]
         if turn.caller is None or turn.caller.id is None:
             return

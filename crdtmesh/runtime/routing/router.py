@@ -1,8 +1,8 @@
 """Router: sends a call to a host of this node, to a peer, or back with an error.
 
 A call is admitted once (its number, its deadline, the bounds) and then placed; it is placed again when its place goes
-away before it was handed out: a host lost, a link down, a definition changed. What was handed out is never placed
-again, except when a peer says that it has no host and did nothing.
+away before it was handed out: a host lost, a link down, a definition changed. A call that was handed out is never
+placed again, except when a peer says that it has no host and did nothing.
 
 The module is long because each loss of a place is handled beside the rule by which the place was chosen.
 """
@@ -57,7 +57,7 @@ class Router:
     """Admits calls, places them, and ends them when it is too late.
 
     Attributes:
-        awaits_host: a host of this node's own is being started, and what nobody else knows may be its.
+        awaits_host: a host of this node's own is being started, and may declare actors that are unknown so far.
         is_draining: no call is admitted any more, but those of the node itself.
     """
 
@@ -143,7 +143,7 @@ class Router:
             self._replies.refuse(caller, call_id, ErrorCode.MAILBOX_FULL, message)
 
     def enqueue(self, activation: Activation, turn: Turn, *, now_ns: int) -> None:
-        """Puts a turn into an actor's mailbox, and hands out what can go."""
+        """Puts a turn into an actor's mailbox, and hands out the turns that can go."""
         count = len(activation.mailbox)
         if count >= self._options.mailbox_max and not (_is_untold(turn) and count < self._options.unheard_max):
             message = f"{count} calls wait for actor {activation.definition.address} (mailbox_max); call later"
@@ -336,7 +336,7 @@ class Router:
         if is_routed and (turn.node or state is StateKind.MERGED or is_active or not has_local_host):
             return LOCAL if has_local_host else NOWHERE
         if state is StateKind.OPAQUE and turn.tried:
-            # Who should run it says that it is another one's: the views differ, and will agree in a moment.
+            # The node that should run the actor says that another should: the views differ, and will agree in a moment.
             return Place(Site.NOWHERE, turn.tried[-1])
         place = self._placement.where(
             address,
@@ -520,7 +520,7 @@ class Router:
                 self._abandon(turn)
 
     def _take_out(self, turn: Turn) -> None:
-        """Takes a queued turn out of its mailbox; what is queued for a peer is skipped when it is sent."""
+        """Takes a queued turn out of its mailbox; a turn queued for a peer is skipped when it is sent."""
         if turn.activation is not None:
             turn.activation.mailbox.remove(turn)
 
@@ -558,7 +558,7 @@ def _may_wait(turn: Turn, place: Place) -> bool:
 
 
 def _problem(extra: CallExtra) -> str | None:
-    """Why the level or the operation id of a call can't be used; to ignore it would promise what it says."""
+    """Why the level or the operation id of a call can't be used; to ignore either would be a false promise."""
     for name in (WRITE_LEVEL_METADATA, READ_LEVEL_METADATA):
         try:
             level_in(extra.metadata, name)

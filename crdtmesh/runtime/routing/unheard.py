@@ -2,9 +2,9 @@
 
     n0 is cut off. At n1 a majority agrees on anna. n0 knows a plain register, and acknowledges bert.
 
-Its write has no ballot, so anna stands when the cut heals. Whoever writes the value next under a ballot writes bert
-again first (`AgreedUpdates`). Here a node sees to it that somebody does: the one that took the write at once, the
-others after a while, since it may be gone.
+Its write has no ballot, so anna stands when the cut heals. The next node to write the value under a ballot writes bert
+again first (`AgreedUpdates`). Here a node sees to it that this happens: the one that took the write at once, the
+others after a while, since that node may be gone.
 """
 
 from typing import Final

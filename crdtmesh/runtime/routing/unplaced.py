@@ -5,7 +5,8 @@ members differ for a moment, a link is being made, or the owner has died and the
 run so far, so it is placed again and again, ever more seldom, until it has waited for `PLACE_WAIT_NS`; then its caller
 is told.
 
-What needs rights of a bounded counter that this node is about to take back (`Kernel.awaited_rights`) waits here too.
+A call that needs rights of a bounded counter that this node is about to take back (`Kernel.awaited_rights`) waits here
+too.
 """
 
 from heapq import heappop, heappush
@@ -27,7 +28,7 @@ Only then another one takes its actors over. Callers with less patience have a d
 
 
 class Unplaced:
-    """What waits for a place."""
+    """The calls that wait for a place."""
 
     def __init__(self, kernel: Kernel) -> None:
         self._timers = kernel.timers
@@ -62,7 +63,7 @@ class Unplaced:
         return turns
 
     def hurry(self, now_ns: int) -> None:
-        """Makes the next try of all of them due: what they wait for may have come."""
+        """Makes the next try of all waiting calls due: the place or the rights that they wait for may have come."""
         self._waiting = sorted((now_ns, number) for _, number in self._waiting)
         self._timers.arm_by(Duty.RETRY, now_ns)
 

@@ -1,6 +1,6 @@
 """Commands about kept calls, for operators: list them, have them made again, drop them, and make a schedule.
 
-The reply to each comes like that to a call, behind the commit of what it changed.
+The reply to each comes like that to a call, behind the commit of its changes.
 """
 
 from collections.abc import Callable
@@ -33,7 +33,7 @@ _ALL: Final = ActorAddress("", CALLS)
 
 
 class CallCommands:
-    """What operators do with kept calls, at one node."""
+    """The commands of operators about kept calls, at one node."""
 
     def __init__(
         self,

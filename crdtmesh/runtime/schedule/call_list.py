@@ -1,7 +1,7 @@
-"""List of kept calls, for operators: what waits, what runs, what was given up, and why.
+"""List of kept calls, for operators: which calls wait, which run, which were given up, and why.
 
 Every node knows all calls and their times. Only the node that makes a call knows that it runs, and how its last try
-failed; and timers stand in the memory of the node that has them. So the others are asked for what they know alone
+failed; and timers stand in the memory of the node that has them. So the others are asked for their local knowledge
 (`call_commands`).
 """
 
@@ -29,7 +29,7 @@ WAITING: Final = "waiting"
 RUNNING: Final = "running"
 GIVEN_UP: Final = "given up"
 
-# What one node tells another: some hundred kilobytes.
+# Rows, and tries, that one node tells another: some hundred kilobytes.
 TOLD_MAX: Final = 1_000
 
 # A longer argument is told by its length alone.
@@ -38,14 +38,14 @@ ARGUMENT_BYTES_MAX: Final = 1_024
 # The whole list is one value, which has 3 MiB at most.
 LISTED_BYTES_MAX: Final = 2 << 20
 
-# What a row takes beside its texts and its argument.
+# The size of a row beside its texts and its argument.
 _ROW_BYTES: Final = 64
 
 _ID_BYTES: Final = 6
 
 
 class ListedCall(NamedTuple):
-    """A row of the list: `crdtmesh.v1.KeptCall` says what each field is; the last three are about its argument."""
+    """A row of the list: `crdtmesh.v1.KeptCall` describes each field; the last three are about its argument."""
 
     id: str
     kind: str
@@ -64,7 +64,7 @@ class ListedCall(NamedTuple):
 
 
 class Told(NamedTuple):
-    """What one node knows alone.
+    """The timers and tries that one node alone knows.
 
     Attributes:
         rows: of its timers, as `ListedCall`s.
@@ -76,12 +76,12 @@ class Told(NamedTuple):
     tries: dict[str, tuple[bool, str, int]]
 
     def encode(self) -> bytes:
-        """What `read_told` reads."""
+        """The payload that `read_told` reads."""
         return values.encode([self.rows, self.tries])
 
 
 def read_told(payload: bytes) -> Told:
-    """What another node has told; nothing where it is none that this version can read."""
+    """The timers and tries that another node has told; empty where this version can't read the payload."""
     try:
         found: Any = values.decode(payload)
         rows, tries = found
@@ -94,7 +94,7 @@ def read_told(payload: bytes) -> Told:
 
 
 def id_of(key: EntryKey) -> str:
-    """What people call a kept call by: of a job its id, else 12 hexadecimal digits."""
+    """The id of a kept call, for people: of a job its id, else 12 hexadecimal digits."""
     return job_in(key) or _id(*key)
 
 
@@ -136,7 +136,7 @@ class CallList:
         self.runs_apart: Callable[[EntryKey], bool] = lambda _: False
 
     def told(self) -> Told:
-        """What this node alone knows."""
+        """The timers and tries that this node alone knows."""
         tries: dict[str, tuple[bool, str, int]] = {}
         again = self._schedules.tried_again()
         for key in (*self._failures, *self._making):
@@ -149,7 +149,7 @@ class CallList:
     def rows(self, count: int, told: Told) -> tuple[list[ListedCall], int]:
         """So many rows at most, as far as they have room, and how many there are.
 
-        They begin with the latest that were given up, then comes what is due next.
+        They begin with the latest that were given up, then come the calls that are due next.
         """
         gone = [_given_up_row(each) for each in self._given_up]
         # While an actor moves its timers run at two nodes, for a beat.

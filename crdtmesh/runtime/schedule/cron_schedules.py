@@ -1,14 +1,15 @@
 """Cron schedules: calls that are made again and again, at the times of an expression, once in the mesh.
 
 A schedule is a value that all voters agree on, and so is how far it is (`ticks`). The owner of a book *takes* the ticks
-that are due: one write notes them, and leaves their calls (`runtime.kept_calls`). What follows from that:
+that are due: one write notes them, and leaves their calls (`runtime.kept_calls`). The consequences:
 
 - The smaller side of a cut can't write, so it runs none, and says so.
-- Who stops after the write has left both the calls and the times of the next ticks, for whoever owns the book then.
+- An owner that stops after the write has left both the calls and the times of the next ticks, for the next owner.
 - Of ticks that nobody took in time the latest is; one whose predecessor's call is still under way leaves none.
 
 A schedule is known by its actor, action, expression and zone, so ten hosts that declare it have one. The owner makes
-what its definition has, and ends what that has no more. Where nobody offers the actor, a declared one ends after a day.
+the schedules of its definition, and ends those that the definition has no more. Where nobody offers the actor, a
+declared one ends after a day.
 
 `scheduled_calls` has the times, and `scheduler` drives this.
 """
@@ -55,7 +56,7 @@ TAKING_MAX: Final = 4
 TICKS_MAX: Final = 32
 TICKS_BYTES_MAX: Final = 256 << 10
 
-# What no majority has confirmed by then is tried again, unless its time was taken meanwhile.
+# A write that no majority has confirmed by then is tried again, unless its time was taken meanwhile.
 CLAIM_TIMEOUT_MS: Final = 5_000
 
 # As long as a call waits for an action that its owner does not have yet: a rolling upgrade is over by then.
@@ -70,7 +71,7 @@ class CronSchedule(NamedTuple):
     Attributes:
         actor, action, type_url, payload, metadata: of the call.
         times: the cron expression and its zone.
-        by: who made it; empty for one that its actor declares.
+        by: the name of the caller that made it; empty for one that its actor declares.
         last_ms: when the schedule was made or, of one that `CronSchedules` gives, the latest tick that was taken since;
             in Unix milliseconds.
     """
@@ -93,7 +94,7 @@ class CronSchedule(NamedTuple):
 
     @property
     def value(self) -> bytes:
-        """What `schedule_from` reads. Agreed values are compared and copied, which bytes are made for."""
+        """The bytes that `schedule_from` reads. Agreed values are compared and copied, which bytes are made for."""
         return values.encode(
             [
                 *([*self.actor], self.action, [*self.times], self.type_url, self.payload, {**self.metadata}),
@@ -182,7 +183,7 @@ class CronSchedules:
 
     Args of the constructor:
         schedules: has the times, and the calls that ticks have left.
-        workflows: changes what all voters agree on.
+        workflows: changes the values that all voters agree on.
         owns: whether an actor is this node's to call.
         is_offered: whether any node has a host for it.
     """
@@ -209,7 +210,7 @@ class CronSchedules:
         # Schedules that this node makes, changes or ends now.
         self._changing: set[EntryKey] = set()
         self._unoffered_ns: dict[EntryKey, int] = {}
-        # What this node has declared, and no majority has confirmed yet.
+        # Schedules that this node has declared, and no majority has confirmed yet.
         self._declared: dict[EntryKey, CronSchedule] = {}
         self.problems: dict[EntryKey, str] = {}
         for key in kernel.replica.marked(OPAQUE_TYPE, CRON_MARK):
@@ -230,12 +231,12 @@ class CronSchedules:
     # --- what is told
 
     def changed(self, key: EntryKey) -> None:
-        """A schedule is new, or has ended, or ticks of a book were taken, by whatever node."""
+        """A schedule is new, or has ended, or ticks of a book were taken, by any node."""
         value, calls = self._standing(key)
         if is_book(key):
             self._book_changed(key, read_book(value))
             if calls:
-                self._schedules.again(key, now_ns=self._kernel.now_ns)  # who wrote it may stop before it moves them out
+                self._schedules.again(key, now_ns=self._kernel.now_ns)  # the writer may stop before moving calls out
             return
         known, book, name = self._find(key), self._books.setdefault(book_of(key), _Book()), name_in_book(key)
         if known is not None and known.value == value:
@@ -364,7 +365,7 @@ class CronSchedules:
             self.change(key, self._declared[key])
 
     def take(self) -> None:
-        """Takes ticks that are due, as many books at once as leave room for what else the node does."""
+        """Takes ticks that are due, as many books at once as leave room for the node's other work."""
         while self._ready and len(self._taking) < TAKING_MAX:
             key = next(iter(self._ready))
             del self._ready[key]

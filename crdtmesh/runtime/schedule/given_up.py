@@ -1,4 +1,4 @@
-"""Calls that were given up: what nobody makes any more is kept for a week, with the reason, for operators to look at.
+"""Calls that were given up: nobody makes them any more; they are kept for a week, with the reason, for operators.
 
 The event that clears a kept call notes it in its shard (`replication.state.kept_calls`), so a call waits, or was given
 up, and is never lost in between. `retry` takes it back in the same way, and the scheduler makes it again under its
@@ -80,7 +80,7 @@ class GivenUpCalls:
         """Clears a kept call, and keeps why; the oldest give way to it.
 
         Args:
-            others: what else is written with it, in its shard, and kept for as long.
+            others: further changes that are written with the call, in its shard, and kept for as long.
 
         Raises:
             ReplicationError: nothing was changed.

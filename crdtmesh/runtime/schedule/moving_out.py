@@ -1,11 +1,11 @@
 """Moving out: takes kept calls out of an opaque state, once a majority has confirmed the value that has them.
 
-The event that takes a call out of the value puts it beside the state, where the scheduler finds it. Whoever asked for
-the call waits until a majority has that event; a turn that merely saw the value does not. Calls that were confirmed in
-one turn of the loop share a write, as far as an event has room for them.
+The event that takes a call out of the value puts it beside the state, where the scheduler finds it. The turn that asked
+for the call waits until a majority has that event; a turn that merely saw the value does not. Calls that were confirmed
+in one turn of the loop share a write, as far as an event has room for them.
 
 An activation that was overtaken moves nothing. The next one finds the calls in the value that it goes on from, and
-moves them out when its first turn is confirmed. `Fates` tells who waits when that was done.
+moves them out when its first turn is confirmed. `Fates` tells the waiting callers when that was done.
 """
 
 from collections.abc import Mapping
@@ -40,7 +40,7 @@ class MovingOut:
         self._activations = activations
 
     def run(self, *, now_ns: int) -> None:
-        """Moves out what was confirmed since the last time, and lets those go on who wait for nothing more."""
+        """Moves out the calls confirmed since the last time, and lets the turns go on that wait for nothing more."""
         turns, self._replies.carrying = self._replies.carrying, []
         confirmed: dict[Activation, set[str]] = {}
         for turn in turns:

@@ -1,7 +1,7 @@
 """Scheduled calls: replicated state, so that a call for later outlives its node and a restart of all nodes.
 
-A schedule is one entry, whose name begins with its time. What a turn asks for lies beside the state that it left
-(`runtime.kept_calls`). What clients ask for, and actors without a state, lies in the system `_mesh`. Every node keeps
+A schedule is one entry, whose name begins with its time. The schedules of a turn lie beside the state that it left
+(`runtime.kept_calls`). Those of clients, and of actors without a state, lie in the system `_mesh`. Every node keeps
 the times of all in a heap, which is filled from the state at the start and costs nothing until the first is due. Then
 the owner of the actor makes the call, by the same rendezvous hash that places actors, and clears the entry when the
 call has ended; so it is made once while the nodes' views agree, and at least once otherwise. Where nobody offers the
@@ -47,7 +47,7 @@ SLICE: Final = 1_000
 # Of the calls that one event clears: a message is taken away by naming all of it.
 ENDING_BYTES_MAX: Final = 1 << 20
 
-# What `kept_calls.plain` writes before it says what the kind of a call has to know.
+# The fields that `kept_calls.plain` writes before the `About` of a call.
 _CALL_FIELDS: Final = 6
 
 
@@ -66,7 +66,7 @@ class Schedule(NamedTuple):
 
     @property
     def ending(self) -> Part:
-        """The change that takes it out of what waits; of a message, which has no entry of its own, the `removal`."""
+        """The change that takes it out of the waiting calls; of a message, which has no entry, the `removal`."""
         return (self.key, [Operation("clear")]) if self.removal is None else self.removal
 
     @property
@@ -82,7 +82,7 @@ class Schedule(NamedTuple):
 
     @property
     def value(self) -> PlainValue:
-        """What its entry holds."""
+        """The value of its entry."""
         return plain(self.actor, self.action, self.type_url, self.payload, self.metadata, self.caller, self.about)
 
 
@@ -114,7 +114,7 @@ class Schedules:
 
         Args:
             at_ms: when it is due, in Unix milliseconds.
-            call: what `kept_calls.plain` makes of it, also of what its kind has to know.
+            call: the value that `kept_calls.plain` makes of the call and its `About`.
 
         Returns:
             Its entry, and the event that made it; acknowledge it behind that.
@@ -196,7 +196,7 @@ class Schedules:
         return {key: at_ns for at_ns, key in self._again}
 
     def due(self, most: int, *, now_ns: int, wall_ms: int) -> Iterator[EntryKey]:
-        """What has its time come, `most` at most and no more than a slice; each leaves its heap."""
+        """The keys of the schedules that are due, `most` at most and no more than a slice; each leaves its heap."""
         for _ in range(min(SLICE, most)):
             if self._due and self._due[0][0] <= wall_ms:
                 heap = self._due

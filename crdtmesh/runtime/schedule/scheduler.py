@@ -1,6 +1,6 @@
 """Scheduler: makes the calls of timers and the scheduled calls of the actors that this node owns.
 
-The module is long because what becomes of a call that ended, made again or given up, is decided beside how it was made.
+The module is long because the fate of a call that ended, made again or given up, is decided beside how it was made.
 """
 
 from collections import deque
@@ -60,8 +60,8 @@ _TRY_AGAIN: Final = frozenset(
     }
 )
 
-# Whether it has run is not known: who was to run it went away with it, or had others before it until its time was over.
-# At least once means to make it again.
+# Whether a call has run is not known: its host or peer went away with it, or had others before it until its time was
+# over. At least once means to make it again.
 _PERHAPS: Final = frozenset({ErrorCode.HOST_LOST, ErrorCode.PEER_LOST, ErrorCode.STORAGE_FAILED, ErrorCode.TIMEOUT})
 
 # One message may do this to those behind it in the same host.
@@ -94,8 +94,8 @@ def reason_of(failure: CallFailure) -> str:
     return f"{failure.code.name.lower()}: {told(failure).message}"
 
 
-# Calls that were made are cleared by one event if they end so soon after each other. Who is killed in between gets them
-# again, as at any time before that event is on disk.
+# Calls that were made are cleared by one event if they end so soon after each other. A node that is killed in between
+# gets them again, as at any time before that event is on disk.
 TAKEN_TOGETHER_NS: Final = 20_000_000
 TAKEN_TOGETHER_MAX: Final = 64
 
@@ -210,7 +210,7 @@ class Scheduler:
         self.owners_changed()
 
     def owners_changed(self) -> None:
-        """Who offers which actors has changed: timers of others may be this node's to run now."""
+        """The nodes that offer actors have changed: timers of others may be this node's to run now."""
         self._timed.owners_changed()
         for actor in self._with_crons:
             self._timed.spawned(actor)
@@ -435,7 +435,7 @@ class Scheduler:
                 self.give_up(schedule, answer)
                 return False
         except ReplicationError:
-            # Read-only: whoever owns the actor next makes the call again, as at-least-once allows.
+            # Read-only: the actor's next owner makes the call again, as at-least-once allows.
             return False
         if not self._made_calls:
             self._settle_ns = self._kernel.now_ns + TAKEN_TOGETHER_NS
@@ -455,7 +455,7 @@ class Scheduler:
             self._making.difference_update([schedule.key for schedule in made])
 
     def _answer(self, schedule: Schedule, answer: CallFailure | str, payload: bytes) -> None:
-        """Keeps the call that tells a publisher what a listener answered.
+        """Keeps the call that tells a publisher the answer of a listener.
 
         It is kept before its message ends: twice, if the node stops in between, under one operation id.
 

@@ -50,7 +50,7 @@ def actor_of(key: EntryKey) -> ActorAddress:
 
 
 def name_in_book(schedule: EntryKey) -> bytes:
-    """What a schedule is called in its book."""
+    """The name of a schedule in its book."""
     return blake2b(schedule.key.encode(), digest_size=_NAME_BYTES).digest()
 
 
@@ -73,12 +73,12 @@ def keeper_of(book: EntryKey) -> ActorAddress:
 
 
 def tick_name(schedule: EntryKey, tick_ms: int) -> str:
-    """The operation id of a tick's call: the same one, whoever takes the tick."""
+    """The operation id of a tick's call: the same at any node that takes the tick."""
     return turn_name((schedule.system, schedule.key), str(tick_ms))
 
 
 def read_book(value: object) -> dict[bytes, Taken]:
-    """What `written_book` has written; nothing for any other value."""
+    """The taken ticks that `written_book` has written; nothing for any other value."""
     if not isinstance(value, bytes) or len(value) % _RECORD.size:
         return {}
     return {name: Taken(last_ms, call_ms) for name, last_ms, call_ms in _RECORD.iter_unpack(value)}

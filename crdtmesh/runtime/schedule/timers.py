@@ -27,7 +27,7 @@ class Timers:
     """The timers of one node."""
 
     def __init__(self) -> None:
-        # What is armed for an actor, and a number that tells its items in the heap from those of earlier arming.
+        # The armed timers of an actor, and a number that tells its items in the heap from those of earlier arming.
         self._armed: dict[ActorAddress, tuple[tuple[tuple[str, int], ...], int]] = {}
         self._due: list[tuple[int, int, int, ActorAddress]] = []
 

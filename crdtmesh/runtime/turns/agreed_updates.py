@@ -2,13 +2,13 @@
 
 Beside the operations of a register there are two that only such a value has:
 
-    swap(value)                        writes, and tells what stood there
-    compare_and_set(expected, value)   the same, if that was what is expected
+    swap(value)                        writes, and tells the value before
+    compare_and_set(expected, value)   the same, if the value before is the expected one
 
-A write first puts aside what another node had agreed on while it was alone, and what has lost: the value is under the
+A write first puts aside a value that another node had agreed on while it was alone, and that has lost: it is under the
 same key, in a map, as for the states of actors.
 
-What is told without a write is confirmed by a majority under the same ballot, since it may have got old.
+A value told without a write is confirmed by a majority under the same ballot, since it may have got old.
 """
 
 from collections.abc import Callable, Sequence
@@ -58,14 +58,14 @@ def has_swap(operations: Sequence[Operation]) -> bool:
 
 
 class _Standing(NamedTuple):
-    """What stands under a key, for a write that goes on from it."""
+    """The value and history under a key, for a write that goes on from them."""
 
     found: Found
     history: History
 
 
 class AgreedUpdates:
-    """Applies what `State` asks of agreed values, and of other opaque states."""
+    """Applies the updates that `State` makes to agreed values, and to other opaque states."""
 
     def __init__(self, kernel: Kernel, replies: Replies, encode_state: StateEncoder) -> None:
         self._kernel = kernel
@@ -102,7 +102,7 @@ class AgreedUpdates:
                 if self._cuts(activation, standing.history, wall_ms):
                     turn.run = self._write(activation, found, standing, wall_ms=wall_ms)
                     turn.has_written = True
-                elif not activation.claim.stamp:  # what was found is confirmed under its own ballot only
+                elif not activation.claim.stamp:  # a found value is confirmed under its own ballot only
                     activation.unconfirmed = self._write(activation, found, standing, wall_ms=wall_ms)
         except (CrdtError, ReplicationError) as error:
             code, words = refusal(error)
@@ -168,10 +168,10 @@ class AgreedUpdates:
 
         Nodes begin to count for a system with its first entry, and a majority is asked before the first write.
 
-        A new node may be asked before it has heard who counts. The entry is there then, or on its way:
+        A new node may be asked before it has heard which nodes count. The entry is there then, or on its way:
 
             d gets the push of a lock that is held, but not the voter list. Somebody asks d for the lock. If d wrote
-            anything that stays, it would take the place of what all voters had agreed on.
+            anything that stays, it would take the place of the value that all voters had agreed on.
 
         Raises:
             CrdtError, ReplicationError: nothing was changed.
@@ -188,7 +188,7 @@ class AgreedUpdates:
         return _Standing(found, opaque.history_of(kept))
 
     def _decide(self, update: Update, standing: _Standing, wall_ms: int) -> tuple[str, PlainValue]:
-        """Whether an update changes anything, and what it leaves."""
+        """Whether an update changes anything, and the value that it leaves."""
         before = standing.found.value
         if update.operation_id and (
             standing.history.has_done(update.operation_id, wall_ms=wall_ms)

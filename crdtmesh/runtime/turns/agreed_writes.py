@@ -1,4 +1,4 @@
-"""Writes of opaque states: each value with its stamp, and once more what an activation only found."""
+"""Writes of opaque states: each value with its stamp, and once more a value that an activation only found."""
 
 from collections.abc import Mapping, Sequence
 
@@ -102,7 +102,7 @@ def write_state(  # noqa: PLR0913 - options by name
 
 
 def is_newest(activations: Mapping[EntryKey, Activation], activation: Activation, history: History) -> bool:
-    """Whether nobody has gone on from what an activation wrote last: it may still write, even if it has just ended."""
+    """Whether nobody has gone on from an activation's last write: it may still write, even if it has just ended."""
     assert activation.key is not None
     return activations.get(activation.key, activation) is activation and history.stamp == activation.claim.stamp
 
@@ -122,8 +122,8 @@ def write_calls_out(replica: Replica, activation: Activation, calls: Sequence[Ke
 def write_found(replica: Replica, activation: Activation, *, wall_ms: int) -> None:
     """Writes the state that an activation found under its own ballot, before it is shown to anybody.
 
-        B finds at n0 what A wrote there, and tells it. C was promised a higher ballot by n1 and n2 meanwhile, and never
-        sees it: what B told is gone.
+        B finds at n0 a value that A wrote there, and tells it. C was promised a higher ballot by n1 and n2 meanwhile,
+        and never sees it: the value that B told is gone.
 
     Raises:
         CrdtError, ReplicationError: nothing was changed.
@@ -141,7 +141,7 @@ def write_found(replica: Replica, activation: Activation, *, wall_ms: int) -> No
 def _write_again(
     replica: Replica, activation: Activation, entry: EntryView, *, moved: Sequence[KeptCall] = (), wall_ms: int
 ) -> None:
-    """Writes what stands there under the ballot of an activation; its host's copy is as good as before."""
+    """Writes the entry's present state under the ballot of an activation; its host's copy is as good as before."""
     kept = opaque.current(entry.store)
     is_host_equal = activation.view is None and activation.copy_version == entry.version
     activation.unconfirmed = write_state(

@@ -8,7 +8,7 @@ from gossip.timers import NEVER_NS
 
 
 class Deadlines:
-    """A heap of (deadline, turn number); what has ended stays until it comes up, or until it is most of the heap.
+    """A heap of (deadline, turn number); an ended turn stays until it comes up, or such turns are most of the heap.
 
     Attributes:
         first_ns: none is due before; NEVER_NS while there are none.

@@ -13,11 +13,11 @@
 6. A host that keeps no state has one turn of an actor at a time, and the whole state goes before each: a replicated one
    as in rule 1, an opaque one from the activation's memory, which its answer replaces.
 7. Where an opaque state may have got old (`registry.records`), no turn is handed out, and no answer counts, before a
-   majority was asked again. What ran while another node changed the state is refused: there is nothing to merge it
-   with.
+   majority was asked again. A turn that ran while another node changed the state is refused: there is nothing to merge
+   it with.
 8. A turn with an operation id is handed out while no other one of this id is in flight, of an opaque actor while none
-   is, so that what was done under it is applied by then. Its own effect is noted in the same event. What was done
-   before is not handed out again.
+   is, so that earlier effects under the id are applied by then. Its own effect is noted in the same event. An operation
+   that was done before is not handed out again.
 
 Driven by `runtime.Runtime`; leaves out where a call goes and when it is too late. The module is long because these
 rules depend on each other.
@@ -65,7 +65,7 @@ _LATEST_BYTES_MAX: Final = 4_096
 # Hosts are told in whole milliseconds how much time a turn has.
 _ROUNDED_NS: Final = 1_000_000
 
-# What a failed turn says about its host, and so about its effect.
+# Codes of a failed turn that speak of its host, and the outcome that each means for the turn's effect.
 _HOST_PROBLEMS: Final[Mapping[int, Outcome]] = MappingProxyType(
     {
         ErrorCode.NO_HOST: Outcome.NOT_APPLIED,
@@ -85,7 +85,7 @@ class Turns:
         answers_unasked: answers to turns that their host did not have; a broken host, or one that answers twice.
         results: applies the answers of hosts.
         overdue: when to look again at turns that nobody waits for and that their hosts have not ended; see `Lifecycle`.
-        own_work: what the node does with states itself.
+        own_work: the node's own reads, updates and loads of states.
     """
 
     def __init__(self, kernel: Kernel, replies: Replies, left: LeftCalls, encode_state: StateEncoder) -> None:
@@ -175,7 +175,7 @@ class Turns:
         return True
 
     def _may_be_done(self, activation: Activation, turn: Turn) -> bool:
-        """Whether a turn in flight may do what this one is to do (rule 8)."""
+        """Whether a turn in flight may do the same operation as this one (rule 8)."""
         if activation.definition.state is StateKind.OPAQUE:
             return True
         return any(each.operation_id == turn.operation_id for each in activation.in_flight)
@@ -483,7 +483,7 @@ class Turns:
             self.pump(activation, now_ns=now_ns)
 
     def _have_folded(self, activation: Activation, now_ns: int) -> None:
-        """Has the host fold events that are over: it asks for them, and answers with what they had led to."""
+        """Has the host fold events that are over: it asks for them, and answers with the state that they had led to."""
         if (moving := activation.moving) is not None and moving.unfolded:
             turn = self.internal(activation.definition, FOLD_ACTION, NO_STATE, now_ns=now_ns, place=moving.unfolded)
             turn.activation, moving.unfolded = activation, 0
@@ -506,7 +506,7 @@ class Turns:
         if turn.caller is None:
             self._end(turn)
         elif activation.claim.has_news:
-            turn.phase = TurnPhase.QUEUED  # what is there now may be of a higher ballot
+            turn.phase = TurnPhase.QUEUED  # the present state may be of a higher ballot
             activation.mailbox.appendleft(turn)
         else:
             self.own_work.read_of(activation, turn, now_ns=now_ns, wall_ms=self._kernel.wall_ms)
@@ -527,6 +527,6 @@ class Turns:
 
 
 def _is_kept(turn: Turn) -> bool:
-    """Whether what was accepted may be lost with a host that had not begun with it, as somebody makes it again."""
+    """Whether an accepted call may be lost with a host that had not begun with it, as its caller makes it again."""
     extra = turn.call[6]
     return extra is not None and extra.is_kept

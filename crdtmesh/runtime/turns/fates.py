@@ -10,16 +10,16 @@ it. If so the caller is told `ok`. It is told `not_applied` only by a value of a
     A writes x, and a majority is asked whether x counts. A writes y, which is refused. Then x is confirmed.
     That x lacks y says nothing: B may still go on from y.
 
-The caller is told `unknown` when its time is over before. What a turn asked to be done next begins after `ok` only.
+The caller is told `unknown` when its time is over before. The workflow of a turn begins after `ok` only.
 
 A call that only looked has nothing to lose: a handler's is told to call again, and a read by the node is repeated.
 
 A call with an operation id is `ok`, too, when another try of it counts: then it has the answer that a repeat gets.
 
-Whoever was promised the higher ballot may never write. So while nobody does, the activation here takes a higher one
-still, and confirms its value by that: a caller that has an hour would wait for as long.
+The activation that was promised the higher ballot may never write. So while none does, the activation here takes a
+higher one still, and confirms its value by that: a caller that has an hour would wait for as long.
 
-What the node itself was to do to a value is done again when it does not count, and nobody hears of that.
+The node's own update of a value is done again when it does not count, and nobody hears of that.
 """
 
 from collections.abc import Hashable, Mapping
@@ -47,7 +47,7 @@ _AGAIN_NS: Final = _SECOND_NS
 _KEPT_NS: Final = 600 * _SECOND_NS
 
 
-# What the node does by itself can be done again.
+# The node's own updates and reads can be done again.
 _OWN_WORK: Final = (TurnKind.UPDATE, TurnKind.READ)
 
 
@@ -141,7 +141,7 @@ class Fates:
                 self._ask(key, now_ns)
 
     def _decide(self, turn: Turn, history: History) -> bool:
-        """Ends a turn if a value that a majority has confirmed says what became of it; whether it does."""
+        """Ends a turn if a value that a majority has confirmed decides the turn's fate; whether it does."""
         is_included = history.includes(turn.stamp) if turn.stamp else None
         if is_included:
             if any(call.name.startswith(self._left.turn_name(turn)) for call in history.calls):

@@ -26,14 +26,14 @@ from crdtmesh.runtime.registry.records import Activation
 SETS: Final[Mapping[str, ORSet]] = {OR_SET.name: OR_SET}
 
 _UNFORESEEN: Final = frozenset({"BoundedCounter", "FWWRegister", "TwoPhaseSet", "Vote"})
-"""Types of which a host can't tell what its operations lead to: that takes the store, and it has what that reads as."""
+"""Types of which a host can't foresee the result of its operations: that takes the store, and it has only the value."""
 
 _TAKING: Final = frozenset({"clear", "delete", "disable", "discard", "remove", "remove_binding", "reset"})
 """Operations that may leave nothing under the key of a map."""
 
 
 def is_foreseen(type_name: str, operations: Sequence[Operation]) -> bool:
-    """Whether a host that did these operations to its copy has what the state reads as now."""
+    """Whether a host that did these operations to its copy has the state's present value."""
     if type_name in MIXED_MAPS:
         return all(_stays(each.arguments) for each in operations if each.name == "update")
     return not operations or type_name not in _UNFORESEEN
@@ -48,7 +48,7 @@ def _stays(arguments: Sequence[PlainValue]) -> bool:
 
 
 def bring_up_to_date(activation: Activation, view: Snapshot, replica: Replica) -> StateUpdate | None:
-    """What makes the host's copy equal to the view, and the activation's notes of it; None when it is equal already.
+    """The update that makes the host's copy equal to the view, noted in the activation; None when it is equal already.
 
     Complexity: O(state) for a whole state, in the time of C for a long one; O(touched) for a change of a set.
     """
@@ -76,7 +76,7 @@ def _opaque(activation: Activation, view: Snapshot) -> StateUpdate:
 
 
 def opaque_state(definition: ActorDefinition, entry: EntryView) -> OpaqueState:
-    """The opaque state in an entry; what the actor begins with as long as nothing was written."""
+    """The opaque state in an entry; the actor's initial state as long as nothing was written."""
     value = None if entry.is_hidden else opaque.current(entry.store)
     return definition.initial if is_nothing(value) else opaque.from_plain(value)
 

@@ -38,7 +38,7 @@ def _make_room_for(replica: Replica, key: EntryKey, operation: Operation, wall_m
 
 
 def _oldest(kept: object) -> str | None:
-    """The name of what goes first. Losers are named by their stamps, whose texts are in the order of their times."""
+    """The name of the state that goes first. Losers are named by their stamps, whose texts sort by their times."""
     if not isinstance(kept, Mapping) or not kept:
         return None
     return revisions.oldest(kept) or min(kept)

@@ -1,4 +1,4 @@
-"""Left calls: finds what a turn asks for that is kept, effects and a message, and names it (`runtime.kept_calls`)."""
+"""Left calls: finds the effects and the message of a turn that are kept, and names them (`runtime.kept_calls`)."""
 
 from collections.abc import Callable, Iterable
 from typing import Final
@@ -28,7 +28,7 @@ Messages = Callable[[Broadcast, ActorAddress, str, EntryKey], Iterable[KeptCall]
 
 
 class LeftCalls:
-    """What turns ask to be called when they have had their effect.
+    """The calls that turns ask to be made when they have had their effect.
 
     Attributes:
         are_kept: all nodes that could drop them understand calls that are kept in states.
@@ -41,7 +41,7 @@ class LeftCalls:
         self.are_kept = False
 
     def take(self, turn: Turn, workflow: Workflow, state: EntryKey) -> Workflow | None:
-        """Notes in a turn the calls that are to be written with its state; what else it asks for, or None."""
+        """Notes in a turn the calls that are to be written with its state; the rest of its workflow, or None."""
         has_message = workflow.broadcast is not None and workflow.broadcast.is_kept
         if not self.are_kept or not (has_message or any(effect.scheduled_ms for effect in workflow.effects)):
             return workflow
@@ -86,7 +86,7 @@ class LeftCalls:
         )
 
     def note_answer(self, turn: Turn, type_url: str, payload: bytes, did: Operations) -> None:
-        """Has the answer of a turn with an operation id kept with what the turn did, unless another actor gives it."""
+        """Has the answer of a turn with an operation id kept with the turn's changes, unless another actor gives it."""
         if turn.operation_id and self.are_kept and told_in(turn.operation_id) is None:
             workflow = did.workflow if isinstance(did, TurnEffects) else None
             is_own = workflow is None or workflow.route is None
@@ -100,7 +100,7 @@ class LeftCalls:
         return KeptCall(effect.scheduled_ms, name, call)
 
     def called(self, turn: Turn, number: int, effect: Invocation, name: str = "") -> tuple[ActorAddress, CallExtra]:
-        """Whom an effect of a turn calls, and what goes with the call.
+        """The actor that an effect of a turn calls, and the extras of the call.
 
         Args:
             turn: that asks for it.
@@ -127,5 +127,5 @@ class LeftCalls:
         return call_name(self.turn_name(turn), number, effect.actor, effect.action, effect.payload)
 
     def turn_name(self, turn: Turn) -> str:
-        """What the names of all calls begin with that a turn leaves."""
+        """The prefix of the names of all calls that a turn leaves."""
         return turn_name(turn.call[1], turn.operation_id or f"{self._kernel.replica.replica_id.hex()}/{turn.number}")

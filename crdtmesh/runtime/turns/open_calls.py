@@ -1,4 +1,4 @@
-"""Calls that have no reply yet, for people who ask what a node is doing."""
+"""Calls that have no reply yet, for people who ask about a node's present work."""
 
 from collections.abc import Iterable
 from typing import Final, NamedTuple
@@ -18,10 +18,10 @@ _MS_NS: Final = 1_000_000
 
 
 class OpenCall(NamedTuple):
-    """One of them.
+    """A call that has no reply yet.
 
     Attributes:
-        actor: who is called.
+        actor: the actor that is called.
         phase: "waiting" for its turn, "running" at a host, "passed on" to a node, or "confirming", until disks have it.
         node: that it was passed on to; empty for none.
         cause: the call without its payload.

@@ -84,7 +84,7 @@ class Replies:
         return out
 
     def reply(self, turn: Turn, type_url: str, payload: bytes) -> None:
-        """Ends a turn well; its caller, if there is one, is told now, or by what the turn asks to be done next."""
+        """Ends a turn well; its caller, if there is one, is told now, or by the turn's workflow."""
         if turn.workflow is not None:
             turn.phase, turn.type_url, turn.payload = TurnPhase.HELD, type_url, payload
             self.flowing.append(turn)
@@ -138,7 +138,7 @@ class Replies:
     def hold_until_level(
         self, turn: Turn, key: EntryKey, level: Level, type_url: str, payload: bytes, *, now_ns: int
     ) -> None:
-        """Ends a turn that wrote; its caller is told when a level has what it wrote."""
+        """Ends a turn that wrote; its caller is told when the write has reached a level."""
         turn.phase = TurnPhase.HELD
         turn.type_url = type_url
         turn.payload = payload
@@ -160,7 +160,7 @@ class Replies:
         )
 
     def hold_seen(self, activation: Activation, turn: Turn, type_url: str, payload: bytes, *, now_ns: int) -> None:
-        """Holds a reply behind the level of what the turn wrote, or of an opaque state that it saw."""
+        """Holds a reply behind the level of the turn's write, or of an opaque state that it saw."""
         level = turn.write_level or activation.write_level
         is_agreed = activation.claim.ballot is not NO_BALLOT
         if is_agreed:
@@ -192,7 +192,7 @@ class Replies:
         self.hold(turn, type_url, payload)
 
     def hold_looked(self, activation: Activation, turn: Turn, type_url: str, payload: bytes, *, now_ns: int) -> None:
-        """Ends a turn that changed nothing; its caller is told when a majority has confirmed what it looked at.
+        """Ends a turn that changed nothing; its caller is told when a majority has confirmed the state that it saw.
 
         n3 has an actor and is cut off, and n2 takes it over and writes. The cut heals, and n3 is asked before it hears
         of that: it would show less than the caller of n2 was told.
@@ -246,7 +246,7 @@ class Replies:
         return bool(self._open)
 
     def seal(self) -> None:
-        """Puts what is open behind one ticket of the replica. Complexity: O(1)."""
+        """Puts the open turns behind one ticket of the replica. Complexity: O(1)."""
         if self._open:
             self._ticket += 1
             ticket = ("runtime", self._ticket)
@@ -290,12 +290,12 @@ class Replies:
             self.fail(turn, failure.code, failure.outcome, failure.message)
 
     def commit_failed(self, ticket: Hashable, reason: str) -> None:
-        """What a ticket waited for will never be on disk; tickets of others are ignored."""
+        """The writes that a ticket waited for will never be on disk; tickets of others are ignored."""
         message = f"the node's disk failed: {reason:.200}"
         for turn in self._held.pop(ticket, ()):
             outcome = Outcome.UNKNOWN if turn.has_written else Outcome.NOT_APPLIED
             if turn.kind is TurnKind.HANDLER and turn.failure is None:
-                # The handler ran; what it did outside its state is not ours to deny.
+                # The handler ran; its effects outside its state are not ours to deny.
                 outcome = Outcome.UNKNOWN
             self.fail(turn, ErrorCode.STORAGE_FAILED, outcome, message)
 

@@ -1,4 +1,4 @@
-"""Results of turns: applies what a host answered to the actor's state.
+"""Results of turns: applies a host's answer to the actor's state.
 
 Operations go into the view and the entry of a replicated state, a new value into the register of an opaque one. The
 state of an actor that keeps nothing goes into the activation's memory.
@@ -41,7 +41,7 @@ class Cause(NamedTuple):
     """Why a state changed: a call, without its payload.
 
     Attributes:
-        caller: who waits for it; None when nobody does.
+        caller: the caller that waits for the call; None when none does.
         call: the caller's number for it.
         action: of the actor; empty for an update from outside.
         extra: as in `messages.Call`.
@@ -54,16 +54,16 @@ class Cause(NamedTuple):
 
 
 def cause_of(turn: Turn) -> Cause:
-    """What is told with the changes that a turn makes."""
+    """The cause that is told with the changes that a turn makes."""
     call = turn.call
     return Cause(turn.caller, call[0], call[2] if turn.update is None else "", call[6])
 
 
 class Results:
-    """Applies what hosts answer.
+    """Applies the answers of hosts.
 
     Attributes:
-        left: finds what turns leave to be called.
+        left: finds the calls that turns leave.
     """
 
     def __init__(self, kernel: Kernel, replies: Replies, left: LeftCalls) -> None:
@@ -73,7 +73,7 @@ class Results:
         self._replies = replies
 
     def long_update(self, turn: Turn, did: Operations) -> Update | None:
-        """What a turn did to a replicated state, if that takes long to apply; else None."""
+        """A turn's update of a replicated state, if that takes long to apply; else None."""
         activation = turn.activation
         if not did or activation is None or activation.view is None or activation.state is not StateKind.MERGED:
             return None
@@ -126,7 +126,7 @@ class Results:
         return True
 
     def _replace(self, activation: Activation, turn: Turn, did: Operations, wall_ms: int) -> bool:
-        """Puts the opaque state that a turn left into view and entry, and puts aside what it supersedes unseen."""
+        """Puts the opaque state that a turn left into view and entry, and puts aside states it supersedes unseen."""
         key, view, definition = activation.key, activation.view, activation.definition
         assert key is not None
         assert view is not None
@@ -159,7 +159,7 @@ class Results:
             self.refuse_overtaken(activation, turn)
             return False
         is_kept = activation.claim.is_agreed and self._kernel.keeps_work
-        if definition.tells_states:  # who declares that may know nothing of histories: its turns go on without
+        if definition.tells_states:  # such an actor may know nothing of histories: its turns go on without them
             emitted = (plain_event(after.type_url, after.data),) if is_kept and after != before else ()
         has_events = bool(emitted) or (definition.keeps_calls and after != before)
         if has_events and not is_kept:
@@ -215,7 +215,7 @@ class Results:
             put_aside(self._replica, aside, put, wall_ms=wall_ms)
 
     def remember(self, activation: Activation, turn: Turn, did: Operations) -> bool:
-        """Puts what a turn left into the activation's memory; False, and the turn has ended, when it is refused."""
+        """Puts a turn's new state into the activation's memory; False, and the turn has ended, when it is refused."""
         if not isinstance(did, TurnEffects) or did.operations:
             message = _unreadable(did) or f"actor {activation.definition.address} has no state to change"
             self._replies.fail(turn, ErrorCode.INVALID_OPERATION, Outcome.NOT_APPLIED, message)
@@ -227,19 +227,19 @@ class Results:
     def show(
         self, activation: Activation, turn: Turn, type_url: str, payload: bytes, *, now_ns: int, wall_ms: int
     ) -> None:
-        """Holds the reply of a turn until what it shows is confirmed."""
+        """Holds the reply of a turn until the state that it shows is confirmed."""
         if activation.claim.ballot is NO_BALLOT or self._has_found(activation, turn, wall_ms):
             self._replies.hold_seen(activation, turn, type_url, payload, now_ns=now_ns)
 
     def show_failure(
         self, activation: Activation, turn: Turn, code: ErrorCode, words: str, *, now_ns: int, wall_ms: int
     ) -> None:
-        """Holds the words of a turn that failed until what they may show is confirmed."""
+        """Holds the words of a turn that failed until the state that they may show is confirmed."""
         if activation.claim.ballot is NO_BALLOT or self._has_found(activation, turn, wall_ms):
             self._replies.hold_seen_failure(activation, turn, code, words, now_ns=now_ns)
 
     def _has_found(self, activation: Activation, turn: Turn, wall_ms: int) -> bool:
-        """Writes what an activation found, if it has to be; False, and the turn has ended, when that is refused."""
+        """Writes the state that an activation found, if need be; False, and the turn has ended, when refused."""
         if activation.claim.write_count:
             return True
         try:
@@ -271,7 +271,7 @@ class Results:
 
 
 def _update_of(view: Snapshot, turn: Turn, operations: Sequence[Operation]) -> Update:
-    """What a turn does to a replicated state."""
+    """A turn's update of a replicated state."""
     beside = parts_beside(view.key, turn.left)
     update = Update(view.key, operations, operation_id=turn.operation_id, view=view, beside=beside, answer=turn.answer)
     if turn.long is not None:

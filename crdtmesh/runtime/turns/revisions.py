@@ -1,9 +1,9 @@
 """Revisions: earlier states of an actor with the tag `crdtmesh.revisions`, from which it can start again.
 
 A revision is a state that stood when a later turn replaced it, at most one for each snapshot interval of the actor:
-what Spawn would have saved. They are numbered from 1, the newest state of all has no number yet. They are kept beside
-the losers, under the key of the state, in a map from their number to what they were; the oldest goes when there are as
-many as the actor wants.
+the snapshot that Spawn would have saved. Revisions are numbered from 1, the newest state of all has no number yet. They
+are kept beside the losers, under the key of the state, in a map from their number to their value; the oldest goes when
+there are as many as the actor wants.
 """
 
 from collections.abc import Mapping
@@ -49,7 +49,7 @@ def oldest(kept: Mapping[str, Any]) -> str:
 
 
 def missing(kept: Any, number: int, most: int) -> str:
-    """Why a revision is not there, and what could be asked for."""
+    """Why a revision is not there, and which revisions could be asked for."""
     numbers = _numbers(kept)
     if numbers:
         return f"revision {number} is not kept; kept are {numbers[0]} to {numbers[-1]}"

@@ -35,7 +35,7 @@ from crdtmesh.runtime.turns.results import Results, cause_of, refusal
 
 __all__ = ["OwnWork", "StateEncoder"]
 
-# What a read action answers when there is no state.
+# The answer of a read action when there is no state.
 NOTHING_SHOWN: Final = (NO_PAYLOAD, b"")
 
 _UNREADABLE: Final = "the state could not be written; the node's log says why"
@@ -86,14 +86,14 @@ class OwnWork:
         return True
 
     def ask(self, activation: Activation, *, now_ns: int) -> None:
-        """Asks a majority for a ballot, and for what it has."""
+        """Asks a majority for a ballot, and for the state."""
         assert activation.key is not None
         activation.claim.asked_ns = now_ns
         self._loads += 1
         ticket = ("load", self._loads)
         self.loads[ticket] = activation
         found = self._ballot(activation.key)
-        # Also while a voter can't: what was written under a ballot hides what is written without one.
+        # Also while a voter can't: a value written under a ballot hides a value written without one.
         takes_ballot = self.has_ballots or found > NO_BALLOT
         ballot = activation.claim.ballot if activation.claim.write_count < WRITES_MAX else NO_BALLOT
         self._replica.prepare(
@@ -106,7 +106,7 @@ class OwnWork:
         )
 
     def loaded(self, activation: Activation, ballot: Ballot | None, *, now_ns: int) -> bool:
-        """Takes the ballot that a majority has promised; False when what came has a higher one, and it asks again."""
+        """Takes the ballot that a majority has promised; False, and asks again, when the state has a higher one."""
         if ballot is None:
             return True
         assert activation.key is not None
@@ -157,7 +157,7 @@ class OwnWork:
             self._show(turn, read.view, self._replies.reply)
 
     def _show(self, turn: Turn, entry: EntryView | None, answer: Callable[[Turn, str, bytes], None]) -> None:
-        """Answers with what an entry reads as now; what a long one does is written in a thread."""
+        """Answers with the present value of an entry; the value of a long one is written in a thread."""
         if entry is None:
             answer(turn, *NOTHING_SHOWN)
         elif self._replica.is_long(entry):
@@ -257,7 +257,7 @@ class OwnWork:
         return True
 
     def _answer(self, turn: Turn, key: EntryKey, wall_ms: int) -> tuple[str, bytes]:
-        """What a turn was answered that is repeated."""
+        """The earlier answer to a turn that is repeated."""
         return self._replica.answer_to(key, turn.operation_id, wall_ms=wall_ms)[:2]
 
     def refuse_id(self, turn: Turn) -> None:
@@ -268,7 +268,7 @@ class OwnWork:
     def restore(self, turn: Turn, activation: Activation, *, now_ns: int, wall_ms: int) -> bool:
         """Puts a revision in the place of an opaque state, which becomes one itself; whether it did.
 
-        Otherwise the turn has failed, and the state is what it was.
+        Otherwise the turn has failed, and the state is unchanged.
         """
         definition, key = activation.definition, activation.key
         if key is None or definition.state is not StateKind.OPAQUE:
@@ -302,14 +302,14 @@ class OwnWork:
     def _hold(
         self, turn: Turn, key: EntryKey, level: Level | None, type_url: str, payload: bytes, *, now_ns: int
     ) -> None:
-        """Ends a turn well, behind the level of what it wrote or repeated."""
+        """Ends a turn well, behind the level of the write that it made or repeated."""
         if level is None or level.is_local:
             self._replies.hold(turn, type_url, payload)
         else:
             self._replies.hold_until_level(turn, key, level, type_url, payload, now_ns=now_ns)
 
     def _as_written(self, update: Update, agreed: Mapping[EntryKey | None, Activation], wall_ms: int) -> Update:
-        """An update with what its operations come to on opaque states: those have a history of their writes."""
+        """An update with its operations on opaque states turned into writes: those have a history of their writes."""
         parts: list[Part] = []
         inside: list[EntryKey] = []
         for key, operations in update.parts:
