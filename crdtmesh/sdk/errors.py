@@ -4,7 +4,7 @@
     ├── DefinitionError        an actor system is declared wrongly, or can't be loaded; raised before anything runs
     ├── RegistrationRefused    the node didn't take the host's actors
     ├── LockTaken, LockLost    others hold a lock; a lock was lost while it was held
-    └── CallError              a call failed; `code` says why, `outcome` what became of its effect
+    └── CallError              a call failed; `code` says why, `outcome` whether it may have had its effect
         ├── UnknownActor, UnknownAction, NoHost, HandlerError, MailboxFull, CallTimeout, HostLost, PeerLost,
         │   StorageFailed, InvalidOperation, NodeDraining, InvalidRequest, LimitReached, Forbidden, Undone
         │                      one for each code of the wire
@@ -83,9 +83,9 @@ class CallError(SdkError):
     Attributes:
         code: why: the wire's code in lower case, "not_connected" or "connection_lost"; a code that this version doesn't
             know is "unspecified".
-        outcome: what became of the effect: "not_applied" or "unknown".
-        token: of a change of state whose outcome is unknown: what a later read has to wait for to see it. A `Session`
-            keeps it.
+        outcome: whether the call may have had its effect: "not_applied" or "unknown".
+        token: of a change of state whose outcome is unknown: the token that a later read has to wait for to see the
+            change. A `Session` keeps the token.
     """
 
     code: ClassVar[str] = "unspecified"
@@ -166,7 +166,7 @@ class Refused(HandlerError):
 
     Attributes:
         reason: for programs, such as "sold_out".
-        values: what else they may want to know.
+        values: further details for programs, by name.
         refusal: both as they travel.
     """
 
@@ -212,7 +212,7 @@ class NodeDraining(CallError):
 
 
 class InvalidRequest(CallError):
-    """The request is malformed, or asks for what the node's version doesn't do."""
+    """The request is malformed, or asks for a feature that the node's version lacks."""
 
     code = "invalid_request"
 
@@ -230,7 +230,7 @@ class Forbidden(CallError):
 
 
 class Undone(CallError):
-    """A call before it on the same actor was refused, so what this one had done was undone; call again."""
+    """An earlier call on the same actor was refused, so this call's changes were undone; call again."""
 
     code = "undone"
 
@@ -261,7 +261,7 @@ _CLASSES: Final[dict[str, type[CallError]]] = {
 
 
 _REFUSAL_CHARS_MAX: Final = 1_024
-"""What a node passes on."""
+"""The longest refusal that a node passes on."""
 
 
 def _written(reason: str, values: Mapping[str, Any]) -> str:
@@ -285,7 +285,7 @@ def error_for(code: str, message: str, outcome: Outcome, refusal: str = "") -> C
     Args:
         code: an `ErrorCode` name in lower case; one of a newer version gives a plain `CallError`.
         message: shown as it is.
-        outcome: what the node says about the call's effect.
+        outcome: whether the call may have had its effect, as the node says.
         refusal: reason and values of a refusal, as JSON; empty for other failures.
     """
     if refusal:

@@ -19,7 +19,7 @@ else:
     R = TypeVar("R")
 
 ANY_CLASS: Final[Any] = Any
-"""As the class of an answer or a value: whatever comes. Type checkers take `Any` itself for no class."""
+"""As the class of an answer or a value: any class will do. Type checkers take `Any` itself for no class."""
 
 P = ParamSpec("P")
 Mode = TypeVar("Mode")
@@ -37,12 +37,12 @@ class Runner(Protocol):
     """Runs a coroutine where a blocking client is, and waits for it."""
 
     def __call__(self, call: Coroutine[Any, Any, R], /) -> R:
-        """What the coroutine returns."""
+        """The coroutine's result."""
         ...
 
 
 class OfBoth(Generic[Mode]):
-    """A base of what both clients have. Inside a method its other methods are not to be called: they may block."""
+    """A base of the classes that both clients share. A method must not call the other methods: they may block."""
 
     __slots__ = ("_run",)
 

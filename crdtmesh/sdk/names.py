@@ -5,7 +5,7 @@ from collections.abc import Iterable
 
 
 def nearest(word: str, known: Iterable[str]) -> str:
-    """A clause that names the nearest known word whatever its case, or all of them."""
+    """A clause that names the nearest known word, ignoring case, or else all known words."""
     words = sorted(known)
     folded = {each.casefold(): each for each in words}
     close = difflib.get_close_matches(word.casefold(), folded, n=1, cutoff=0.5)

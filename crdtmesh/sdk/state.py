@@ -42,7 +42,8 @@ class StateEntry:
         system: the actor system it belongs to.
         key: as the node keeps it. Of an actor's state that is the actor's name, see `name` and `parent`.
         type_name: "ORSet", "PNCounter", ...; the same key may exist with two types.
-        value: what the state reads as; an opaque state as a dict (`JsonState`, which has its tags) or a message.
+        value: the value that the state reads as; an opaque state as a dict (`JsonState`, which has its tags) or a
+            message.
         expires_at: when it expires, in seconds since 1970; None for never. Told by `get` alone.
     """
 
@@ -54,7 +55,7 @@ class StateEntry:
 
     @property
     def name(self) -> str:
-        """The key without the template; `name` and `parent` are what other calls take."""
+        """The key without the template; other calls take `name` and `parent`."""
         return split_entry_key(self.key)[0]
 
     @property
@@ -65,7 +66,7 @@ class StateEntry:
 
 @dataclass(frozen=True, slots=True)
 class EntryUpdate:
-    """What is to be done to one of several entries.
+    """The operations for one of several entries that change together.
 
     Attributes:
         key: of the entry.
@@ -108,7 +109,7 @@ class StateMethods(OfBoth[Mode]):
             parent: the template, when it is the state of an instance.
             read: "local", "to(n)", "majority", "majority(min_cap=n,extra=n)" or "all": from so many voters the answer
                 is joined, and they have it when it comes. None: this node's copy.
-            session: the answer shows at least what was seen and done in it before.
+            session: the answer shows at least the changes that were seen or made in it before.
             timeout: in seconds; the client's default if None.
 
         Raises:
@@ -183,21 +184,21 @@ class StateMethods(OfBoth[Mode]):
             operations: such as `Operation("add", ("milk",))`; several become one event.
             parent: the template, when it is the state of an instance.
             write: "local", "to(n)", "majority", "majority(min_cap=n,extra=n)" or "all": how many voters have the
-                update on disk when the answer comes. None: what the actor of this state says, else "local".
+                update on disk when the answer comes. None: the level that this state's actor declares, else "local".
             session: later reads in it show this update, at whichever node.
-            operation_id: what was done under this id is not done again: retry an update whose outcome is unknown with
-                the same one, at the same node, within 10 minutes. At most 128 characters.
+            operation_id: an update that was done under this id is not done again: retry an update whose outcome is
+                unknown with the same one, at the same node, within 10 minutes. At most 128 characters.
             ttl: seconds that the entry lives from now, or longer if it does already; then every node drops it. Without
                 operations this alone is changed. 0: it does not expire any more. None: as the node's settings say for
                 the key, else as it was.
             timeout: in seconds; the client's default if None.
-            without_value: the answer leaves out what the state reads as. For a large state that is most of the cost.
+            without_value: the answer leaves out the state's value. For a large state that is most of the cost.
 
         Returns:
-            Whether anything changed, and what the state reads as afterwards; None `without_value`.
+            Whether anything changed, and the state's value afterwards; None `without_value`.
 
         Raises:
-            CallError: one of its subclasses; `outcome` says what became of the operations.
+            CallError: one of its subclasses; `outcome` says whether the operations may have had their effect.
             InvalidValue: an argument is none that the mesh can hold; nothing was sent.
             ValueError: `write` names no level; nothing was sent.
         """
@@ -221,23 +222,23 @@ class StateMethods(OfBoth[Mode]):
         parent: str = "",
         **options: Unpack[SwapOptions],
     ) -> Swapped[Any]:
-        """Writes a value that all voters agree on, if what stands there is what is expected.
+        """Writes a value that all voters agree on, if the current value is the expected one.
 
             taken = await client.state.compare_and_set("shops", "seat-7", None, "anna")
             print("yours" if taken.applied else f"{taken.value} has it")
 
-        All writes of such a value have one order, whatever is cut off. Each needs a majority.
+        All writes of such a value have one order, even when nodes are cut off. Each needs a majority.
 
         Args:
             system: the actor system.
             key: the entry's key; it holds an `LWWRegister`, and from here on `update` changes it in the same way.
             expected: None stands for nothing: no entry, or one that was removed or has expired.
-            value: None removes what is there.
+            value: None removes the current value.
             parent: the template, when it is the state of an instance.
             options: see `SwapOptions`: `operation_id`, `ttl`, `session`, `timeout`.
 
         Raises:
-            CallError: one of its subclasses; `outcome` says what became of the write.
+            CallError: one of its subclasses; `outcome` says whether the write may have had its effect.
             InvalidValue: a value is none that the mesh can hold; nothing was sent.
         """
         name = _key(system, entry_key(key, parent), _AGREED_TYPE)
@@ -247,7 +248,7 @@ class StateMethods(OfBoth[Mode]):
     async def swap(
         self, system: str, key: str, value: PlainValue, *, parent: str = "", **options: Unpack[SwapOptions]
     ) -> Swapped[Any]:
-        """The same whatever stands there, which is the answer's `previous`."""
+        """As `compare_and_set`, but over any current value, which is the answer's `previous`."""
         return await swap(self._unary, _key(system, entry_key(key, parent), _AGREED_TYPE), value, **options)
 
     @method
@@ -262,7 +263,7 @@ class StateMethods(OfBoth[Mode]):
         session: Session | None = None,
         timeout: float | None = None,
     ) -> bool:
-        """Removes one entry: what the node has seen of it. What others do to it at the same time survives.
+        """Removes one entry, as far as the node has seen it. Concurrent changes by others survive.
 
         Args:
             system: the actor system.
@@ -277,7 +278,7 @@ class StateMethods(OfBoth[Mode]):
             Whether there was something.
 
         Raises:
-            CallError: one of its subclasses; `outcome` says what became of it.
+            CallError: one of its subclasses; `outcome` says whether the entry may have been removed.
             ValueError: `write` names no level; nothing was sent.
         """
         kind = state_pb2.DeleteStateRequest
@@ -299,8 +300,8 @@ class StateMethods(OfBoth[Mode]):
     ) -> tuple[bool, tuple[PlainValue, ...]]:
         """Changes several entries as one event: everywhere all of them are changed, or none.
 
-        Their keys have to lie in one shard: what is in braces decides about that alone, so `{order-7}/lines` and
-        `{order-7}/total` may change together.
+        Their keys have to lie in one shard: only the part of a key in braces decides the shard, so `{order-7}/lines`
+        and `{order-7}/total` may change together.
 
         Args:
             system: the actor system of all of them.
@@ -312,7 +313,7 @@ class StateMethods(OfBoth[Mode]):
             timeout: in seconds; the client's default if None.
 
         Returns:
-            Whether anything changed, and what each of them reads as afterwards.
+            Whether anything changed, and the value of each entry afterwards.
 
         Raises:
             CallError: one of its subclasses; `InvalidOperation` for keys of several shards.
@@ -421,11 +422,11 @@ def _remembered(make: Any, *what: Any) -> bytes:
     try:
         return cast("bytes", make(*what))
     except TypeError:
-        return cast("bytes", make.__wrapped__(*what))  # something that can't be remembered: it says what is wrong
+        return cast("bytes", make.__wrapped__(*what))  # an argument that can't be remembered: `make` names the fault
 
 
 @functools.lru_cache(HEADS_REMEMBERED_MAX)
-def _head(  # noqa: PLR0913, PLR0917 - what the methods have in common
+def _head(  # noqa: PLR0913, PLR0917 - the fields that the methods have in common
     kind: Any,
     system: str,
     key: str,

@@ -1,1 +1,1 @@
-"""What an actor is made of: systems, actions, their arguments, and the context of a turn."""
+"""The parts of an actor: systems, actions, their arguments, and the context of a turn."""

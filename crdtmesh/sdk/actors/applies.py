@@ -1,7 +1,7 @@
-"""Events of an actor, and what each does to its state: `ctx.emit(ItemPut("milk"))` and `@applies`.
+"""Events of an actor, and the change that each makes to its state: `ctx.emit(ItemPut("milk"))` and `@applies`.
 
-Decides which events a class takes, and that they alone change the state. Events travel as payloads do, so what a method
-is given is what anybody reads back later: folded again, the same events lead to the same state.
+Decides which events a class takes, and that they alone change the state. Events travel as payloads do, so a method is
+given the same event that any reader gets back later: folded again, the same events lead to the same state.
 """
 
 from __future__ import annotations
@@ -31,14 +31,14 @@ EVENTS_MAX: Final = 1_024
 
 
 def applies(method: F) -> F:
-    """Marks a method `(self, state, event)` as what an event does to the state; its annotation says which event.
+    """Marks a method `(self, state, event)` as the change that an event makes; its annotation names the event.
 
         @applies
         def item_put(self, state: Cart, event: ItemPut) -> None:
             state.items[event.item] = state.items.get(event.item, 0) + 1
 
-    It changes the state, or returns another one. Only the two may decide what comes of it, and not the time, say: the
-    events are folded again when the state is rebuilt.
+    The method changes the state, or returns another one. Only state and event may decide the result, and not the time,
+    say: the events are folded again when the state is rebuilt.
     """
     setattr(method, _MARK, True)
     return method
@@ -53,7 +53,7 @@ class Emitted(NamedTuple):
 
 
 class Applier(NamedTuple):
-    """What one kind of event does.
+    """The method that applies one kind of event.
 
     Attributes:
         kind: of the event.
@@ -185,7 +185,7 @@ class Journal:
             self.folded = self._spare()
         read = applier.read(type_url, payload)
         self.folded = applier.apply(self._user, self.folded, read)
-        # What can't be changed may be shared by the two states.
+        # An event of immutable values may be shared by the two states.
         is_shared = set(map(type, getattr(read, "__dict__", {"": read}).values())) <= _SCALARS
         after = applier.apply(self._user, state, read if is_shared else applier.read(type_url, payload))
         self.emitted.append(Emitted(name, type_url, payload))

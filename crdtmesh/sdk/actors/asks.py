@@ -111,7 +111,7 @@ def invocation(
 def job_metadata(
     job: str, result_ttl: str | float | None, timeout: str | float | None, metadata: Mapping[str, str] | None
 ) -> dict[str, str]:
-    """What makes a call for later a job; without a name it gets one, which begins with the time.
+    """The metadata that makes a call for later a job; a job without a name gets one, which begins with the time.
 
     Raises:
         ValueError, TypeError: a length of time is none.

@@ -23,7 +23,7 @@ MISSING: Final = inspect.Parameter.empty
 """No payload, or no default."""
 
 _PLAIN: Final = (str, int, float, bool, bytes, list, dict)
-"""What no context is: a method that forgot its own would get one in place of its argument."""
+"""The types that no context has: a method that forgot its own would get one in place of its argument."""
 
 
 class BindingError(ValueError):

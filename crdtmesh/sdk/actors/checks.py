@@ -1,7 +1,7 @@
 """Checks of plain values against simple annotations.
 
-Decides which annotations an action's parameters may have, and what fits them: `str`, `bool`, `int` (a bool is not an
-int), `float` (takes an int, as JSON does not tell 1 from 1.0), `bytes`, `None`, `list[X]`, `dict[str, X]`,
+Decides which annotations an action's parameters may have, and which values fit them: `str`, `bool`, `int` (a bool is
+not an int), `float` (takes an int, as JSON does not tell 1 from 1.0), `bytes`, `None`, `list[X]`, `dict[str, X]`,
 `Literal[...]`, a dataclass of these (from a JSON object, fields without value take their defaults, unknown ones are
 refused), unions of these, a protobuf message class (also from its JSON), and `Any`. Everything else is refused when the
 action is declared: an annotation that is silently not checked would be a promise not kept.
@@ -20,7 +20,7 @@ from crdtmesh.sdk.names import nearest
 
 
 class Mismatch(ValueError):
-    """A value doesn't fit an annotation; the text says what was expected and what came."""
+    """A value doesn't fit an annotation; the text names the expected type and the value that came."""
 
 
 Check: TypeAlias = Callable[[Any], Any]
@@ -163,7 +163,7 @@ def _dataclass_of(kind: type, within: tuple[type, ...]) -> Check:
         try:
             return kind(**{name: checks[name](item) for name, item in value.items()})
         except (KeyError, TypeError, ValueError):
-            pass  # what follows says which field it is
+            pass  # the checks below name the field
         for name in value:
             if name not in checks:
                 raise Mismatch(f"{kind.__name__} has no field {name!r:.64}; {nearest(name, checks)}")
@@ -176,7 +176,7 @@ def _dataclass_of(kind: type, within: tuple[type, ...]) -> Check:
 
 
 def _message_of(kind: Any) -> Check:
-    # Loaded already by who has such a class; others do without.
+    # Loaded already by a program that has such a class; others do without.
     from google.protobuf.json_format import Error, ParseDict
     from google.protobuf.message import Message
 

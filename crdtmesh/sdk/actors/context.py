@@ -13,7 +13,7 @@ from crdtmesh.sdk.actors.own_name import Others, OwnName
 from crdtmesh.sdk.transport.refs import ActorRef
 
 if TYPE_CHECKING:
-    # With a default, `ctx: Context` is complete; `ctx: Context[ORSet[str]]` says what the state is. The standard
+    # With a default, `ctx: Context` is complete; `ctx: Context[ORSet[str]]` gives the state's type. The standard
     # library has this from Python 3.13 on.
     from typing_extensions import TypeVar
 
@@ -46,17 +46,17 @@ class Context(Generic[StateT]):
     Attributes:
         state: the actor's state as it was at the start of the turn; None for a stateless actor. A replicated one is a
             live object, an opaque one an object of the declared class, which may be changed or replaced by assignment.
-            It is valid until the handler returns. What is done to it is one event when the handler returns, and nothing
-            when it raises.
+            It is valid until the handler returns. Its changes are one event when the handler returns, and are dropped
+            when the handler raises.
         tags: texts that are kept beside an opaque state, and change with it; empty for other actors.
         ref: the actor that runs; one class may be several.
         action: name of the action.
-        metadata: what the caller sent along.
+        metadata: the names and values that the caller sent along.
         caller: the calling actor; None if it was none.
-        asks: what was asked to be done next, for the host; None for nothing.
-        response: what is to be said beside the answer, for the host; None for nothing.
+        asks: the effects, broadcast, pipe or forward that the turn asked for, for the host; None for none.
+        response: the headers and trailers to send beside the answer, for the host; None for none.
         calls: by which `actor` calls others; None where the action can't wait for them.
-        steps: takes what `progress` tells; None where nobody asks.
+        steps: takes the steps that `progress` reports; None unless the call is a job of a stateless actor.
         journal: of the events that the turn emits; None for an actor without a history.
     """
 
@@ -118,10 +118,10 @@ class Context(Generic[StateT]):
 
     @property
     def operation_id(self) -> str:
-        """Names what this call is to do, also when it is made again; empty for a call that is not repeated.
+        """The id of this call's operation, the same in each repeat; empty for a call that is not repeated.
 
-        Clients choose it, and a call for later has one by itself. Pass it on to whoever does a thing once under a name,
-        such as a bank.
+        Clients choose it, and a call for later has one by itself. Pass it on to a service that does a thing once under
+        an id, such as a bank.
         """
         return self.metadata.get(OPERATION_METADATA, "")
 
@@ -146,13 +146,13 @@ class Context(Generic[StateT]):
         return OwnName.of(self.ref.name, self.action, self.calls)
 
     def progress(self, fraction: float, text: str = "") -> None:
-        """Tells who waits for a job how far it is: `ctx.progress(0.4, "sound")`. Other calls are told nothing.
+        """Tells waiting clients how far a job is: `ctx.progress(0.4, "sound")`. Does nothing in other calls.
 
         Any thread may call it, as often as it likes.
 
         Args:
             fraction: how much is done, from 0 to 1.
-            text: what it is at; 256 characters are shown.
+            text: the job's current step; 256 characters are shown.
 
         Raises:
             ValueError: the fraction is none.
@@ -256,17 +256,17 @@ class Context(Generic[StateT]):
 
             ctx.broadcast("orders", order, keep=True)
 
-        A kept message is written with what the turn did. It waits for actors and named subscriptions that are away, and
-        comes again to each until that one has taken it: at least once.
+        A kept message is written with the turn's changes. It waits for actors and named subscriptions that are away,
+        and comes again to each until that one has taken it: at least once.
 
         Args:
             topic: of the channel, in this actor's system.
             payload: as in `effect`.
-            action: what it runs, whatever the listeners declare; empty to let them.
+            action: the action that the message runs, in place of those that the listeners declare; empty for theirs.
             keep: it is not to be lost.
-            answers: an action of this actor that is called with what each listener to a kept message answers:
+            answers: an action of this actor that is called with the answer of each listener to a kept message:
                 `ctx.caller` is the listener, and `ctx.failure` says why it was given up.
-            message_id: what `ctx.message_id` is there, such as the number of an order.
+            message_id: the value of `ctx.message_id` in that action, such as the number of an order.
 
         Raises:
             PayloadError: the payload can't travel.
@@ -280,7 +280,7 @@ class Context(Generic[StateT]):
         Args:
             actor: of this system.
             action: of it.
-            result: what this action returns, and the other gets as its argument.
+            result: the value that this action returns, and the other actor gets as its argument.
             parent: the template that the other is an instance of; it is spawned if need be.
 
         Returns:

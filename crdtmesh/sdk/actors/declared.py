@@ -91,7 +91,7 @@ class _Action(NamedTuple):
     returns: Any
 
     def argument(self, values: tuple[Any, ...], named: dict[str, Any]) -> Any:
-        """What travels: the value of an action's only parameter, else an object of all that are given.
+        """The payload of a call: the value of an action's only parameter, else an object of all that are given.
 
         Raises:
             TypeError: as Python says it of a call.
@@ -117,7 +117,7 @@ def _action_of(actor_class: type, attribute: str) -> _Action:
 
 
 def _readable(annotation: Any) -> Any:
-    """The class that the answer is made of; Any where the annotation says nothing of what travels."""
+    """The class that the answer is made of; Any where the annotation says nothing of the payload."""
     if annotation in (None, type(None)):
         return Any
     try:

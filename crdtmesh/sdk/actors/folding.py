@@ -1,7 +1,7 @@
 """Folding: an actor's own actions that make its state of its events again.
 
 `crdtmesh.rebuild` does so when `@applies` was mended, and leaves the result as the state. `crdtmesh.fold` is called by
-the node before old events are cut: what they had led to is where a later rebuild begins.
+the node before old events are cut: a later rebuild begins with the state that they had led to.
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ def folding_methods(
 
     Args:
         kind: of the state.
-        initial: what an actor begins with, encoded.
-        appliers: what each event does.
+        initial: the state that an actor begins with, encoded.
+        appliers: the method that applies each kind of event.
     """
 
     async def folded(user: object, ctx: Context[Any], up_to: int) -> tuple[Any, int]:
-        """What the events up to a place lead to, or all; and how many there are."""
+        """The state after the events up to a place, or after all; and the number of those events."""
         state, count = kind.decode(*initial), 0
         assert ctx.calls is not None
         async with aclosing(ctx.calls.history()) as pages:
@@ -55,7 +55,7 @@ def folding_methods(
         return count
 
     async def fold_old(self: object, ctx: Context[Any]) -> None:
-        """Tells the node what the oldest events had led to."""
+        """Tells the node the state that the oldest events had led to."""
         assert ctx.journal is not None
         place = int(ctx.metadata.get(FOLD_METADATA, "0"))
         if place:

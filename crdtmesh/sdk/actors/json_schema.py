@@ -1,4 +1,4 @@
-"""JSON Schemas of actions: what each takes and gives, from its annotations.
+"""JSON Schemas of actions: the argument and the answer of each, from its annotations.
 
 A host sends them with its registration, for forms and for programs that ask; OpenAPI and TypeScript are written from
 them. Calls are checked by `binding`, as ever.
@@ -67,13 +67,13 @@ def summary_of(documented: object) -> str:
 
 
 def argument_of(action: ActionSpec, found: Definitions) -> dict[str, Any] | None:
-    """What a call carries: the value itself for one parameter, whose name is the title; an object for several."""
+    """The schema of a call's argument: that of a sole parameter, whose name is the title; an object for several."""
     hints = _hints(action)
 
     def field(parameter: inspect.Parameter) -> dict[str, Any]:
         hint = hints.get(parameter.name, Any)
         if typing.get_origin(hint) in (AsyncIterable, AsyncIterator):
-            (hint,) = typing.get_args(hint)  # what one call sends of a stream of requests
+            (hint,) = typing.get_args(hint)  # one request of the stream
         schema = {**found.of(hint), "title": parameter.name}
         return schema if parameter.default is parameter.empty else schema | _default(parameter.default)
 
@@ -89,7 +89,7 @@ def argument_of(action: ActionSpec, found: Definitions) -> dict[str, Any] | None
 
 
 def answer_of(action: ActionSpec, found: Definitions) -> dict[str, Any] | None:
-    """What an action gives, or each time if it streams; None for nothing."""
+    """The schema of an action's answer, or of each answer if it streams; None for no answer."""
     answer = _hints(action).get("return", Any)
     if action.is_stream:
         answer = next(iter(typing.get_args(answer)), Any)
@@ -128,7 +128,7 @@ class Definitions:
         return json.dumps({**schema, "$defs": self.found} if self.found else schema, allow_nan=False)
 
     def of(self, hint: Any) -> dict[str, Any]:
-        """The schema of an annotation; one that lets all pass for what JSON has no certain form for."""
+        """The schema of an annotation; for a type without a certain form in JSON, one that lets all values pass."""
         if isinstance(hint, type | None) and hint in _PLAIN:
             return dict(_PLAIN[hint])
         origin, arguments = typing.get_origin(hint), typing.get_args(hint)

@@ -89,7 +89,7 @@ def _place(error: BaseException, directory: str) -> str:
         for frame in traceback.extract_tb(error.__traceback__)
         if not frame.filename.startswith(("<frozen", package)) and frame.filename != importlib.__file__
     ]
-    # What fails within a library was called from somewhere in the user's folder.
+    # Library code that fails was called from somewhere in the user's folder.
     own = [frame for frame in frames if frame[0].startswith(directory + os.sep) and "site-packages" not in frame[0]]
     if not frames:
         return ""

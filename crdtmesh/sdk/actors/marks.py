@@ -31,7 +31,7 @@ class Marks:
         name: of the action; None for the method's.
         limit: how many jobs of it one host has at once; None for the node's default.
         timer_ms: how often the node calls it; None for not.
-        crons: at what times it is called, once in the mesh.
+        crons: the times at which the action is called, once in the mesh.
         topics: whose messages run it.
         follows: whose events it gets, and whether from the start.
         is_in_order: kept ones come one after the other.
@@ -57,12 +57,12 @@ def action(*, name: str | None = None, limit: int | None = None) -> NamedAction:
 def action(function: Any = None, /, *, name: str | None = None, limit: int | None = None) -> Any:
     """Marks a method `(self, ctx, ...)` as an action; plain or `async`.
 
-    A plain one runs where the host reads its turns, so it must not block. What it returns goes to the caller. One that
+    A plain one runs where the host reads its turns, so it must not block. Its result goes to the caller. One that
     yields answers with a stream, for methods of a contract that have one: each step from `yield` to `yield` is a turn.
 
     Args:
         function: the method.
-        name: what callers ask for, if not the method's name.
+        name: the name that callers ask for, if not the method's.
         limit: how many jobs of it one host runs at once, 16 by default; see `Client.submit`. The others wait.
 
     Raises:
@@ -157,19 +157,19 @@ def listens(*topics: str, in_order: bool = False) -> Callable[[F], F]:
 
 
 def follows(*sources: str, from_start: bool = False) -> Callable[[F], F]:
-    """Makes a method `(self, ctx, event)` an action that gets what others did: actors with `history=`.
+    """Makes a method `(self, ctx, event)` an action that gets the events of other actors, those with `history=`.
 
         @follows("cart")
         def sold(self, ctx: Context[Sales], event: ItemPut) -> None:
             ctx.state.items[event.item] = ctx.state.items.get(event.item, 0) + 1
 
     Each source's events come in their order, and each counts once in the state of the actor, which is an opaque one, or
-    none. What it missed while it was away, or failed at, is told again later. `ctx.caller` is the source. The
-    annotation says which classes of events are wanted; `Any` takes all.
+    none. Events that the actor missed while it was away, or failed at, come again later. `ctx.caller` is the source.
+    The annotation says which classes of events are wanted; `Any` takes all.
 
     Args:
         sources: names of actors of the same system, or of templates, for all of their instances.
-        from_start: begins with the history that is there; else with what happens from now on.
+        from_start: begins with the history that is there; else with the events from now on.
 
     Raises:
         DefinitionError: there is no source, or an empty one.
@@ -194,12 +194,12 @@ class Declaration(NamedTuple):
 
 
 def mark_declared(actor_class: type, declaration: Declaration) -> None:
-    """Remembers with a class what it was declared as, so that callers can name the class."""
+    """Remembers with a class an actor that it was declared as, so that callers can name the class."""
     setattr(actor_class, _DECLARATIONS, (*declarations_of(actor_class), declaration))
 
 
 def declarations_of(actor_class: type) -> tuple[Declaration, ...]:
-    """What a class was declared as; its base classes don't count."""
+    """The actors that a class was declared as; its base classes don't count."""
     found: tuple[Declaration, ...] = vars(actor_class).get(_DECLARATIONS, ())
     return found
 

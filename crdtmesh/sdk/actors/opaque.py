@@ -1,7 +1,7 @@
 """Opaque states: nodes keep them whole and unread, and handlers see a dataclass, a protobuf message or a dict.
 
-Decides how such a state travels (a message as itself, the others as JSON) and what an actor begins with. Leaves out the
-host's copy of one (`opaque_copy`).
+Decides how such a state travels (a message as itself, the others as JSON) and which state an actor begins with. Leaves
+out the host's copy of one (`opaque_copy`).
 """
 
 from __future__ import annotations

@@ -44,7 +44,7 @@ class OwnName(str):
         Args:
             name: of the actor.
             action: that runs.
-            calls: by what it calls others; None where it can't wait for them.
+            calls: the means to call other actors; None where the action can't wait for them.
         """
         made = cls(name)
         made._action, made._calls = action, calls
@@ -57,9 +57,9 @@ class OwnName(str):
     def __call__(self, system: Any, name: str, *, parent: str = "", timeout: float | None = None) -> Any:
         """Another actor, whose actions are methods, as of `client.actor`.
 
-        What it has done stays when this turn fails later. It has the time that is left of this turn. A refusal that
-        isn't caught goes on to the caller. When this turn is repeated under its operation id, the calls that it made
-        are not done again; short answers come again, else None.
+        The other actor's changes stay when this turn fails later. A call has the time that is left of this turn. A
+        refusal that isn't caught goes on to the caller. When this turn is repeated under its operation id, the calls
+        that it made are not done again; short answers come again, else None.
 
         Args:
             system: name of the actor system, or the class that declares the actor.

@@ -1,4 +1,4 @@
-"""Progress of a job: what its handler tells, from whatever thread, for the host to pass on."""
+"""Progress of a job: the steps that its handler reports, from any thread, for the host to pass on."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ PERIOD_S: Final = 0.25
 
 
 class Progress:
-    """What the handler of one job tells, from any thread.
+    """The steps that the handler of one job reports, from any thread.
 
     Args:
         tell: takes fraction and text, in the event loop.

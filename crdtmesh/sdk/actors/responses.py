@@ -57,7 +57,7 @@ class Response:
         fields[name] = value
 
     def write(self, item: pb.StreamItem, *, is_last: bool) -> None:
-        """Has an answer carry what is to be said with it."""
+        """Has an answer carry the headers that are not sent yet, and the last answer the trailers."""
         if self.headers:
             item.headers.update(self.headers)
             self.headers = {}
@@ -66,7 +66,7 @@ class Response:
 
 
 def read_headers(text: str) -> Mapping[str, str]:
-    """The headers of a request, as its node wrote them; none for what no node writes."""
+    """The headers of a request, as its node wrote them; none for a text that no node would write."""
     try:
         found = json.loads(text)
     except (RecursionError, ValueError):
@@ -90,7 +90,7 @@ def put(item: pb.StreamItem, answer: Any, response: Response | None) -> None:
 
 
 def answered(response: Response | None, result: Any, *, is_handed_on: bool) -> Any:
-    """What the caller gets for a result: that itself, if the action said nothing beside it.
+    """The caller's answer for a result: the result itself, if the action gave no header, trailer or status.
 
     Args:
         response: of the turn.
@@ -114,7 +114,7 @@ def answered(response: Response | None, result: Any, *, is_handed_on: bool) -> A
 
 
 def refused(response: Response | None, error: BaseException) -> pb.StreamItem | None:
-    """What the caller gets for a turn that was undone; None if it is to be told as every failure is."""
+    """The caller's answer for a turn that was undone; None if the error is to be told as every failure is."""
     if response is None or not response.is_heard or not isinstance(error, StatusError):
         return None
     item = pb.StreamItem(is_end=True)

@@ -43,8 +43,8 @@ class StatusError(Exception):
         raise StatusError("not_found", f"no item {name!r}")
 
     Raised, it undoes the turn as every exception does. Returned or yielded, it leaves the turn as it is, effects
-    included. Whoever calls the actor in another way gets a `HandlerError` with code and message; then the turn is
-    undone in any case.
+    included. A caller that reaches the actor in another way gets a `HandlerError` with code and message; then the turn
+    is undone in any case.
 
     Attributes:
         code: of gRPC.

@@ -9,9 +9,9 @@
             ctx.state.add(item)
             return sorted(ctx.state)
 
-Decides what a valid declaration is, and says so when it is made. Leaves out running it (`host`). One object of the
-class is made for each actor name in each host process, and for each active instance of a template; what it keeps on
-`self` is neither replicated nor kept: state is `ctx.state`.
+Decides whether a declaration is valid, and says so when it is made. Leaves out running the actors (`host`). One object
+of the class is made for each actor name in each host process, and for each active instance of a template; its
+attributes on `self` are neither replicated nor kept: state is `ctx.state`.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ class ActionSpec:
     """One action of an actor class.
 
     Attributes:
-        name: what callers ask for.
+        name: the name that callers ask for.
         signature: its parameters.
         call: takes the object, the context and the bound arguments in the signature's order.
         is_async: whether `call` gives a coroutine.
@@ -58,7 +58,7 @@ class ActionSpec:
         reads_requests: whether its argument is the stream of a call's requests.
         timer_ms: the node calls it so often while the actor is active; None for not.
         limit: how many jobs of it one host has at once; None for the node's default.
-        crons: at what times it is called, once in the mesh.
+        crons: the times at which the action is called, once in the mesh.
         topics: whose messages run it.
         follows: whose events it gets, and whether from the start.
         is_in_order: kept ones come one after the other.
@@ -95,16 +95,16 @@ class ActorSpec:
     Attributes:
         name: unique in its system.
         actor_class: made once per host process, without arguments.
-        state: the class of its live state, or what its opaque state is; None for a stateless actor.
+        state: the class of its live state, or the type of its opaque state; None for a stateless actor.
         actions: by name.
         is_template: instances are spawned from it.
-        initial: what an opaque state begins with, as the two parts of an Any.
+        initial: the first value of an opaque state, as the two parts of an Any.
         tags: that stand beside an opaque state when it begins.
         settings: tags that tell the node how to run it.
         channels: topics whose messages run the action `receive`.
         idle_timeout_ms: after which an activation without calls is put out; 0 for the node's default.
-        appliers: what each event does to the state; none where the events are the calls.
-        folding: the actions that make the state of them again.
+        appliers: the method that applies each kind of event to the state; none where the events are the calls.
+        folding: the actions that rebuild the state from the events.
     """
 
     name: str
@@ -122,7 +122,7 @@ class ActorSpec:
 
     @property
     def has_history(self) -> bool:
-        """Whether what it does is kept."""
+        """Whether the actor's events are kept."""
         return HISTORY_TAG in self.settings
 
 
@@ -145,7 +145,7 @@ class System:
 
     @property
     def actors(self) -> Mapping[str, ActorSpec]:
-        """What is declared so far, by name."""
+        """The actors that are declared so far, by name."""
         return MappingProxyType(self._actors)
 
     def actor(  # noqa: PLR0913 - options by name
@@ -181,7 +181,7 @@ class System:
                 or by a call that names the template as parent; each has a name and a state of its own.
             revisions: how many earlier opaque states are kept, at most one for every two seconds, 32 at most. An actor
                 can be started from one again (`POST .../actors/spawn?revision=N`).
-            history: for how long it is kept what the actor did, such as "90d": the events that its actions emit
+            history: for how long the actor's history is kept, such as "90d": the events that its actions emit
                 (`Context.emit`, `applies`), or without any the calls that changed its state, with their callers. For
                 opaque states.
 

@@ -34,7 +34,7 @@ def with_terms(
 def answer_as(type_url: str, payload: bytes, kind: type[AnswerT], action: str, *, may_repeat: bool = False) -> AnswerT:
     """The answer of a call, as an object of the class that was asked for, if any.
 
-    With an operation id it `may_repeat` what was done before: then the answer is None, whatever the class.
+    With an operation id the call `may_repeat` an earlier one: then the answer is None, whatever the class.
     """
     if may_repeat and payloads.is_nothing(type_url):
         return cast("AnswerT", None)

@@ -16,9 +16,9 @@ if TYPE_CHECKING:
 
 P = ParamSpec("P")
 R_co = TypeVar("R_co", covariant=True)
-"""What the method returns: a coroutine if it is `async`."""
+"""The method's result: a coroutine if it is `async`."""
 Answer_co = TypeVar("Answer_co", covariant=True)
-"""What a caller gets."""
+"""The answer that a caller gets."""
 A = TypeVar("A")
 
 
@@ -64,7 +64,7 @@ class OfClass(Protocol[P, R_co, Answer_co]):
 
 
 class NamedAction(Protocol):
-    """What `action(name=...)` gives: it marks a method."""
+    """The decorator that `action(name=...)` gives: it marks a method."""
 
     @overload
     def __call__(

@@ -1,4 +1,4 @@
-"""TypeScript types of an actor system: what each action takes and gives as JSON, from its JSON Schemas."""
+"""TypeScript types of an actor system: each action's argument and answer as JSON, from its JSON Schemas."""
 
 from __future__ import annotations
 

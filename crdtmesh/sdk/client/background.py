@@ -34,7 +34,7 @@ def background_loop() -> asyncio.AbstractEventLoop:
 
 
 def _end(loop: asyncio.AbstractEventLoop) -> None:
-    """Lets what is still under way end, or cancels it; then the loop stands still."""
+    """Lets the tasks that are still under way end, or cancels them; then the loop stands still."""
     if _loops.get(os.getpid()) is loop:
         with contextlib.suppress(TimeoutError):
             asyncio.run_coroutine_threadsafe(_finish(), loop).result(3 * _END_TIMEOUT_S)

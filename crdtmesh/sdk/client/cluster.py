@@ -29,7 +29,7 @@ class ActionTimes:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ActionSchema:
-    """What an action takes and gives as JSON: each the text of a JSON Schema, empty for nothing; and what it does."""
+    """An action's argument and answer, each as the text of a JSON Schema, empty for none; and its summary."""
 
     action: str
     argument: str
@@ -60,9 +60,9 @@ class OpenCall:
     """A call that has no reply yet.
 
     Attributes:
-        system, actor, action: what is called; without an action, an update of the state from outside.
+        system, actor, action: the target of the call; without an action, an update of the state from outside.
         phase: "waiting" for its turn, "running" at a host, "passed on" to another node, or "confirming", until disks
-            have what it did.
+            have its changes.
         node: that it was passed on to; empty for none.
         caller: role and name, an actor, or `node/NAME` for a call that was passed on; empty for nobody.
         left_ms: until it is given up.
@@ -86,7 +86,7 @@ class Member:
         state: "alive", "suspect", "dead" or "left".
         address: `HOST:PORT` of its gossip port.
         incarnation: raised by the member to refute a suspicion.
-        tags: what it says of itself.
+        tags: the names and values that the member announces about itself.
         is_linked: whether a peer link to it is up; true for the node that was asked.
         start_id: hex; fresh each time its process starts.
         state_ms: for how long it has been in this state, as the node that was asked saw it; 0 from older nodes.
@@ -116,7 +116,7 @@ class PeerStatus:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PeerLag:
-    """What another node lacks of the events that the one that was asked has applied, as it last said.
+    """The events that another node lacks, as it last said, of those that the node that was asked has applied.
 
     Attributes:
         name: of the other node. While it can't be reached the figures are the least that they can be.
@@ -167,13 +167,13 @@ class SecurityStatus:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MajorityStatus:
-    """Who counts in majorities.
+    """The nodes that count in majorities.
 
     Attributes:
         list: names the voter list; equal on nodes that count by the same one, empty while nobody votes.
-        voters: names of those who count.
+        voters: names of the nodes that count.
         missing: those of them that are out of reach.
-        may_be_away: so many may be away at once, the missing ones included, before what asks a majority waits.
+        may_be_away: so many may be away at once, the missing ones included, before calls that need a majority wait.
     """
 
     list: str = ""
@@ -187,18 +187,18 @@ class NodeStatus:
     """A node's own state.
 
     Attributes:
-        name, cluster, version, start_id: who it is.
+        name, cluster, version, start_id: the node's identity.
         uptime_s: since its start, in seconds.
         state: "ready", "draining" or "read_only" (the disk refused a write).
         listeners: its addresses.
         peers, systems: one entry for each.
         hosts: connected actor hosts.
         calls, calls_failed: since its start.
-        warnings: what an operator should know.
+        warnings: problems that an operator should know of.
         counters: by name.
         security: of its links and its gossip.
         lags: how far other nodes are behind it, of those that say so.
-        majority: who counts in majorities.
+        majority: the nodes that count in majorities.
         is_compiled: whether its cores are, as those of a released wheel; plain ones take 1.5 to 1.8 times as long.
     """
 
@@ -256,12 +256,12 @@ class Explanation:
         shard: number of its shard.
         found: whether it has state.
         version: grows with every change in this run of the node; 0 if there never was such an entry.
-        value: what it reads as.
+        value: the value that the entry reads as.
         size_bytes: of the store part, canonically encoded.
         fingerprint: hex, of the same; equal on nodes that hold the same.
         writers: those that wrote the entry first.
         node: whose knowledge this is.
-        peer: what the peer knows that was named; its value is left out when it is larger than 3 MiB.
+        peer: the same entry as the named peer has it; its value is left out when it is larger than 3 MiB.
     """
 
     system: str
@@ -279,7 +279,7 @@ class Explanation:
 
 
 async def explanation_of(unary: Unary, key: tuple[str, str, str], peer: str, timeout: float | None) -> Explanation:
-    """Asks what the node, and a peer if one is named, know of an entry: system, key and type."""
+    """Asks the node, and a peer if one is named, to explain an entry: system, key and type."""
     system, name, type_name = key
     request = message_of(
         cluster_pb2.ExplainRequest,

@@ -1,5 +1,5 @@
 # ruff: noqa: ASYNC109 - a timeout here says how long the caller is patient
-"""Jobs, as their clients see them: a name by which any program asks what became of a call."""
+"""Jobs, as their clients see them: a name by which any program asks for the outcome of a call."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 Mode = TypeVar("Mode")
 
 _WAIT_S: Final = 20.0
-"""A node answers who waits at least so often, also when nothing happens: so a dead one is noticed."""
+"""A node answers a waiting client at least so often, also when nothing happens: so a dead one is noticed."""
 
 _PASSING: Final = (CallTimeout, ConnectionLost, NodeDraining, NotConnected)
 
@@ -30,7 +30,7 @@ class JobStep(NamedTuple):
 
     Attributes:
         fraction: from 0 to 1.
-        text: what it is at.
+        text: the job's current step, in words.
     """
 
     fraction: float
@@ -46,9 +46,9 @@ class JobStatus(NamedTuple):
 
     Attributes:
         phase: "waiting" for its time or for room in a host, "running", "done" or "failed".
-        step: what its handler told last.
+        step: the last step that its handler reported.
         node: that has it.
-        actor, action: what it calls; the actor as `SYSTEM/NAME`.
+        actor, action: the target of the call; the actor as `SYSTEM/NAME`.
         error: why it failed; None otherwise.
     """
 
@@ -98,7 +98,7 @@ class Job(OfBoth[Mode]):
 
     @stream
     async def progress(self) -> AsyncGenerator[JobStep, None]:
-        """What its handler tells, the last of each second; ends with the job, and then `result` has the answer.
+        """The steps that the handler reports, the last of each second; ends with the job, then `result` has the answer.
 
         Raises:
             CallError: no node answered within the client's timeout, or knows the job.
@@ -152,7 +152,7 @@ class Job(OfBoth[Mode]):
 
 
 async def persistent(unary: Unary, name: str, request: Any, timeout_s: float) -> Any:
-    """The answer to what may be asked twice, by the next node if one goes away.
+    """The answer to a request that may be sent twice, by the next node if one goes away.
 
     Raises:
         CallError: it was refused, or no node answered in time.

@@ -29,13 +29,13 @@ class KeptCall:
         kind: "call", "timer", "schedule", "job" or "message"; "event" for one that an actor which follows others does
             not take.
         phase: "waiting" for its time or for a host, "running", or "given up", for a week.
-        system, actor, parent, action: what is called.
+        system, actor, parent, action: the target of the call.
         at_ms: when it is due next, or was given up, in milliseconds since 1970.
         times: when it comes again: a cron expression with its zone, or the period of a timer; empty for once.
         reason: how its last try failed; empty for none.
-        by: who asked for it: an actor, or role and name of a client; empty if nobody noted that.
+        by: the caller that asked for it: an actor, or role and name of a client; empty if nobody noted that.
         argument: as JSON has it; None for none, and for all but operators.
-        fraction, text: of a job that runs, how much of it is done, from 0 to 1, and what it is at.
+        fraction, text: of a job that runs, how much of it is done, from 0 to 1, and its current step.
     """
 
     id: str
@@ -60,7 +60,7 @@ class KeptCalls(NamedTuple):
     Attributes:
         calls: as many as were asked for, and have room.
         total: how many there are.
-        may_change: whether who asked may retry and drop them.
+        may_change: whether the client that asked may retry and drop them.
     """
 
     calls: list[KeptCall]
@@ -73,7 +73,7 @@ class KeptCallMethods(OfBoth[Mode]):
 
     @method
     async def kept_calls(self: Any, *, limit: int = 0, timeout: float | None = None) -> list[KeptCall]:
-        """Calls for later, schedules and timers, and what was given up in the last week, wherever they were made.
+        """Calls for later, schedules and timers, and the calls given up in the last week, wherever they were made.
 
         Args:
             limit: at most so many; 0 for 1,000.

@@ -63,7 +63,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
     def __init__(self, *addresses: str, timeout: float = 10.0, in_flight_max: int = 1_024) -> None:
         hint = ""
         if not addresses:
-            # Here, since who names an address has no settings to load.
+            # Here, since a caller who names an address has no settings to load.
             from crdtmesh.config_sources import own_endpoint
 
             addresses, hint = (
@@ -112,18 +112,18 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             parent: the template that the actor is an instance of; it is spawned if need be.
             timeout: in seconds; the client's default if None.
             metadata: passed on to the handler.
-            write: how many voters have what the call changes on disk when the answer comes: "local", "to(n)",
-                "majority" or "all". None: what the actor declares.
-            operation_id: what was done under this id is not done again: retry a call whose outcome is unknown under the
-                id of its first try. A repeat gets its answer, or None if that was longer than 256 bytes.
+            write: how many voters have the call's changes on disk when the answer comes: "local", "to(n)",
+                "majority" or "all". None: the level that the actor declares.
+            operation_id: a call that was done under this id is not done again: retry a call whose outcome is unknown
+                under the id of its first try. A repeat gets its answer, or None if that was longer than 256 bytes.
             node: whose host is to run it; any if empty. An opaque state lives at one place, and can't be called so.
             returns: the class of the answer, such as a dataclass.
 
         Returns:
-            What the handler returned, as a plain value, a message, or an object of the class in `returns`.
+            The handler's result, as a plain value, a message, or an object of the class in `returns`.
 
         Raises:
-            CallError: one of its subclasses; `outcome` says what became of the call's effect.
+            CallError: one of its subclasses; `outcome` says whether the call may have had its effect.
             PayloadError: the argument, a name or the metadata can't travel; nothing was sent.
             UnreadableAnswer: the action ran, and its answer can't be read or is none of `returns`.
             ValueError: `write` names no level; nothing was sent.
@@ -253,8 +253,9 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             async for message in client.subscribe("shops", "sold"):
                 print(message.value, message.publisher)
 
-        At most once: a reader that is too slow misses some, and is told how many (`lagged`); what is broadcast while
-        there is no connection is missed. Close the iterator (`contextlib.aclosing`) to end it.
+        At most once: a reader that is too slow misses some, and is told how many (`lagged`); messages that are
+        broadcast while there is no connection are missed. Close the iterator (`contextlib.aclosing`) to end the
+        subscription.
 
         With a name nothing is missed that is kept: it waits while no program reads, for weeks if need be, and comes
         again until it was accepted, within ten minutes each time. Of several programs one gets each message.
@@ -320,7 +321,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
 
     @method
     async def unsubscribe(self, system: str, topic: str, name: str, *, timeout: float | None = None) -> bool:
-        """Ends a named subscription, and drops what waits for it; whether there was one.
+        """Ends a named subscription, and drops the messages that wait for it; whether there was one.
 
         Args:
             system: the actor system.
@@ -378,7 +379,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             token: of the last event that was worked off (`WatchEvent.token`), to go on with; empty to begin.
             patience: how long to wait for a node when the one that was connected has gone, in seconds; `math.inf` for
                 ever, the client's timeout if None.
-            latest: changes say what an entry reads as now, and nothing of what was shown before: a node has room for
+            latest: changes carry an entry's current value, and nothing of the value shown before: a node has room for
                 more entries that are watched so.
 
         Raises:
@@ -406,7 +407,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
     async def history(
         self, system: str, actor: str, *, parent: str = "", after: int = 0, follow: bool = False
     ) -> AsyncGenerator[HistoryEvent, None]:
-        """What an actor did that is declared with a history, in order, as a majority has confirmed it.
+        """The events of an actor that is declared with a history, in order, as a majority has confirmed them.
 
             async for event in client.history("shops", "ann", after=7):
                 print(event.place, event.at, event.caller, event.name, event.value)
@@ -416,7 +417,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             actor: name of the actor.
             parent: the template that the actor is an instance of.
             after: the place of the last event that is known; 0 begins with the first that is kept.
-            follow: goes on with what happens next, also when its node ends; close the iterator to end it.
+            follow: goes on with new events, also when the node ends; close the iterator to stop.
 
         Raises:
             CallError: one of its subclasses.
@@ -485,7 +486,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         peer: str = "",
         timeout: float | None = None,
     ) -> Explanation:
-        """What the node knows of one entry: its store part, dots, contexts, and who wrote it last.
+        """One entry as the node knows it: its store part, dots, contexts, and last writers.
 
         Args:
             system: the actor system.
@@ -507,7 +508,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         Args:
             keys: patterns of `SYSTEM/KEY`; the key of an actor is its name, that of an instance `TEMPLATE/NAME`.
             timeout: in seconds; the client's default if None.
-            terms: `call`, `read` and `write` say what it is for, `ttl` for how many seconds: 300 by default.
+            terms: `call`, `read` and `write` are the ticket's rights, `ttl` says for how many seconds: 300 by default.
 
         Raises:
             CallError: one of its subclasses; `Forbidden` if this client may not do all of that itself.
@@ -637,8 +638,8 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
 
         Args:
             name: of the node.
-            force: also while it is alive, or no majority of the voters answers. What a majority has acknowledged may be
-                lost then.
+            force: also while it is alive, or no majority of the voters answers. Writes that a majority has acknowledged
+                may be lost then.
             timeout: in seconds; the client's default if None.
 
         Returns:

@@ -17,7 +17,7 @@ from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc
 _CLOSE_S: Final = 1.0
 
 Take = Callable[[Any, "str | None"], None]
-"""Says what became of a message: an answer, or why it was rejected."""
+"""Tells the node the outcome of a message: an answer, or the reason why it was rejected."""
 
 
 class _Sent(NamedTuple):
@@ -27,10 +27,10 @@ class _Sent(NamedTuple):
 
 
 class ChannelMessage(_Sent):
-    """What an actor or a client has sent to a channel.
+    """A message that an actor or a client has sent to a channel.
 
     Attributes:
-        value: what it sent; None for a message without payload.
+        value: the payload; None for a message without one.
         publisher: the actor; one without a name for a client.
         lagged: so many messages before this one were missed, since the reader was too slow.
         operation_id: of a message of a named subscription: the same when it comes again.
@@ -63,7 +63,7 @@ class ChannelMessage(_Sent):
         """Has the message come again, after 1, 2, 4 and so on seconds; after eight times it is given up.
 
         Args:
-            reason: for those who look at `crdtmesh calls`.
+            reason: shown by `crdtmesh calls`.
 
         Raises:
             TypeError: as of `accept`.
@@ -78,14 +78,14 @@ class ChannelMessage(_Sent):
 
 
 class _AtOnce:
-    """What is done already; to await it lets others go on."""
+    """An awaitable that is done already; to await it lets other tasks go on."""
 
     def __await__(self) -> Generator[Any, None, None]:
         yield from asyncio.sleep(0).__await__()
 
 
 async def consumed(nodes: Dialer, system: str, topic: str, name: str) -> AsyncGenerator[tuple[Any, Take], None]:
-    """The messages of a named subscription, each with what tells the node of its end.
+    """The messages of a named subscription, each with the function that tells the node its outcome.
 
     Raises:
         CallError: as of `subscribed`.
@@ -101,7 +101,7 @@ async def consumed(nodes: Dialer, system: str, topic: str, name: str) -> AsyncGe
 
     async def open_call(failure: CallError | None) -> Any:
         nonlocal taken, call
-        taken = asyncio.Queue()  # what an earlier stream was told of comes again
+        taken = asyncio.Queue()  # the messages of an earlier stream come again
         call = actors_pb2_grpc.ActorsStub(await nodes.channel(failure)).Consume(requests(taken))
         return call
 
@@ -117,7 +117,7 @@ async def consumed(nodes: Dialer, system: str, topic: str, name: str) -> AsyncGe
         async for message in messages:
             yield message, partial(end, message.id, taken)
     finally:
-        if call is not None:  # what was accepted last is still on its way
+        if call is not None:  # the last acceptance is still on its way
             await asyncio.sleep(0)
             taken.put_nowait(None)
             await asyncio.wait([asyncio.ensure_future(call.code())], timeout=_CLOSE_S)
@@ -125,7 +125,7 @@ async def consumed(nodes: Dialer, system: str, topic: str, name: str) -> AsyncGe
 
 
 async def subscribed(nodes: Dialer, system: str, topic: str) -> AsyncGenerator[tuple[int, str, bytes, ActorRef], None]:
-    """The messages of a channel: how many were missed before, type URL, bytes, and who sent it.
+    """The messages of a channel: how many were missed before, type URL, bytes, and the publisher.
 
     Raises:
         CallError: a node refused the subscription, or there was none for too long.

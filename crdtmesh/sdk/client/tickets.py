@@ -1,5 +1,5 @@
 # ruff: noqa: ASYNC109 - a timeout here is the deadline that travels to the node, not only our patience
-"""Tickets for web pages: what an application lets them do for some minutes."""
+"""Tickets for web pages: the rights that an application gives a page for some minutes."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from crdtmesh.wire.gen.crdtmesh.v1 import tickets_pb2
 
 
 class TicketTerms(TypedDict, total=False):
-    """What a ticket is for.
+    """The rights that a ticket gives, and for how long.
 
     Attributes:
         call: whether its holder may call the actors that the patterns name.

@@ -28,7 +28,7 @@ _REASONS: Final[Mapping[int, SnapshotReason]] = {1: "first", 2: "other_node", 3:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SetChange:
-    """How a set differs from what was shown before."""
+    """The difference between a set and the value that was shown before."""
 
     added: tuple[PlainValue, ...] = ()
     removed: tuple[PlainValue, ...] = ()
@@ -36,11 +36,11 @@ class SetChange:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MapChange:
-    """How a map differs from what was shown before.
+    """The difference between a map and the value that was shown before.
 
     Attributes:
-        added: keys that are new, with what they read as.
-        removed: keys that are gone, with what they read as before.
+        added: keys that are new, with their values.
+        removed: keys that are gone, with their earlier values.
         changed: other keys that read as something else: before and now.
     """
 
@@ -54,11 +54,11 @@ class WatchEvent:
     """One step of a watch.
 
     Attributes:
-        kind: "snapshot": one begins, and what was shown before is to be forgotten; "present": an entry of it;
+        kind: "snapshot": one begins, and the entries shown before are to be forgotten; "present": an entry of it;
             "absent": there is nothing under the one key; "complete": it is whole; then "changed" and "deleted".
         system, key, type_name: the entry; empty for "snapshot" and "complete".
-        value: what it reads as, "present" and "changed".
-        old_value: what was shown before, "changed" and "deleted"; None for an entry that is new.
+        value: the entry's value, for "present" and "changed".
+        old_value: the value that was shown before, for "changed" and "deleted"; None for an entry that is new.
         change: of a set or a map that changed. In a watch that goes on by a token of an earlier one, the first changes
             of such an entry come without `value` and `old_value`.
         is_lagged: the reader was slow, and several changes were joined into this one.
@@ -82,7 +82,7 @@ class WatchEvent:
 
     @property
     def name(self) -> str:
-        """The key without the template; `name` and `parent` are what other calls take."""
+        """The key without the template; other calls take `name` and `parent`."""
         return split_entry_key(self.key)[0]
 
     @property
@@ -121,8 +121,9 @@ async def watch_events(
     """The events of a watch, which goes on when its connection breaks.
 
     Args:
-        open_call: starts the call at a node that is connected; gets what ended the one before, None for the first.
-        request: the first one; its token follows what was received.
+        open_call: starts the call at a node that is connected; gets the error that ended the call before, None for the
+            first.
+        request: the first one; its token follows the responses that were received.
 
     Raises:
         CallError: the node refused or ended the watch, or there was none for too long.
@@ -196,7 +197,7 @@ def _events(responses: Sequence[state_pb2.WatchStateResponse], before: str) -> I
     places: dict[tuple[str, str, str], int] = {}
     for response in responses:
         if response.snapshot_begins:
-            places.clear()  # the reader forgets what was shown before
+            places.clear()  # the reader forgets the entries shown before
             events.append(WatchEvent(kind="snapshot", reason=_REASONS.get(response.snapshot_begins, "expired")))
         for change in response.changes:
             event = _event(change, before)

@@ -1,1 +1,1 @@
-"""What travels about entries of the replicated state: values, swaps, sessions, their last changes."""
+"""Requests and answers about entries of the replicated state: values, swaps, sessions, their last changes."""

@@ -17,12 +17,12 @@ class EntryChange:
 
     Attributes:
         at_ms: when it came to the node that was asked, in milliseconds since 1970.
-        nodes: who made it; of a run of a node that is over, the first digits of its replica id.
+        nodes: the nodes that made the change; of a run of a node that is over, the first digits of its replica id.
         was_there, is_there: whether there was an entry before it, and after it.
-        before, after: what it read as; None where there was none.
+        before, after: the entry's value; None where there was none.
         is_known: whether the node knows the four above.
         action: that did it, for a turn of an actor on that node.
-        caller: who called it there: role and name, an actor, or `node/NAME` for a call that was passed on.
+        caller: the caller of that action: role and name, an actor, or `node/NAME` for a call that was passed on.
     """
 
     at_ms: int

@@ -1,4 +1,4 @@
-"""Histories of actors, read page by page: what actors did, in order."""
+"""Histories of actors, read page by page: their events, in order."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ class HistoryEvent(NamedTuple):
     Attributes:
         place: among all that it did, from 1.
         at: when.
-        caller: who called: an actor, a user as `role/name`, `local` for this machine, or `node/NAME` for a caller at
-            another node.
+        caller: the action's caller: an actor, a user as `role/name`, `local` for this machine, or `node/NAME` for a
+            caller at another node.
         action: that ran.
         name: of the event's class; empty where the call itself is the event.
         value: the event, or the argument of the call: a plain value, or a message.

@@ -1,4 +1,4 @@
-"""Sessions: what a client has seen and done, by the tokens of the answers that it got."""
+"""Sessions: a client's reads and updates so far, by the tokens of the answers that it got."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from crdtmesh.sdk.transport.unary import Unary
 
 
 class Session:
-    """What a client has seen and done, to be continued at any node.
+    """A client's reads and updates so far, to be continued at any node.
 
-    Pass one to reads and updates: a read shows at least what the reads and updates before it did, on whichever node
-    they were. It waits for that, at most its timeout. Updates never wait. Calls may run in parallel: a read shows what
-    had been answered when it began.
+    Pass one to reads and updates: a read shows at least the changes that the reads and updates before it saw or made,
+    on whichever node they were. The read waits for those changes, at most its timeout. Updates never wait. Calls may
+    run in parallel: a read then includes the calls that had been answered when it began.
     """
 
     __slots__ = ("_tokens",)
@@ -23,7 +23,7 @@ class Session:
         self._tokens: dict[str, list[str]] = {}
 
     def tokens(self, system: str) -> list[str]:
-        """What a read of this system has to wait for; the token of the last answer is the last."""
+        """The tokens that a read of this system has to wait for; that of the last answer is the last."""
         return list(self._tokens.get(system, ()))
 
     def saw(self, system: str, token: str, *, before: Collection[str] | None = None, has_awaited: bool = False) -> None:
@@ -50,7 +50,7 @@ def in_session(
 ) -> Coroutine[Any, Any, Any]:
     """Calls a method of `State` that changes something; the session keeps the token of its answer.
 
-    So it does with that of an error after which nobody knows what became of the change.
+    The session also keeps the token of an error that leaves the outcome of the change unknown.
 
     Raises:
         CallError: one of its subclasses.

@@ -1,5 +1,5 @@
 # ruff: noqa: ASYNC109 - a timeout here is the deadline that travels to the node, not only our patience
-"""Changes of values that all voters agree on: what `client.state.compare_and_set` and `swap` send, and their answer."""
+"""Changes of values that all voters agree on: requests and answers of `client.state.compare_and_set` and `swap`."""
 
 from __future__ import annotations
 
@@ -19,18 +19,18 @@ from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2
 T = TypeVar("T")
 
 ANYTHING: Final[Any] = object()
-"""As the value that is expected: whatever stands there."""
+"""As the value that is expected: matches any current value, or none."""
 
 
 class SwapOptions(TypedDict, total=False):
-    """What both calls take by name.
+    """The options that `compare_and_set` and `swap` take by name.
 
     Attributes:
-        operation_id: what was done under this id is not done again: repeat a call whose outcome is unknown with the
-            same one, at any node, within 10 minutes. At most 128 characters.
+        operation_id: a write that was done under this id is not done again: repeat a call whose outcome is unknown with
+            the same one, at any node, within 10 minutes. At most 128 characters.
         ttl: seconds that the value lives from now; 0: it does not expire. None: as the node's settings say for the key,
             else as the one before it.
-        session: later reads in it show at least what this answer does, at whichever node.
+        session: later reads in it show a value at least as new as this answer's, at whichever node.
         timeout: in seconds; the client's default if None.
     """
 
@@ -42,12 +42,12 @@ class SwapOptions(TypedDict, total=False):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Swapped(Generic[T]):
-    """What became of a write of an agreed value.
+    """The outcome of a write of an agreed value.
 
     Attributes:
-        applied: whether it was written; False when something else stood there than was expected.
-        value: what stands there now; None for nothing.
-        previous: what stood there before; None for nothing, and in the answer to a repeat under an operation id.
+        applied: whether the value was written; False when another value stood there than the expected one.
+        value: the current value; None for none.
+        previous: the value before the write; None for none, and in the answer to a repeat under an operation id.
         version: of the value that stands there now. It grows with each write of the key, also after the value was
             removed or has expired.
     """
@@ -82,10 +82,10 @@ async def swap(
     session: Session | None = None,
     timeout: float | None = None,
 ) -> Swapped[Any]:
-    """Writes a value, if what stands there is what is expected.
+    """Writes a value, if the current value is the expected one.
 
     Raises:
-        CallError: one of its subclasses; `outcome` says what became of the write.
+        CallError: one of its subclasses; `outcome` says whether the write may have had its effect.
         InvalidValue: a value is none that the mesh can hold; nothing was sent.
     """
     kind: Any

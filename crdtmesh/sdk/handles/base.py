@@ -24,10 +24,10 @@ class HandleOptions(TypedDict, total=False):
         parent: the template, when it is the state of an instance.
         read: the level of `get`, as in `client.state.get`.
         write: the level of changes, as in `client.state.update`.
-        session: reads in it show at least what was seen and done in it before.
+        session: reads in it show at least the changes that were seen or made in it before.
         timeout: of each call, in seconds; the client's default if None.
         ttl: seconds that the entry lives from each change on, as in `client.state.update`.
-        without_value: changes return None in place of what the state reads as, and cost the same however large it is.
+        without_value: changes return None in place of the state's value, and cost the same however large that is.
     """
 
     parent: str
@@ -40,7 +40,7 @@ class HandleOptions(TypedDict, total=False):
 
 
 class Handle(OfBoth[Mode], Generic[Mode, Value]):
-    """One entry of replicated state. A method that changes it returns what it reads as afterwards, if anything.
+    """One entry of replicated state. A method that changes it returns the entry's new value, if anything.
 
     Values have the form of `ctx.state.value` in a handler.
     """
@@ -73,7 +73,7 @@ class Handle(OfBoth[Mode], Generic[Mode, Value]):
 
     @method
     async def get(self) -> Value:
-        """What the state reads as; that of a fresh one when there is none."""
+        """The value of the state; that of a fresh state when there is none."""
         entry = await self._state.get(*self._names, read=self._read_level, **self._shared)
         return self._value(None if entry is None else entry.value)
 

@@ -48,7 +48,7 @@ TTL_S_MIN: Final = 1.0
 # A holder renews so often within its ttl: two tries may fail.
 _RENEWALS: Final = 3
 
-# Who waits looks again after an eighth of the time that it has waited, within these bounds.
+# A waiting client looks again after an eighth of the time that it has waited, within these bounds.
 _LOOK_PART: Final = 8
 _LOOK_S_MIN: Final = 0.05
 _LOOK_S_MAX: Final = 0.5
@@ -95,7 +95,7 @@ class Lock:
         self._ttl, self._wait = ttl, None if wait is None else seconds("wait", wait)
         self._me = f"{place or f'{socket.gethostname()}/{os.getpid()}'}/{rng.getrandbits(64):016x}"
         self._until = 0.0
-        # A try is under way, or nobody knows what became of it.
+        # A try is under way, or its outcome is unknown.
         self._may_have_it = False
         self._renewal: asyncio.Task[None] | None = None
         # Whose code runs under the lock, and how often it had been cancelled before.
@@ -198,7 +198,7 @@ class Lock:
         return self._wait is not None and waited_s >= self._wait
 
     async def _look(self, came_at: float) -> None:
-        """Waits until the lock seems to be free, or the time is over; whoever comes first gets it."""
+        """Waits until the lock seems to be free, or the time is over; the first client to try gets the lock."""
         clock = asyncio.get_running_loop().time
         while True:
             waited_s = clock() - came_at

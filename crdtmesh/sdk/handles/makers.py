@@ -34,7 +34,7 @@ class Handles(abc.ABC, Generic[Mode]):
 
     @abc.abstractmethod
     def _means(self) -> tuple[StateClient, Runner | None]:
-        """By what handles read and change, and how they wait."""
+        """The state client by which handles read and change, and the runner by which they wait."""
 
     @abc.abstractmethod
     def _others(self) -> Iterator[StateClient]:
@@ -45,7 +45,7 @@ class Handles(abc.ABC, Generic[Mode]):
 
         While it is held it is renewed. When it is lost, a task of the asyncio client is cancelled under it, and the
         `with` raises `LockLost`; a thread asks by `check`. Only a resource that refuses lower tokens than the highest
-        one that it has seen is safe from those who had the lock before: docs/locks.md.
+        one that it has seen is safe from the lock's earlier holders: docs/locks.md.
 
         Args:
             system: the actor system.

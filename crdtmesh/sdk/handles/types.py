@@ -112,7 +112,7 @@ class RegisterHandle(Clearable[Mode, T | None]):
 
     @method
     async def swap(self, value: T | None, *, operation_id: str = "", ttl: float | None = None) -> Swapped[T]:
-        """The same whatever stands there, which is the answer's `previous`."""
+        """As `compare_and_set`, but over any current value, which is the answer's `previous`."""
         return await self._swap(value, operation_id=operation_id, ttl=ttl)
 
     async def _swap(self, value: Any, **options: Any) -> Swapped[T]:
@@ -141,12 +141,12 @@ class FlagHandle(Handle[Mode, bool]):
 
     @method
     async def enable(self) -> bool:
-        """Turns it on, over what the node has seen."""
+        """Turns the flag on, over the changes that the node has seen."""
         return await self._do("enable")
 
     @method
     async def disable(self) -> bool:
-        """Turns it off, over what the node has seen."""
+        """Turns the flag off, over the changes that the node has seen."""
         return await self._do("disable")
 
 
@@ -250,7 +250,7 @@ class DocumentHandle(Clearable[Mode, dict[str, Any]]):
 
     @method
     async def remove(self, path: Path) -> dict[str, Any]:
-        """Takes away what is at a path; `delete` removes the entry."""
+        """Takes away the value at a path; `delete` removes the entry."""
         return await self._do("delete", tuple(path))
 
 
@@ -278,5 +278,5 @@ class YDocumentHandle(Clearable[Mode, bytes]):
 
     @method
     async def merge(self, update: bytes) -> bytes:
-        """Takes in an update of Yjs, version 1; what the document has already does no harm."""
+        """Takes in an update of Yjs, version 1; changes that the document has already do no harm."""
         return await self._do("merge", update)
