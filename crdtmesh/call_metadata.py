@@ -3,7 +3,7 @@
 from typing import Final
 
 STREAM_METADATA: Final = "crdtmesh.stream"
-"""The key of what a call is to a stream: `open:ID`, `next:ID`, `send:ID`, `done:ID` or `close:ID`."""
+"""The key of a call's role in a stream: `open:ID`, `next:ID`, `send:ID`, `done:ID` or `close:ID`."""
 
 HEADERS_METADATA: Final = "crdtmesh.headers"
 """The key of the headers of a contract's request, as a JSON object. Its caller takes headers and a status, too."""
@@ -12,7 +12,7 @@ WAITING_METADATA: Final = "crdtmesh.waiting"
 """The key of the turns that wait for a call, which one of them has made: each as the run of its node and its number."""
 
 EVENT_METADATA: Final = "crdtmesh.event"
-"""So begin the keys of what a follower is told of an event beside its content: `.place`, `.at` in Unix milliseconds,
+"""So begin the keys of the facts that a follower gets beside an event's content: `.place`, `.at` in Unix milliseconds,
 `.name`, `.action` and `.caller`."""
 
 JOB_METADATA: Final = "crdtmesh.job"
@@ -25,7 +25,7 @@ FAILURE_METADATA: Final = "crdtmesh.failure"
 """The key of how a listener failed to take a kept message, for the publisher's action that is told of answers."""
 
 MESSAGE_METADATA: Final = "crdtmesh.message"
-"""The key of what the publisher of a kept message calls it, for its action that is told of answers."""
+"""The key of the name that the publisher gives a kept message, for the publisher's action that is told of answers."""
 
 ANSWERED_SEPARATOR: Final = "\x1f"
 """Between the name of that action and that of the message, where both are one text."""

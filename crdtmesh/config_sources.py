@@ -152,7 +152,7 @@ def _from_file(file: Path) -> dict[str, Any]:
 
 
 def _invisible(text: str) -> str:
-    """A clause that names what nobody sees in a text, such as the no-break spaces of a web page; empty without any."""
+    """A clause that names a text's first invisible character, such as a web page's no-break space; else empty."""
     for number, line in enumerate(text.split("\n"), 1):
         for each in line:
             if not each.isprintable() and each != "\t":
@@ -161,7 +161,7 @@ def _invisible(text: str) -> str:
 
 
 def _meant(variable: str, value: str) -> str:
-    """What a variable says, without the quotes of a saved file where nobody can mean them."""
+    """The value of a variable, without the quotes of a saved file where nobody can mean them."""
     key = SPAWN_VARIABLES.get(variable, variable.removeprefix(ENVIRONMENT_PREFIX).lower())
     if key == "gossip_label":  # any text, and the same on all nodes, those of earlier versions included
         return value
@@ -254,7 +254,7 @@ def _rules(value: Any) -> tuple[str, ...]:
 
 
 def _choice(*choices: str, **others: str) -> Any:
-    """Reads one of these words, or another one for them, whatever its case."""
+    """Reads one of these words, or another one for them, in upper or lower case."""
 
     def convert(value: Any) -> str:
         word = others.get(_text(value).lower(), _text(value).lower())

@@ -1,7 +1,7 @@
 """Times of cron expressions, for every layer: when a schedule fires, in a time zone and over its clock changes.
 
-`cronsim` reads the expression, in the dialect of Debian's cron, and is imported by those who have one. The zones come
-from the system or, where that has none, from `tzdata`.
+`cronsim` reads the expression, in the dialect of Debian's cron, and is imported only when there is one to read. The
+zones come from the system or, where that has none, from `tzdata`.
 """
 
 from __future__ import annotations
@@ -94,7 +94,7 @@ def parse_cron(expression: str, zone: str = "") -> CronTimes:
     """Reads an expression as in a crontab, with names such as `@daily`; without a zone it speaks of UTC.
 
     Raises:
-        CronInvalid: says what is wrong.
+        CronInvalid: names the fault.
     """
     if not isinstance(expression, str) or not isinstance(zone, str):
         raise CronInvalid(f'cron: a text such as "0 6 * * *" expected, got {expression!r:.64} in zone {zone!r:.64}')

@@ -28,7 +28,7 @@ def duration_ms(text: str) -> int:
     """Milliseconds of a length of time: a number and one of ms, s, m, h, d, or several; of seconds without.
 
     Raises:
-        ValueError: says what is expected.
+        ValueError: names the expected form.
     """
     bare = text.strip()
     parts = _PART.findall(bare) or [(bare, "s")]
@@ -43,7 +43,7 @@ def durability_ms(text: str) -> int:
     """The interval of a mode as people write it.
 
     Raises:
-        ValueError: says what is expected.
+        ValueError: names the expected form.
     """
     if text in ("sync", "none"):
         return SYNC_MS if text == "sync" else NEVER_MS

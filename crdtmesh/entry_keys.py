@@ -4,7 +4,7 @@ import base64
 from typing import Final
 
 MESH_SYSTEM: Final = "_mesh"
-"""The system in which the mesh keeps what it knows of itself; clients may read it."""
+"""The system in which the mesh keeps its data about itself; clients may read it."""
 
 INSTANCE_SEPARATOR: Final = "\x1f"
 """Between template and name in the key of an instance's state. No name has it, since names are printable."""

@@ -1,11 +1,11 @@
-"""The errors of a node. Each package's own errors stay in that package; this is what its users see first.
+"""The errors of a node. Each package's own errors stay in that package; users of a node see these first.
 
     MeshError
     ├── ConfigError            a setting is unknown, malformed or contradicts another; nothing was started
     └── StartError             the node can't start: a port is taken, a data directory refused
 
-Errors of calls carry `outcome`, which is "not_applied" or "unknown"; they live with what raises them, in the `errors`
-modules of `runtime`, `replication`, `persistence`, `links`, `crdts` and `sdk`.
+Errors of calls carry `outcome`, which is "not_applied" or "unknown"; they live with the code that raises them, in the
+`errors` modules of `runtime`, `replication`, `persistence`, `links`, `crdts` and `sdk`.
 """
 
 

@@ -1,6 +1,6 @@
 """Values as JSON: of the mesh in the form of `crdts.json_form`, and payloads, which may be protobuf messages.
 
-What makes them is loaded when there is a value to show.
+The modules that make the JSON are loaded when there is a value to show.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Consistency levels as people write them, for every layer; `crdtmesh.replication.levels` says what they mean."""
+"""Consistency levels as people write them, for every layer; `crdtmesh.replication.levels` defines their meaning."""
 
 import enum
 import re
@@ -18,7 +18,7 @@ NODE_METADATA: Final = "crdtmesh.node"
 """The name of the node whose host is to run the call, where several may."""
 
 OPERATION_METADATA: Final = "crdtmesh.operation"
-"""The key of a call's metadata with its operation id: what was done under it is not done again."""
+"""The key of a call's metadata with its operation id: an operation done under that id is not done again."""
 
 # A level counts nodes of one cluster; memberlist clusters are run up to a few thousand.
 LEVEL_COUNT_MAX: Final = 9999

@@ -1,7 +1,7 @@
 """Certificates and keys in PEM as people save them.
 
 Mail programs quote, indent and wrap them, editors put a byte-order mark in front, `cat` joins two files within a line,
-and a secret of a build system has everything on one line. OpenSSL passes over what it does not recognise without a
+and a secret of a build system has everything on one line. OpenSSL passes over text that it does not recognise without a
 word, such as the second authority of a file. So the blocks are found here, and handed on as OpenSSL writes them.
 """
 

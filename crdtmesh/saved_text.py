@@ -34,7 +34,7 @@ class UnreadableText(ValueError):
 def saved_value(text: str) -> str:
     """The value of a variable as it was meant.
 
-    A shell takes quotes, blanks and what stands behind them as a comment away. `docker run --env-file` and `envFrom` of
+    A shell takes quotes, blanks and a comment behind them away. `docker run --env-file` and `envFrom` of
     Kubernetes pass them on, and the carriage return of a file that was saved on Windows: a path would then be that of
     another file.
     """

@@ -1,7 +1,7 @@
 """Admission control of the member table: which nodes may enter, and which incarnations are believed.
 
-There is no authentication by node on this wire: whoever can send a valid packet may claim anything. These checks
-bound what such a claim can do: bad versions would break real agents, a flood of names would fill memory, an
+There is no authentication by node on this wire: any sender of a valid packet may claim anything. These checks
+bound the harm of such a claim: bad versions would break real agents, a flood of names would fill memory, an
 incarnation far ahead would take its owner's means to refute.
 """
 

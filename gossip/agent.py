@@ -282,7 +282,7 @@ class Agent:
         driver.flush()
 
     def set_state(self, state: Callable[[], bytes]) -> None:
-        """Gives what goes along with this node's table in each exchange; peers get it as a `UserState` event.
+        """Sets the state that goes along with this node's table in each exchange; peers get it as a `UserState` event.
 
         Args:
             state: called for each exchange; must be quick. Its bytes come out as they are.

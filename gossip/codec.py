@@ -45,7 +45,7 @@ SEQUENCE_MAX = 2**32 - 1
 
 CONTAINER_LENGTH_MAX = 64
 """Our messages have at most 7 fields and no arrays longer than the 6 version numbers; more room is for fields that
-later versions add. It also bounds what msgpack allocates ahead for arrays nested in arrays."""
+later versions add. It also bounds the memory that msgpack allocates ahead for arrays nested in arrays."""
 
 PACKET_SIZE_BYTES_MAX = 65_536
 """No datagram is larger; strings inside one can't be longer either."""
@@ -160,7 +160,7 @@ class _Field(NamedTuple):
     Attributes:
         key: on the wire.
         read: gives its value.
-        write: what stands for a value on the wire.
+        write: gives the wire form of a value.
         is_optional: whether an empty one is left out.
     """
 

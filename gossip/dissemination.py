@@ -106,7 +106,7 @@ class Synchronizer:
     def on_reconnect(self) -> None:
         """Tries one failed member.
 
-        With many alive members each one tries more rarely, so the failed are tried at one rate whatever the size.
+        With many alive members each one tries more rarely, so the failed are tried at one rate at any cluster size.
         """
         kernel = self._kernel
         expired_ns = kernel.now_ns - to_ns(kernel.config.reconnect_timeout_s)

@@ -21,8 +21,8 @@ OUTBOUND_MAX = 128
 """Streams that we opened and that still run: joins of a long list, one probe, one exchange."""
 
 INBOUND_SIZE_BYTES_MAX = 32 * 1024 * 1024
-"""What all inbound streams together may have sent us before they are complete: a dozen tables of 10,000 members at
-once."""
+"""The bytes that all inbound streams together may have sent us before they are complete: a dozen tables of 10,000
+members at once."""
 
 
 class Purpose(enum.Enum):

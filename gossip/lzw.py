@@ -83,7 +83,7 @@ def compress(data: bytes) -> bytes:
 
 
 def decompress(data: bytes, *, size_bytes_max: int) -> bytes:
-    """Decodes what `compress` writes, up to its end code.
+    """Decodes the output of `compress`, up to its end code.
 
     A leading clear code may be there or not: old encoders left it out. Bytes behind the end code are ignored.
 

@@ -1,7 +1,7 @@
 """The member table: entries, the random probe order, random choices, forgetting.
 
-Entries are immutable values, so a member that was handed out never changes under its reader. Who may change an entry is
-decided in `swim`.
+Entries are immutable values, so a member that was handed out never changes under its reader. `swim` decides which
+claims may change an entry.
 """
 
 from collections.abc import Callable, Iterator
@@ -73,7 +73,7 @@ class Member:
 
     @cached_property
     def packed_entry(self) -> bytes:
-        """The bytes of that entry. Kept: each exchange writes them, and compares them with what the peer wrote."""
+        """The bytes of that entry. Kept: each exchange writes them, and compares them with the peer's bytes."""
         return pack_node_state(self.entry)
 
 

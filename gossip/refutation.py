@@ -95,8 +95,9 @@ class Refuter:
     def _on_name_conflict(self, other: Endpoint) -> None:
         """Our name at another address: a former run of ours, or another node.
 
-        Whom the members probe holds the name, and is told of the other by them. For who comes second, a former run
-        will be declared dead soon, and then whoever knows so has to hear of us: so we go on exchanging tables.
+        The node that the members probe holds the name, and is told of the other by them. If we come second, a former
+        run will be declared dead soon, and then a member that knows so has to hear of us: so we go on exchanging
+        tables.
         """
         kernel = self._kernel
         home = kernel.local.endpoint

@@ -6,13 +6,13 @@ Nodes tell each other claims about members; how a claim changes the table of mem
 table of transitions, and claims about a node itself in `refutation`.
 
 A claim that changes the table is sent on, a limited number of times, in the free room of probe packets and in packets
-of its own (`broadcasts`). Whole tables are exchanged on joining and now and then (`exchange`), which repairs what
-gossip missed. Doubt comes from probing (`probing`): a member that does not answer, and that no other member can reach
-either, becomes suspect. It is dead when a time that depends on the number of accusers has passed (`suspicion`).
+of its own (`broadcasts`). Whole tables are exchanged on joining and now and then (`exchange`), which repairs the gaps
+that gossip left. Doubt comes from probing (`probing`): a member that does not answer, and that no other member can
+reach either, becomes suspect. It is dead when a time that depends on the number of accusers has passed (`suspicion`).
 
-A restarted node starts at incarnation 1 and learns from the first table exchange what the others still believe about
-it; it refutes that and is back. On another port it has to wait until the others have declared the old address dead:
-the established holder of a name keeps it.
+A restarted node starts at incarnation 1 and learns from the first table exchange the others' old claims about it; it
+refutes these and is back. On another port it has to wait until the others have declared the old address dead: the
+established holder of a name keeps it.
 
 Driven from `agent` over real sockets and from simulations under virtual time: the same class, byte for byte.
 
@@ -269,11 +269,11 @@ class Swim:
         self._refuter.begin_again()
 
     def set_state(self, state: Callable[[], bytes]) -> None:
-        """Gives what goes along with this node's table in each exchange; peers get it as a `UserState`."""
+        """Sets the state that goes along with this node's table in each exchange; peers get it as a `UserState`."""
         self._kernel.user_state = state
 
     def set_ack_payload(self, payload: Callable[[], bytes]) -> None:
-        """Gives what goes along with each answer to a ping; who pinged gets it in `ProbeFinished`."""
+        """Sets the payload that goes along with each answer to a ping; the pinging node gets it in `ProbeFinished`."""
         self._kernel.ack_payload = payload
 
     def give_up(self, name: str) -> None:

@@ -1,4 +1,4 @@
-"""`crdtmesh calls`: what waits, comes again or was given up."""
+"""`crdtmesh calls`: the calls that wait, come again or were given up."""
 
 from __future__ import annotations
 

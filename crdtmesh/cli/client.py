@@ -152,7 +152,7 @@ def seconds(option: str, text: str) -> float:
     """The length of time that an option names.
 
     Raises:
-        ConfigError: says what is expected.
+        ConfigError: names the expected form.
     """
     try:
         return duration_ms(text) / 1000
@@ -164,7 +164,7 @@ def ttl_s(text: str | None) -> float | None:
     """Seconds of `--ttl`; None without it, 0 for never.
 
     Raises:
-        ConfigError: says what is expected.
+        ConfigError: names the expected form.
     """
     return None if text is None else 0 if text == "never" else seconds("--ttl", text)
 

@@ -1,4 +1,4 @@
-"""`crdtmesh job`: what became of a job."""
+"""`crdtmesh job`: the state and the outcome of a job."""
 
 from __future__ import annotations
 

@@ -110,7 +110,7 @@ async def _start_guard(token: int) -> asyncio.StreamWriter:
 
 
 def _started(others: Collection[int]) -> list[int]:
-    """The command, and what it has left to this process."""
+    """The command, and the processes that it has left to this process."""
     return [pid for pid in children(os.getpid()) if pid not in others]
 
 

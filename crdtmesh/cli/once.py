@@ -3,8 +3,8 @@
 The claim is an agreed value, and its write is acknowledged before the command begins. So a machine that dies over the
 command leaves a claim behind, and nobody runs it again by mistake. Its exit code is written into the same value.
 
-Who is killed just before the command begins leaves a claim, too. One that expires until then, as a lock does, would not
-help: it takes a second write to make it last, and a kill behind that one leaves the same.
+A process that is killed just before the command begins leaves a claim, too. A claim that expires until then, as a lock
+does, would not help: it takes a second write to make it last, and a kill behind that one leaves the same.
 """
 
 from __future__ import annotations
@@ -124,7 +124,7 @@ class _Claims:
         raise AssertionError("the last try returns or raises")
 
     async def give_back(self, claim: PlainValue, before: PlainValue) -> None:
-        """Puts back what a claim took the place of, if it was written and the mesh can be reached."""
+        """Puts back the value that a claim replaced, if the claim was written and the mesh can be reached."""
         from crdtmesh.sdk.errors import CallError
 
         with contextlib.suppress(CallError, TimeoutError):

@@ -1,9 +1,9 @@
-"""What a command has started: its children, and theirs, as /proc has them.
+"""The processes that a command has started: its children, and theirs, as /proc has them.
 
 Run as a program it is the guard of `crdtmesh lock`: it ends the command when the lock's own process was killed, which
 can't do it any more, while the lock is another one's soon. The first line of its input is a variable that the command
-has in its environment, and so has what it started, such as `CRDTMESH_LOCK_TOKEN=7`. Text behind it says that all has
-ended in order; an input that is closed without any, that the lock was killed.
+has in its environment, and so have the processes that it started, such as `CRDTMESH_LOCK_TOKEN=7`. Text behind it says
+that all has ended in order; an input that is closed without any, that the lock was killed.
 """
 
 from __future__ import annotations

@@ -305,7 +305,7 @@ def check_level(option: str, text: str | None) -> None:
     """Refuses a text that names no level, before anything is sent.
 
     Raises:
-        ConfigError: says what is expected.
+        ConfigError: names the expected form.
     """
     from crdtmesh.levels import LevelInvalid
     from crdtmesh.replication.levels import parse_level

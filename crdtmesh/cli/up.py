@@ -28,8 +28,9 @@ if TYPE_CHECKING:
     from crdtmesh.node.node import Node
 
 # New objects between two looks of the collector at the youngest ones, then how many of these looks there are between
-# two at those that outlived one, and likewise for all objects. The node answers nobody meanwhile: who builds a long
-# entry has 10,000 looked at in 5 ms and 50,000 in 40 ms. All objects are looked at when there are 100 million more.
+# two at those that outlived one, and likewise for all objects. The node answers nobody meanwhile: while a long entry is
+# built, 10,000 objects are looked at in 5 ms and 50,000 in 40 ms. All objects are looked at when there are 100 million
+# more.
 GC_THRESHOLDS: Final = (10_000, 5, 2_000)
 
 # A commit needs the interpreter three times, for some 20 µs each; by default it waits up to 5 ms every time.
@@ -37,7 +38,7 @@ SWITCH_INTERVAL_S: Final = 0.0001
 
 _STOPS: Final = (signal.SIGINT, signal.SIGTERM)
 
-# What runs a node for somebody, such as `uv run`, passes Ctrl-C on, and the terminal has sent it already.
+# A program that runs a node for somebody, such as `uv run`, passes Ctrl-C on, and the terminal has sent it already.
 _SAME_PRESS_S: Final = 0.5
 
 

@@ -1,1 +1,1 @@
-"""The demo: a scripted run of a trial cluster under load, then a comparison of what all nodes hold."""
+"""The demo: a scripted run of a trial cluster under load, then a comparison of all nodes' states."""

@@ -46,7 +46,7 @@ def _is_free(port: int) -> bool:
 
 
 class Process(Protocol):
-    """What is needed of `asyncio.subprocess.Process`."""
+    """The part of `asyncio.subprocess.Process` that a local node needs."""
 
     @property
     def pid(self) -> int:
@@ -58,7 +58,7 @@ class Process(Protocol):
 
     @property
     def stdout(self) -> asyncio.StreamReader | None:
-        """What it prints."""
+        """Its standard output."""
 
     async def wait(self) -> int:
         """Its exit code, once it has ended."""
@@ -102,7 +102,7 @@ class LocalNode:
         self._environment = {key: value for key, value in os.environ.items() if not key.startswith("CRDTMESH_")}
         self._environment.update(environment or {})
         self._process: Process | None = None
-        # Who ends has the ports and the data until it has ended, and the next start waits for that.
+        # A process that is ending has the ports and the data until it has ended, and the next start waits for that.
         self._changing = asyncio.Lock()
         # For those that start another program than `crdtmesh up`: it, and the descriptors that it gets.
         self._program: tuple[str, ...] = ("crdtmesh.cli", "up")

@@ -24,10 +24,10 @@ POLL_S: Final = 0.05
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Verdict:
-    """How it ended.
+    """How the demo ended.
 
     Attributes:
-        lost: what the final state owes to the clients, one line each.
+        lost: the promises to clients that the final state breaks, one line each.
         convergence_s: from the last call until all nodes held equal bytes.
     """
 
@@ -52,12 +52,12 @@ class Verdict:
 
 
 async def run(folder: Path, *, seconds: float, seed: int, say: Callable[[str], None], is_watched: bool) -> Verdict:
-    """Starts, disturbs, compares, and stops all nodes whatever happens.
+    """Starts, disturbs, compares, and stops all nodes in any case.
 
     Args:
         folder: data and logs go there.
         seconds: how long the clients call.
-        seed: of what they do.
+        seed: of the clients' random calls.
         say: takes a line for each event.
         is_watched: whether to say once a second how the nodes do.
 

@@ -1,4 +1,4 @@
 """A node beside a process of yours: found or started at the first use, shared by all workers, ended after the last.
 
-`mesh` is what users hold, `attachment` finds or starts the node, and `node_process` is the child that runs it.
+`mesh` has the users' handle, `attachment` finds or starts the node, and `node_process` is the child that runs it.
 """

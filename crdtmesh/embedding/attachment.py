@@ -1,6 +1,6 @@
 """Finds the node of a data directory, or starts it, and keeps it there for as long as this process uses it.
 
-All workers of a machine that name one data directory share its node. Who comes first takes the lock of the start and
+All workers of a machine that name one data directory share its node. The first worker takes the lock of the start and
 hands it to the child process; the others wait for it, and find the node ready then. When the node dies, each of its
 users notices by the end of its connection, and the first of them starts the next one on the same data.
 """
@@ -37,7 +37,7 @@ _LOOK_S: Final = 0.5
 _RETRY_S: Final = 1.0
 _LOG_TAIL_CHARS: Final = 2_000
 
-# What a node resolves or draws by itself: no reason to call its settings others.
+# Settings that a node resolves or draws by itself: a difference in these is no mismatch.
 _OWN: Final = frozenset({"gossip_port", "link_port", "grpc_port", "http_port", "join_port", "log_level"})
 
 

@@ -118,7 +118,7 @@ class Embedded:
         return self.__enter__()
 
     def close(self) -> None:
-        """Ends what `open` began."""
+        """Ends the use of the node that `open` began."""
         self.__exit__(None, None, None)
 
     @staticmethod

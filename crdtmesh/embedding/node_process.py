@@ -1,7 +1,7 @@
 """The child process that runs an embedded node: it ends ten seconds after its last user.
 
 Started by `attachment` with the settings as JSON on standard input, and with the lock of the start as an open file. It
-holds that lock until the node is ready, whatever becomes of the process that started it, so no second node is started
+holds that lock until the node is ready, even if the process that started it ends, so no second node is started
 meanwhile.
 """
 

@@ -1,4 +1,4 @@
-"""Names of callers, for people who ask who changed an entry: kept beside the calls, since few callers have one."""
+"""Names of callers, to tell people which caller changed an entry: kept beside the calls, since few callers have one."""
 
 from __future__ import annotations
 

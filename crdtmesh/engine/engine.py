@@ -195,7 +195,7 @@ class Engine:
         self.woken().host_answered(host, self._sinks.times.noted(answers, failures), failures)
 
     async def take_long(self, host: HostId, answer: tuple[int, str, bytes, Operations]) -> None:
-        """Takes a host's answer, once what it does to a state was worked out in a thread if that takes long."""
+        """Takes a host's answer, once its change to a state was worked out in a thread if that takes long."""
         if (update := self.runtime.long_update(answer)) is not None:
             await self.questions.work_out(update)
         self.host_answered(host, (answer,), ())
@@ -403,7 +403,7 @@ class Engine:
             self.replica.refused(output.peer, now_ns=self._clock_ns())
 
     def _replica_events(self) -> None:
-        """Tells what the replica has done, before anything else is asked of the runtime.
+        """Tells the runtime of the replica's events, before anything else is asked of the runtime.
 
         A peer's message brings a value of an agreed entry that was written under a higher ballot. A client's write
         comes in the same loop turn. Were the runtime not told first, it would write over that value by its own

@@ -1,4 +1,4 @@
-"""Questions of tasks to the replica, each awaited: which state have voters and peers, and what changes it there."""
+"""Questions of tasks to the replica, each awaited: the state at voters and peers, and changes to it there."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _WORKED_OUT_MAX: Final = 4
 
 
 class Questions:
-    """What tasks ask the replica of an engine, and wait for; see `Engine.questions`.
+    """The questions that tasks ask the replica of an engine, and wait for; see `Engine.questions`.
 
     Args:
         replica: is asked.

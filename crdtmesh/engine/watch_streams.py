@@ -66,7 +66,7 @@ class WatchStream:
     def skip(self, version: int) -> None:
         """The reader has just made this version of its only entry, of which it was told before, and knows it.
 
-        What it is told next of a Yjs document brings that change once more.
+        The reader's next event of a Yjs document brings that change once more.
         """
         self._watch.own.add(version)
 

@@ -1,7 +1,7 @@
 """The authority of a cluster: a P-256 key that signs the certificates of its nodes and clients.
 
-Decides what a certificate holds. Imports `cryptography`, which takes a tenth of a second, so it is imported where a
-command or a node needs it. Existing authorities may sign instead, if their certificates carry the same names.
+Decides the contents of a certificate. Imports `cryptography`, which takes a tenth of a second, so it is imported where
+a command or a node needs it. Existing authorities may sign instead, if their certificates carry the same names.
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ class Authority:
             .serial_number(x509.random_serial_number())
             .not_valid_before(now - _BACKDATED)
             .not_valid_after(now + dt.timedelta(days=days))
-            # No authorities below it: whoever gets a node's key can't make more nodes.
+            # No authorities below it: the holder of a node's key can't make more nodes.
             .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
             .add_extension(_usage(is_authority=True), critical=True)
             .add_extension(x509.SubjectKeyIdentifier.from_public_key(private.public_key()), critical=False)

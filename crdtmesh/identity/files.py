@@ -135,7 +135,7 @@ def locked(path: Path) -> Iterator[None]:
     """Keeps other processes from changing a file while the block reads it and replaces it.
 
     Example: of two commands at once, one revokes a token and the other issues one. Without the lock the second one
-    writes back what the first has removed.
+    writes back the token that the first has removed.
 
     Raises:
         IdentityError: its folder can't be written.

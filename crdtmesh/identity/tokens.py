@@ -32,7 +32,7 @@ class TokenEntry:
 
     Attributes:
         name: of its holder.
-        role: what the holder may do.
+        role: decides the holder's rights.
         hash: SHA-256 of the token's text, in hexadecimal.
         expires_s: when it ends, in seconds since 1970.
     """

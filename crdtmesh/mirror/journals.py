@@ -1,7 +1,7 @@
-"""Journals of a mirror: what actors did, and which calls wait, in tables beside those of the states.
+"""Journals of a mirror: the events of actors and the calls that wait, in tables beside those of the states.
 
-An event comes to a history by a change of its actor's state. So each change that the mirror sees has it ask for what is
-behind the last event that it has. Calls have no such sign; the node lists them all, and is asked now and then.
+An event comes to a history by a change of its actor's state. So each change that the mirror sees has it ask for the
+events behind the last one that it has. Calls have no such sign; the node lists them all, and is asked now and then.
 """
 
 from __future__ import annotations

@@ -22,7 +22,7 @@ from crdtmesh.sdk.client.watch import WatchEvent
 from crdtmesh.sdk.errors import LimitReached
 
 COMMIT_INTERVAL_S: Final = 0.1
-"""What others read of the mirror is so old at most, and thousands of changes a second share ten commits."""
+"""The rows that others read of the mirror are so old at most, and thousands of changes a second share ten commits."""
 
 LOOK_INTERVAL_S: Final = 5.0
 """So often new letters behind a split prefix, and actors that are new, are looked for."""
@@ -67,7 +67,7 @@ class Mirror:
         self._prefix = prefix
         self.tables = tables
         self._decoded = decoded
-        # What each part has shown, and whether it stands in the table of a named actor.
+        # The entries that each part has shown, and whether each stands in the table of a named actor.
         self._shown: dict[_Part, dict[Entry, bool]] = {}
         self._awaited: set[_Part] = set()
         self._actors: set[str] = set()
@@ -147,7 +147,7 @@ class Mirror:
     def _begin(self, part: _Part, shown: dict[Entry, bool], *, is_all: bool = False) -> None:
         """Watches one more part, of which some entries may be in the tables already.
 
-        One that has all of what was too much for a watch is split without another try.
+        A part that has all the entries that were too many for a watch is split without another try.
         """
         self._shown[part] = shown
         self._awaited.add(part)
@@ -181,7 +181,7 @@ class Mirror:
             self.whole.set()
 
     async def _split(self, part: _Part) -> None:
-        """Watches what begins with a prefix by the letters behind it, and looks for new letters from then on."""
+        """Watches the keys with a prefix by the letters behind it, and looks for new letters from then on."""
         prefix, shown = part[0], self._shown.pop(part)
         begun: set[_Part] = set()
         while True:

@@ -1,7 +1,8 @@
 """Tables of a mirror: a row for each entry, in the table of its template, of its actor, or of all other entries.
 
 The fields of a state are columns, and come as they appear: states of several shapes lie in one table, and a row lacks
-what its state lacks. Lists and objects are JSON, for SQLite's `->>` and `json_each`. What is no object is the `value`.
+the fields that its state lacks. Lists and objects are JSON, for SQLite's `->>` and `json_each`. A state that is no
+object is the `value`.
 """
 
 from __future__ import annotations
@@ -19,10 +20,10 @@ APPLICATION_ID: Final = 0x6D657368
 """Marks a file as a mirror, so that none is made of another program's database."""
 
 ENTRIES: Final = "entries"
-"""The table of what belongs to no actor: `name`, `type` and the state."""
+"""The table of the entries that belong to no actor: `name`, `type` and the state."""
 
 EVENTS: Final = "events"
-"""The table of what actors with a history did."""
+"""The table of the events of actors with a history."""
 
 CALLS: Final = "calls"
 """The table of calls that wait, come again or were given up."""
@@ -92,7 +93,7 @@ class Tables:
         return [ENTRIES, *self.journals, *(table.name for table in self._tables.values())]
 
     def put(self, entry: Entry, value: Any, *, is_actor: bool = False) -> None:
-        """Adds an entry, or what it reads as now; that of a named actor has a table of its own."""
+        """Adds an entry, or updates its value; the entry of a named actor has a table of its own."""
         table, key = self._place(entry, is_actor)
         table.put(key, _fields(value))
 
@@ -117,7 +118,7 @@ class Tables:
         self._database.execute(f"DELETE FROM {EVENTS} WHERE template = ? AND name = ?", (template, name))  # noqa: S608
 
     def commit(self) -> None:
-        """Shows others what was changed since the last time."""
+        """Shows others the changes since the last commit."""
         self._database.execute("COMMIT")
         self._database.execute("BEGIN")
 
@@ -205,7 +206,7 @@ def _quoted(name: str) -> str:
 
 
 def _fields(value: Any) -> Mapping[str, Any]:
-    """What becomes columns; of a message its fields as the `.proto` names them, numbers as numbers."""
+    """The fields that become columns; of a message its fields as the `.proto` names them, numbers as numbers."""
     if not hasattr(value, "SerializeToString"):
         return value if isinstance(value, Mapping) else {"value": value}
     told = payload_json(value, value.DESCRIPTOR.file.pool)

@@ -113,7 +113,7 @@ class Node:
     # --- life
 
     async def start(self) -> None:
-        """Starts everything; on failure closes what was opened.
+        """Starts everything; on failure closes the parts that were opened.
 
         Raises:
             MeshError: a port is taken, the data directory is refused, or the address needs an identity.

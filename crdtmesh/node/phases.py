@@ -1,4 +1,4 @@
-"""The phase of a node's life, and the table of what leads from one to the next."""
+"""The phase of a node's life, and the table of the steps that lead from one phase to the next."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Phase(Enum):
         return self in {Phase.READ_ONLY, Phase.READ_ONLY_DRAINING}
 
 
-# What happens, and the phase after it. In a phase that is not named it changes nothing.
+# A step, as the next phase for each phase. In a phase that is not named the step changes nothing.
 Step = Mapping[Phase, Phase]
 
 ANNOUNCED: Final[Step] = {Phase.STARTING: Phase.OPEN}

@@ -91,7 +91,7 @@ def peer_views(replica: Replica, manager: LinkManager, membership: Membership) -
 
 
 def reached(engine: Engine, node: str) -> set[str]:
-    """The voters that can confirm writes to this node, itself included: those with a link, whatever gossip says."""
+    """The voters that can confirm writes to this node, itself included: those with a link, regardless of gossip."""
     return {name for name in engine.replica.voter_list().voters if name == node or engine.runtime.reaches(name)}
 
 

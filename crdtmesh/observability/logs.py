@@ -137,7 +137,7 @@ def configure(level: str, *, as_json: bool = False, stream: TextIO | None = None
         stream: where to write.
 
     Returns:
-        A function that writes what is queued and stops the thread; call it last.
+        A function that writes the queued records and stops the thread; call it last.
     """
     _formats["current"] = "json" if as_json else "text"
     target = logging.StreamHandler(stream or sys.stderr)

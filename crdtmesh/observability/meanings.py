@@ -1,6 +1,6 @@
-"""What each warning of the log means, and what to do about it: for `crdtmesh warnings` and the manual.
+"""The meaning of each warning of the log, and its remedy: for `crdtmesh warnings` and the manual.
 
-A test compares these with what the code logs at the levels `warning`, `error` and `critical`.
+A test compares these with the events that the code logs at the levels `warning`, `error` and `critical`.
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ class Meaning(NamedTuple):
     Attributes:
         group: its heading in the manual.
         events: their names.
-        means: what has happened.
-        do: what to do about it.
+        means: the condition that they report.
+        do: the remedy.
     """
 
     group: str

@@ -1,4 +1,4 @@
-"""Memory limits of the system: what the control groups of this process, or the machine, allow it.
+"""Memory limits of the system: the memory that the control groups of this process, or the machine, allow it.
 
 A systemd unit with `MemoryMax=512M` and a container are control groups. A limit binds all groups below it, so the least
 one on the way up counts. Both versions are read: 2 (`memory.max`, `memory.high`) and 1 (`memory.limit_in_bytes`).

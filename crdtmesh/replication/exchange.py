@@ -1,8 +1,8 @@
-"""Exchange of events with peers: applies what they send, and sends them what they lack.
+"""Exchange of events with peers: applies the events that they send, and sends them those that they lack.
 
-`anti_entropy` decides what to ask and to answer, `state.stability` what the index may forget. Here they are driven, by
-time (`on_chore`) and by messages (`Receiver`). A peer that lacks events which the index has forgotten is left to
-`transfer`.
+`anti_entropy` decides the questions and answers, `state.stability` which events the index may forget. Here both are
+driven, by time (`on_chore`) and by messages (`Receiver`). A peer that lacks events which the index has forgotten is
+left to `transfer`.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -129,7 +129,7 @@ class Exchange:
                     run = describe_run(shard, event.first, event.last)
                     detail = f"event {run} came from {source} with another content than before"
                     self._kernel.alarm("event_forged", detail)
-        for shard, event in fresh:  # what a limit refuses is refused before it is in the log, or passed on
+        for shard, event in fresh:  # a limit refuses an event before it is in the log, or passed on
             for part in event.parts:
                 shard.entries.make(part.name, part.data_type)
         if self._outlet.relay.is_on:
@@ -210,9 +210,9 @@ class Exchange:
         self._repairer.overfull.clear()
 
     def _is_spared(self, shard: Shard | None) -> bool:
-        """Whether a shard is left out of a comparison: a long message that is being read may bring what it lacks.
+        """Whether a shard is left out of a comparison: a long message that is being read may bring its missing events.
 
-        Where one follows the other without a pause, it is compared now and then: what was lost has to be repaired.
+        Where such messages follow without a pause, the shard is compared now and then: lost events have to be repaired.
         """
         if shard is None:
             return False

@@ -1,4 +1,4 @@
-"""Forms of message bodies: the fields of a message stand once, for those who write it and for those who read it."""
+"""Forms of message bodies: the fields of a message stand once, for its writer and for its reader."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ M = TypeVar("M")
 
 
 class Field(NamedTuple):
-    """One value in a body; who reads it raises `CodecError` for one that can't be."""
+    """One value in a body; `read` raises `CodecError` for a value that can't be."""
 
     write: Callable[[Writer, Any], None]
     read: Callable[[Reader], Any]

@@ -5,8 +5,8 @@
 3. The update comes to its turn like any other, and has the `LongUpdate` with it. If entries and dots are as they were
    noted, the event is joined. Otherwise the operations are carried out as if nobody had prepared them.
 
-So an update does the same with and without this, in the same order. What a turn does goes the same way, through its
-snapshot: where that shows an older state than the entry, the operations are carried out on that one.
+So an update does the same with and without this, in the same order. The operations of a turn go the same way, through
+its snapshot: where that shows an older state than the entry, the operations are carried out on that one.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ class LongUpdate(Aside):
     """The event that a long update makes.
 
     Args:
-        update: what is to be done.
+        update: the update to work out.
         parts: the entries, those beside them included, with their operations.
         size_bytes: roughly how much the operations add.
 

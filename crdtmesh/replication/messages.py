@@ -129,9 +129,9 @@ class Repair(NamedTuple):
         clock: the sender's.
         base: those dots of the receiver's announced vector that the sender knows and none of the entries holds. It is
             part of every entry's context, and the receiver must have applied it.
-        entries: states to join, without what the receiver has applied.
+        entries: states to join, without the events that the receiver has applied.
         spans: events of several keys among them: first and last dot.
-        applied: what the sender has applied, in the last chunk of a session whose receiver has more; else None.
+        applied: the sender's applied events, in the last chunk of a session whose receiver has more; else None.
         wants_ack: more follows when this one has arrived.
     """
 
@@ -175,7 +175,7 @@ class NameWriter:
 
 
 class NameReader:
-    """Reads what `NameWriter` wrote."""
+    """Reads the entry names that `NameWriter` wrote."""
 
     __slots__ = ("_reader", "_texts")
 
@@ -244,7 +244,7 @@ def _are_known(ids: bytes, table: ReplicaTable) -> bool:
 
 
 def read_all(items: list[Scalar], table: ReplicaTable, read: Callable[[Reader], T]) -> T:
-    """Reads the items of a body to their end. New replica ids stay in the table, whatever comes of it."""
+    """Reads the items of a body to their end. New replica ids stay in the table, even if the reading fails."""
     reader = Reader(items, table)
     result = read(reader)
     reader.finish()

@@ -8,7 +8,7 @@ SECOND_NS: Final = 1_000_000_000
 # A key is a name that people write: parent, name and a separator of 256 bytes each, with room.
 KEY_BYTES_MAX: Final = 1024
 
-# What is kept beside an entry (`operation_ids`, `expiry`) has its key and a little more as name.
+# A cell beside an entry (`operation_ids`, `expiry`) has the entry's key and a little more as name.
 NAME_BYTES_MAX: Final = KEY_BYTES_MAX + 64
 
 # The name of a system is counted by one byte on the wire.
@@ -47,7 +47,7 @@ ENTRY_BYTES_MAX: Final = 4 * 1024 * 1024
 # gets it whole, in one message, with room for what others write meanwhile.
 DOCUMENT_BYTES_MAX: Final = 64 * 1024 * 1024
 
-# What an editor puts into a document at once. Pictures are below 8 MiB, and the link takes so much of pushes.
+# The most that an editor puts into a document at once. Pictures are below 8 MiB, and the link takes so much of pushes.
 DOCUMENT_UPDATE_BYTES_MAX: Final = 8 * 1024 * 1024 - 64 * 1024
 
 # One event is at most one entry large; its dots are bounded by the operations that a turn may list.
@@ -57,8 +57,8 @@ KEYS_PER_UPDATE_MAX: Final = 64
 # Each of them may have its expiry beside it, and the first the ids of its operations.
 KEYS_PER_EVENT_MAX: Final = 2 * KEYS_PER_UPDATE_MAX + 1
 
-# What turns leave beside a state comes with one entry, its expiry and the ids of its operations. More of it takes
-# further events, which follow at once and are on disk together with the first one.
+# The entries that turns leave beside a state come with one entry, its expiry and the ids of its operations. More of
+# them take further events, which follow at once and are on disk together with the first one.
 BESIDE_PER_EVENT_MAX: Final = KEYS_PER_EVENT_MAX // 2
 
 # Coalesced pushes stop growing here: half of a typical socket buffer, and 300 to 500 small events.
@@ -68,11 +68,11 @@ PUSH_FRAME_BYTES: Final = 32 * 1024
 # it: see `aside`. A frame of many small events stays below.
 LONG_BYTES_MIN: Final = PUSH_FRAME_BYTES + 8 * 1024
 
-# What a peer link takes as one payload.
+# The most bytes that a peer link takes as one payload.
 PAYLOAD_BYTES_MAX: Final = 256 * 1024
 
 # A repair brings entries that belong together in one message, up to this size: one entry at its hard limit, its context
-# and the vector beside it. What is larger would hold up everything else, and comes with its whole shard instead, in
+# and the vector beside it. A larger message would hold up everything else, and comes with its whole shard instead, in
 # chunks that are applied in one step.
 REPAIR_BYTES_MAX: Final = 6 * 1024 * 1024
 
@@ -92,16 +92,16 @@ OUTGOING_BYTES_PER_PEER_MAX: Final = 8 * 1024 * 1024
 STAGED_BYTES_MAX: Final = 1024 * 1024 * 1024
 STAGED_KEPT_NS: Final = 600 * SECOND_NS
 
-# Records of updates that may wait for the disk are written at the latest when they are so large together: what an idle
-# disk takes in some 10 ms.
+# Records of updates that may wait for the disk are written at the latest when they are so large together: the bytes
+# that an idle disk takes in some 10 ms.
 POSTPONED_BYTES_MAX: Final = 1024 * 1024
 
-# What peers push is written with all that comes until so long after the last turn, unless something waits for it: a
-# stream of updates shares commits. A single one that comes after a pause is written at once.
+# Events that peers push are written with all that come until so long after the last turn, unless something waits for
+# them: a stream of updates shares commits. A single one that comes after a pause is written at once.
 PUSHES_GATHERED_MS: Final = 20
 
-# What nodes take for `pushes_gathered_ns`. With an update every 1 to 2 ms a peer spends about half on each of what
-# it spends on one alone, since it is woken less often; and no screen shows more than 60 pictures a second.
+# The value that nodes take for `pushes_gathered_ns`. With an update every 1 to 2 ms a peer spends about half as much on
+# each as on one alone, since it is woken less often; and no screen shows more than 60 pictures a second.
 PUSHES_GATHERED_NS: Final = 10_000_000
 
 # Ten years: beyond that it is no expiry.
@@ -150,7 +150,7 @@ class ReplicationOptions:
         index_runs_max: slots of the index of one shard; above it events are forgotten that some peer may still lack,
             and the peer is then sent all that differs in the shard. 20 bytes each.
         index_age_ns: events older than this are forgotten likewise.
-        trim_interval_ns: how often it is looked up what all members have applied, so that it can be forgotten.
+        trim_interval_ns: how often the events that all members have applied are looked up, to be forgotten.
         trim_runs_min: a smaller index is left as it is.
         audit_interval_ns: so often one shard's entries are compared with those of a peer that has applied the same.
         drift_max_ms: a remote stamp further ahead than this does not advance the local clock.
@@ -164,10 +164,10 @@ class ReplicationOptions:
         durability_rules: (pattern of keys, milliseconds) as in `durability`: how long updates of such an entry may wait
             for the disk; the first that fits. Nodes may have different ones.
         document_bytes_max: an update made here may bring a Yjs document to this size, and no further.
-        keeps_deleted: Yjs documents keep what is deleted in them, when this node writes them anew. All nodes alike.
+        keeps_deleted: Yjs documents keep their deleted content, when this node writes them anew. All nodes alike.
         apart_bytes_min: work on entries, updates and messages of this size comes out as an `Aside`, for a thread. Nodes
             have `LONG_BYTES_MIN`, the simulator also far less. 0: all is done at once.
-        read_only: refuse updates and ignore peers from the start: how a node serves what its failed disk still holds.
+        read_only: refuse updates and ignore peers from the start: how a node serves the data left on its failed disk.
     """
 
     shards: int = SHARDS_DEFAULT

@@ -182,7 +182,7 @@ class Outlet:
             if self.checkpoints.is_running:
                 kernel.due.add(Part.OUTLET)
             else:
-                kernel.due.discard(Part.OUTLET)  # what was logged meanwhile is in the group
+                kernel.due.discard(Part.OUTLET)  # the records logged meanwhile are in the group
         if self.relay.is_on:
             gathered = self.relay.take(kernel.now_ns)
             if gathered is not None:

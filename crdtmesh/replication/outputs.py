@@ -97,7 +97,7 @@ class ReadAt(NamedTuple):
 
 
 TicketEvent: TypeAlias = Committed | CommitFailed | LevelTimeout | ReadAt
-"""What becomes of a ticket."""
+"""The outcome of a ticket."""
 
 
 Intervals = tuple[tuple[int, int], ...]

@@ -1,7 +1,7 @@
 """Replica: the replication core of one node, with all its shards, one hybrid clock and one commit barrier.
 
 It does no I/O: its driver brings time, entropy and the disk. This module has the commands, the five verbs, and the
-tables that tie the parts together. `kernel` is what they share, `receiver` reads the messages of peers, `exchange`
+tables that tie the parts together. `kernel` has their shared state, `receiver` reads the messages of peers, `exchange`
 keeps replicas alike, `outlet` logs events and sends them, `quorum` has the consistency levels. The module is long
 because it has a method for each thing that a driver may ask.
 """
@@ -479,7 +479,7 @@ class Replica:
         self._kernel.is_identity_lost = False
 
     def counters(self) -> dict[str, int]:
-        """Counts since the start, by name; `docs/operating.md` says what they count."""
+        """Counts since the start, by name; `docs/operating.md` explains each counter."""
         return self._transfer.counters() | {
             "index.forced": self._exchange.trimmer.forced,
             "expiry.removed": self._removal.count,
@@ -596,7 +596,7 @@ class Replica:
         return self._systems.types_of(system, key)
 
     def shard_of(self, key: EntryKey) -> int:
-        """The number of the shard that a key lies in, whatever its type."""
+        """The number of the shard that a key lies in, regardless of its type."""
         return shard_number(key.key, self._systems.shards)
 
     def digest(self, system: str) -> bytes:
@@ -645,7 +645,7 @@ class Replica:
 
     @property
     def has_news(self) -> bool:
-        """Whether outputs wait to be taken, whatever the time is: the last steps of a turn may have made some."""
+        """Whether outputs wait to be taken, regardless of the time: the last steps of a turn may have made some."""
         return self._kernel.has_news
 
     def settle(self) -> None:

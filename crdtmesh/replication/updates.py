@@ -75,7 +75,7 @@ class Updates:
         self._outgrown: list[Entry] = []
         self._untouched: list[Entry] = []
         self._untouched_max = UNTOUCHED_MAX
-        # What is kept beside an entry, and goes with it when it has expired.
+        # The entries that are kept beside an entry, and go with it when it has expired.
         self.belongings: Callable[[EntryKey], Sequence[EntryKey]] = lambda _: ()
 
     def apply(self, update: Update, *, ticket: Hashable | None, wall_ms: int) -> UpdateResult:
@@ -186,7 +186,7 @@ class Updates:
         return found
 
     def begin_long(self, update: Update, *, wall_ms: int) -> LongUpdate | None:
-        """What becomes the `worked_out` of a long update, once its `work` was done in a thread.
+        """The `LongUpdate` that becomes the `worked_out` of an update, once its `work` was done in a thread.
 
         Returns:
             None for an update that was done before, would be refused or has to wait.

@@ -1,4 +1,4 @@
-"""Actors of a trial cluster: a note that everybody writes in, and what the load sells, orders and prices."""
+"""Actors of a trial cluster: a note that everybody writes in, and the load's tills, orders and prices."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class Note:
 
     @action
     def edit(self, ctx: Context[Text], before: str, after: str) -> str:
-        """Changes the note as somebody changed what they saw, whatever it reads as by now; gives the note."""
+        """Changes the note as a writer changed the text that they saw, even if it differs by now; gives the note."""
         note = ctx.state
         for edit in rebased(edit_between(before, after), edit_between(before, note.value)):
             note.delete(edit.start, edit.removed)
@@ -40,7 +40,7 @@ class Note:
 
 @system.actor(TILL_OF_ALL, *(f"{TILL}{name}" for name in os.environ.get(PRESENT, "").split() or NAMES), state=GCounter)
 class Till:
-    """Counts what was sold at one node, or at all."""
+    """Counts the pieces sold at one node, or at all."""
 
     @action
     def sell(self, ctx: Context[GCounter]) -> int:

@@ -20,7 +20,7 @@ from crdtmesh.demo.local_node import LocalNode
 from crdtmesh.errors import StartError
 
 NAMES: Final = ("north", "south", "west", "east", "hill", "lake", "mill", "port", "vale")
-"""Of the nodes, as many as there are. Nine show what a mesh is, and fit two cores."""
+"""Of the nodes, as many as there are. Nine show how a mesh works, and fit two cores."""
 
 NODES_MIN: Final = 3
 
@@ -145,7 +145,7 @@ class Cluster:
         await asyncio.gather(*(node.end(kindly=True) for node in self.nodes.values()))
 
     async def start_node(self, name: str) -> None:
-        """Starts one that is down, with what it had on its disk and with its cables as they are.
+        """Starts a node that is down, with the data on its disk and with its cables as they are.
 
         Raises:
             StartError: it did not start.
@@ -153,7 +153,7 @@ class Cluster:
         await self.nodes[name].start_cut(self._table(name))
 
     async def resume(self, name: str) -> None:
-        """Has a node run at its full speed, whatever was done to it.
+        """Has a node run at its full speed, also one that was slowed, paused or killed.
 
         Raises:
             StartError: it was down, and did not start.

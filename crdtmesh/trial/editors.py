@@ -20,7 +20,7 @@ from crdtmesh.edge.documents.connection import READ_BYTES_MAX
 from crdtmesh.edge.documents.door import Y_WEBSOCKET
 
 DOCUMENT: Final = "notes/page"
-"""What the page opens."""
+"""The document that the page opens."""
 
 _AWAY: Final = 1013  # "try again later"
 

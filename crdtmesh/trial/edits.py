@@ -1,4 +1,4 @@
-"""Edits of a text that others change at the same time: what somebody changed, put where it belongs by now. No I/O."""
+"""Edits of a text that others change at the same time: a writer's change, put where it belongs by now. No I/O."""
 
 from __future__ import annotations
 
@@ -31,8 +31,8 @@ def edit_between(before: str, after: str) -> Edit:
 def rebased(edit: Edit, other: Edit) -> list[Edit]:
     """A change as it is to be made behind another one of the same text.
 
-    What the other one inserted stays, also in the midst of what is removed here. Of two insertions at one place the
-    other's stands first.
+    The text that the other change inserted stays, also in the midst of the text that is removed here. Of two insertions
+    at one place the other's stands first.
 
     Returns:
         One or two changes, the one farther behind first, so that the next one's place is still right.

@@ -48,7 +48,7 @@ class Ledger:
         return sum(self.outcomes.values())
 
     def acknowledged(self, counter: str) -> int:
-        """What a counter has at least, if it only grows."""
+        """The least value that a counter has, if it only grows."""
         counted = self._counters.get(counter)
         return 0 if counted is None else counted.acknowledged
 
@@ -78,7 +78,7 @@ class Ledger:
         self._prices[price] = outcome
 
     def lost(self, counters: Mapping[str, int], elements: Iterable[str], price: int | None) -> list[str]:
-        """What the final state owes to the clients, one line each; empty when it keeps every promise.
+        """The promises to clients that the final state breaks, one line each; empty when it keeps them all.
 
         Args:
             counters: final values by name.

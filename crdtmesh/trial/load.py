@@ -1,9 +1,9 @@
-"""Load of a trial cluster: calls at every node, and checks that what was acknowledged is still there.
+"""Load of a trial cluster: calls at every node, and checks that acknowledged updates are still there.
 
 Each node has a till of its own, at which only its own clients sell. So at any time its count, read from that node, is
-at least what was acknowledged before the question: what is less is lost. This also holds in a split, and for a node
-that was killed, as soon as it is back with its disk. What all nodes change together (a till, the orders and a price) is
-checked when they agree again.
+at least the sales acknowledged before the question: any shortfall is lost. This also holds in a split, and for a node
+that was killed, as soon as it is back with its disk. The entries that all nodes change together (a till, the orders and
+a price) are checked when the nodes agree again.
 """
 
 from __future__ import annotations
@@ -33,10 +33,10 @@ class Load:
 
     Args:
         clients: one for each node, by its name.
-        rng: draws what they do.
+        rng: draws their calls.
 
     Attributes:
-        ledger: what they asked for, and how it ended.
+        ledger: their calls, and how each ended.
         calls: by node.
     """
 
@@ -71,7 +71,7 @@ class Load:
         await asyncio.gather(*workers)
 
     async def check(self, name: str) -> None:
-        """Compares what one node has with what its clients were told; one that does not answer is asked later."""
+        """Compares one node's till with its clients' acknowledged sales; a node that does not answer is asked later."""
         till = f"{TILL}{name}"
         promised = self.ledger.acknowledged(till)
         try:
@@ -82,7 +82,7 @@ class Load:
         self._lost[name] = max(0, promised - sold)
 
     async def lost_at(self, name: str) -> list[str]:
-        """What the state of a node owes to all clients, one line each, when nobody calls and all nodes agree.
+        """The promises to clients that a node's state breaks, one line each, when nobody calls and all nodes agree.
 
         Raises:
             CallError: the node did not answer.

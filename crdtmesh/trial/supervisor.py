@@ -1,4 +1,4 @@
-"""The supervisor of a trial cluster: starts it with its clients, serves the page, and does what its buttons say.
+"""The supervisor of a trial cluster: starts it with its clients, serves the page, and acts on the page's buttons.
 
 It asks every node directly, so the page shows both sides of a cut, and stays up whichever node is killed.
 """
@@ -90,7 +90,7 @@ class Supervisor:
             ) from None
 
     async def _prepare(self) -> None:
-        """Writes what there is to play with."""
+        """Writes the first entries to play with."""
         first = next(iter(self.clients.values()))
         with contextlib.suppress(CallError):  # without the text library the note can't be written; the page says so
             # One node begins the text: of two that are begun apart only one shows.
@@ -134,7 +134,7 @@ class Supervisor:
     def _button(self, name: str) -> Callable[[Mapping[str, Any]], Awaitable[object]]:
         async def press(fields: Mapping[str, Any]) -> object:
             self._press(name, fields)
-            await asyncio.sleep(0)  # what can begin at once has begun, and shows
+            await asyncio.sleep(0)  # work that can begin at once has begun, and shows
             self._tell_at_once()
             return self.view()
 
@@ -171,7 +171,7 @@ class Supervisor:
         return name
 
     def _begin(self, work: Awaitable[None]) -> None:
-        """Does what takes longer than a button is held."""
+        """Does work that takes longer than a button is held."""
 
         async def do() -> None:
             with contextlib.suppress(MeshError):  # a node that does not start is shown as down; its log says why

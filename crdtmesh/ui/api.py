@@ -1,7 +1,7 @@
 """JSON over HTTP under `/mesh/v1/`, and the page at `/mesh/ui/`: routes, each with the right that it takes.
 
-`openapi` tells what each path takes and answers. Browsers take `..` in a path for a step up, so `?key=` is there for
-any key. `?node=` says which node is asked, where there are several.
+`openapi` describes the request and answer of each path. Browsers take `..` in a path for a step up, so `?key=` is there
+for any key. `?node=` says which node is asked, where there are several.
 """
 
 from __future__ import annotations
@@ -83,12 +83,12 @@ def tell(status: int, message: str) -> Reply:
 
 
 class MeshApi:
-    """Finds what serves a path.
+    """Finds the routes that serve a path.
 
     Args:
         sources: the nodes that can be asked, by name; the first one is asked unless a request names another.
         feed: makes the stream.
-        trial: what only a trial cluster has, by name: takes the fields of a POST.
+        trial: the handlers that only a trial cluster has, by name: each takes the fields of a POST.
     """
 
     def __init__(
@@ -131,14 +131,14 @@ class MeshApi:
         self._patterns = {path: re.compile(_pattern(path)) for path in self._served}
 
     def routes(self, raw_path: str) -> Mapping[str, Route]:
-        """What serves a path, which still has its escapes, by method; nothing where there is none."""
+        """The routes of a path, which still has its escapes, by method; nothing where there is none."""
         path = raw_path.partition("?")[0]
         if path.startswith("/mesh/ui") or path in ("/", "/mesh", "/mesh/"):
             return {"GET": Route("/mesh/ui/", functools.partial(files.serve, path))}
         return (self._told(path.removeprefix(PREFIX)) or _NOWHERE) if path.startswith(PREFIX) else {}
 
     def _told(self, path: str) -> Mapping[str, Route]:
-        """What serves a path below `/mesh/v1/`."""
+        """The routes of a path below `/mesh/v1/`."""
         for template, pattern in self._patterns.items():
             if match := pattern.fullmatch(path):
                 names = [*map(unquote, match.groups())]
@@ -304,7 +304,7 @@ def _pattern(path: str) -> str:
 
 
 async def _served(serve: Serve, request: Request) -> Reply:
-    """An answer, or what went wrong as JSON."""
+    """An answer, or the error as JSON."""
     try:
         return await serve(request)
     except CallError as error:
@@ -319,7 +319,7 @@ async def _served(serve: Serve, request: Request) -> Reply:
 
 
 async def _told_of(unary: Unary, name: tuple[str, str, str], asked: Awaitable[T]) -> T:
-    """What a node tells of an entry: system, key and type.
+    """A node's answer about an entry: system, key and type.
 
     Raises:
         Unusable: no type is named, and there is no entry under the key. By gRPC that is an invalid request.

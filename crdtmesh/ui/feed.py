@@ -1,13 +1,13 @@
-"""The page's one stream: what moves in the mesh, as server-sent events that go on where they were.
+"""The page's one stream: the changes in the mesh, as server-sent events that go on where they were.
 
     event: node    {"node", "is_reached", "status", "members"}     each node that is asked, about once a second
     event: state   {"node", "kind", "system", "key", "type", "value"}     a snapshot, then changes; see `State.Watch`
 
-Who asks for batches gets what came together as one message, `event: batch` with a list of [name, content]: a browser
-takes a tenth of a millisecond for each message, whatever is in it.
+A reader that asks for batches gets the events that came together as one message, `event: batch` with a list of [name,
+content]: a browser takes a tenth of a millisecond for each message, regardless of its content.
 
-The id of an event holds the watch tokens of all nodes, so a browser that connects again (`Last-Event-ID`) gets what it
-missed, and no snapshot. A reader that is slow gets changes of one key joined; nothing piles up here.
+The id of an event holds the watch tokens of all nodes, so a browser that connects again (`Last-Event-ID`) gets the
+events that it missed, and no snapshot. A reader that is slow gets changes of one key joined; nothing piles up here.
 """
 
 from __future__ import annotations
@@ -90,7 +90,7 @@ class Feed:
         Args:
             systems: whose state is followed.
             last_id: of the last event that it has; empty to begin.
-            in_batches: what came together is one message.
+            in_batches: events that came together are one message.
         """
         tokens = dict(parse_qsl(last_id))
         queue: Queue = asyncio.Queue(WAITING_MAX)

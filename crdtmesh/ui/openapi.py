@@ -1,6 +1,6 @@
-"""OpenAPI document of `/mesh/v1/`: its paths, and one for each action whose host has told what it takes. No I/O.
+"""OpenAPI document of `/mesh/v1/`: its paths, and one for each action whose host has told its schema. No I/O.
 
-The page of a node reads what any program may read here. The role that a request takes is that of the [gRPC
+The page of a node reads the data that any program may read here. The role that a request takes is that of the [gRPC
 method](grpc.md) behind it. A path that one of your own services names is that service's.
 
 Names are escaped as everywhere in URLs; a key with slashes may have them as they are, and `?key=` is there for any
@@ -194,7 +194,7 @@ def _events() -> Schema:
 
 
 def _actions(actor: ActorInfo, schemas: dict[str, Schema]) -> dict[str, Schema]:
-    """A path for each action that has a schema; what it defines joins the others."""
+    """A path for each action that has a schema; the schema's definitions are added to `schemas`."""
     paths = {}
     for action, told in views.actor(actor)["schemas"].items():
         names = [quote(name, safe="") for name in (actor.system, actor.name, action)]

@@ -33,7 +33,7 @@ class OwnPage:
             service.add(self._methods)
 
     def routes(self, raw_path: str) -> Mapping[str, Route]:
-        """What serves a path, by method; nothing where there is none."""
+        """The routes of a path, by method; nothing where there is none."""
         return self._api.routes(raw_path) if raw_path == "/" or raw_path.startswith("/mesh") else {}
 
     @functools.cached_property
@@ -73,7 +73,7 @@ class OwnPage:
 
 
 class _Methods:
-    """What the generated code takes for a gRPC server: keeps the methods by their short names, such as `State.Get`."""
+    """A gRPC server's stand-in for the generated code: keeps the methods by their short names, such as `State.Get`."""
 
     def __init__(self) -> None:
         self.found: dict[str, Callable[[Any, Any], Awaitable[Any]]] = {}
@@ -88,7 +88,7 @@ class _Methods:
 
 
 class _Context:
-    """What a service sees of a call."""
+    """The context of a call, as a service sees it."""
 
     def __init__(self, timeout_s: float | None, metadata: Sequence[tuple[str, str]] = ()) -> None:
         self._timeout_s = timeout_s
@@ -105,11 +105,11 @@ class _Context:
         raise grpc.aio.AioRpcError(code, grpc.aio.Metadata(), grpc.aio.Metadata(*trailing_metadata), details)
 
     def set_trailing_metadata(self, trailing_metadata: Sequence[tuple[str, str]]) -> None:
-        """What says how the call failed, beside an answer."""
+        """Keeps the metadata that says how the call failed, beside an answer."""
         self.trailers = dict(trailing_metadata)
 
     def time_remaining(self) -> float | None:
-        """What the caller has given."""
+        """The timeout that the caller has given."""
         return self._timeout_s
 
     def invocation_metadata(self) -> Sequence[tuple[str, str]]:
@@ -133,7 +133,7 @@ class _Stream(_Context):
         return self
 
     async def __anext__(self) -> Any:
-        """The next one; raises what ended the call."""
+        """The next message; raises the error that ended the call."""
         message = await self._messages.get()
         if isinstance(message, Exception):
             raise message

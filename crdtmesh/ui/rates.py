@@ -1,4 +1,4 @@
-"""Rates of actions: what ran between two looks at a node."""
+"""Rates of actions: the calls that ran between two looks at a node."""
 
 from __future__ import annotations
 

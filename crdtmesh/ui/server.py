@@ -33,7 +33,7 @@ async def serving(api: MeshApi, port: int, *, sockets: Sockets | None = None) ->
     """Serves the page while the block runs; gives its address.
 
     Args:
-        api: what is served. Whoever is on this machine may use all of it, as with a node's own ports.
+        api: the routes to serve. Any user of this machine may use all of it, as with a node's own ports.
         port: on 127.0.0.1; 0 takes a free one.
         sockets: serves WebSockets, and gives None for every other request.
 

@@ -1,4 +1,4 @@
-"""JSON of what a node tells: its status, the members, entries and their changes. No I/O."""
+"""JSON of a node's answers: its status, the members, entries and their changes. No I/O."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def entry(found: StateEntry) -> dict[str, Any]:
 
 
 def explanation(found: Explanation) -> dict[str, Any]:
-    """What a node knows of an entry, and a peer if one was named."""
+    """A node's explanation of an entry, and a peer's if one was named."""
     told = {field.name: getattr(found, field.name) for field in dataclasses.fields(found)}
     told["value"] = plain_json(found.value)
     told["writers"] = [dataclasses.asdict(writer) for writer in found.writers]

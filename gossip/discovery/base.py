@@ -1,7 +1,7 @@
 """The discovery interface: an announcement goes in, candidates come out.
 
-Discovery yields *candidates*: endpoints where a node of the cluster may listen. Whoever answers on a local network
-can forge them, so a candidate gives no trust, only a bounded number of attempts to contact it.
+Discovery yields *candidates*: endpoints where a node of the cluster may listen. Any host that answers on a local
+network can forge them, so a candidate gives no trust, only a bounded number of attempts to contact it.
 """
 
 import abc
@@ -18,7 +18,7 @@ OnCandidate = Callable[[Endpoint], None]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Announcement:
-    """What others may know of this node before they contact it. Nodes of other clusters are ignored."""
+    """The facts that others may know of this node before they contact it. Nodes of other clusters are ignored."""
 
     cluster: str
     node: str

@@ -31,8 +31,8 @@ class Candidates:
     """Endpoints worth contacting until they show up as members.
 
     A candidate that does not answer is tried ever more rarely. When the book is full, a new one replaces one that was
-    tried three times in vain; if there is none, the new one is refused: a flood can't push out what has not been
-    tried yet.
+    tried three times in vain; if there is none, the new one is refused: a flood can't push out a candidate that has not
+    been tried yet.
     """
 
     def __init__(self) -> None:

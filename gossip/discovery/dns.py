@@ -2,9 +2,9 @@
 
 A plain name (`mesh.example`) gives its A and AAAA records with the port that stands beside it; a name that begins with
 an underscore (`_crdtmesh._udp.mesh.example`) is a service: its SRV records give names and ports. Names are looked up
-again and again, since what is behind them moves.
+again and again, since the addresses behind them change.
 
-Whoever can forge answers can only cause a bounded number of contacts: candidates give no trust.
+An attacker who can forge answers can only cause a bounded number of contacts: candidates give no trust.
 """
 
 import asyncio
@@ -33,7 +33,7 @@ INTERVAL_MIN_S = 0.1
 
 
 class DnsDiscovery(Rounds):
-    """Offers what is behind names, again and again; it announces nothing.
+    """Offers the addresses behind names, again and again; it announces nothing.
 
     Args:
         names: plain names with their port, or services; the port beside a service is not used.

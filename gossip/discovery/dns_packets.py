@@ -26,7 +26,7 @@ NO_SUCH_NAME = 3
 """The name does not exist; no other server knows better."""
 
 PACKET_SIZE_BYTES = 1_232
-"""Announced as what we take in one packet: more would be cut into fragments on common paths, and those get lost."""
+"""Announced as the largest packet we take: more would be cut into fragments on common paths, and those get lost."""
 
 RECORDS_MAX = 256
 """Records read from one answer: as many as there may be candidates."""

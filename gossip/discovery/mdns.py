@@ -1,8 +1,8 @@
 """Discovery on the local network by multicast DNS (zeroconf).
 
 The node browses first and registers in the background. A newcomer finds the others within a tenth of a second, while
-they hear of it only after its registration has been probed for a second: so whoever finds makes contact, and nobody
-waits.
+they hear of it only after its registration has been probed for a second: so the node that finds another makes contact,
+and nobody waits.
 
 Packets go out by IPv4 and by IPv6. Interfaces that come, go, or are plugged in again are followed.
 

@@ -41,7 +41,7 @@ _DNS_PORT = 53
 
 @dataclass(frozen=True, slots=True)
 class ResolverConfig:
-    """What `/etc/resolv.conf` says.
+    """The settings in `/etc/resolv.conf`.
 
     Attributes:
         servers: to ask, in this order.
@@ -55,7 +55,7 @@ class ResolverConfig:
 
     @classmethod
     def parse(cls, text: str, *, hostname: str = "") -> "ResolverConfig":
-        """Reads the file's text; what it leaves out has the system's defaults, lines that make no sense are skipped.
+        """Reads the file's text; omitted settings have the system's defaults, lines that make no sense are skipped.
 
         Args:
             hostname: of this machine; its domain is searched when the file names none.

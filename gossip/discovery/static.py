@@ -12,7 +12,7 @@ from gossip.identity import Endpoint
 _LOG = logging.getLogger("gossip.discovery")
 
 RESOLVE_INTERVAL_S = 30.0
-"""Names are looked up again this often, since what is behind them may move."""
+"""Names are looked up again this often, since their addresses may change."""
 
 
 async def resolve(endpoint: Endpoint) -> list[Endpoint]:
@@ -25,7 +25,7 @@ async def resolve(endpoint: Endpoint) -> list[Endpoint]:
 
 
 class Seeds:
-    """A join list, whose names are looked up anew each time: what is behind them may move, or not be there yet.
+    """A join list, whose names are looked up anew each time: their addresses may change, or not be there yet.
 
     Args:
         on_unresolved: told each time of a name without an address, and why. The log has it once, until there is one.

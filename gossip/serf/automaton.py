@@ -25,7 +25,7 @@ _FURTHER_FORMS = {"k": "\u212a", "s": "\u017f", "\u00e5": "\u212b"}
 
 
 class Condition(enum.Enum):
-    """What a place in a text must be."""
+    """A condition that a place in a text must meet."""
 
     TEXT_START = enum.auto()
     TEXT_END = enum.auto()
@@ -115,7 +115,7 @@ class Automaton:
         return len(self._states) - 1
 
     def lead(self, state: int, *following: int) -> None:
-        """Sets what comes next, for a state that is part of a circle."""
+        """Sets the following states, for a state that is part of a circle."""
         self._states[state].following = following
 
     def finds(self, text: str) -> bool:

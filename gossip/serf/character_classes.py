@@ -32,13 +32,13 @@ _CATEGORIES = {unicodedata.category(chr(code)) for code in range(0x3000)} | {"Co
 
 
 def short(letter: str) -> Part | None:
-    r"""What `\d`, `\s`, `\w` stand for, and the others in upper case; None for another letter."""
+    r"""The characters that `\d`, `\s`, `\w` stand for, and the others in upper case; None for another letter."""
     ranges = _SHORT.get(letter.lower())
     return None if ranges is None else Part(_ranges(ranges), is_negated=letter.isupper())
 
 
 def posix(name: str) -> Part:
-    """What stands between `[:` and `:]`.
+    """The characters of the set that is named between `[:` and `:]`.
 
     Raises:
         DecodeError: there is no such set.
@@ -50,7 +50,7 @@ def posix(name: str) -> Part:
 
 
 def category(name: str, *, is_negated: bool) -> Part:
-    r"""What `\p` and a name stand for: a general category of Unicode, such as `L` or `Nd`.
+    r"""The characters that `\p` and a name stand for: a general category of Unicode, such as `L` or `Nd`.
 
     Raises:
         DecodeError: there is no such category; those of scripts, such as `Greek`, are not known here.

@@ -8,11 +8,11 @@ TIME_CLAIM_MAX = 2**62
 
 TIME_JUMP_MAX = 2**32
 """How far ahead of ours a time may be. A split cluster needs 50 days of 1,000 events a second to drift that far apart;
-who forges times needs a thousand million messages to use up the range."""
+a forger of times needs a thousand million messages to use up the range."""
 
 
 class LamportClock:
-    """Counts what was seen; starts at 1.
+    """Counts the messages that were sent or seen; starts at 1.
 
     Source: Lamport, "Time, Clocks, and the Ordering of Events in a Distributed System" (1978).
     """

@@ -14,11 +14,11 @@ class SerfConfig:
     """
 
     event_size_bytes_max: int = 512
-    """What name and payload of an event take together, and what its message takes."""
+    """The limit for name and payload of an event together, and for its message."""
     query_size_bytes_max: int = 1_024
-    """What the message of a query takes."""
+    """The limit for the message of a query."""
     response_size_bytes_max: int = 1_024
-    """What the message of an answer takes."""
+    """The limit for the message of an answer."""
     query_timeout_multiplier: int = 16
     """Gossip intervals per decimal digit of the number of members for which answers are awaited."""
     leave_timeout_s: float = 5.0

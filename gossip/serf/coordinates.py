@@ -2,8 +2,8 @@
 
 Every answer to a direct ping brings the answerer's coordinate, and its round trip moves ours a little, as a spring
 would whose rest length is the round trip. So places come to fit all that was measured. Eight dimensions stand for the
-core of the network, a height for the access link that all paths of a node share, and an adjustment for what fits
-neither.
+core of the network, a height for the access link that all paths of a node share, and an adjustment for the delay that
+fits neither.
 
 Source: Dabek, Cox, Kaashoek, Morris, "Vivaldi" (SIGCOMM 2004); height, adjustment and gravity as Serf has them.
 """

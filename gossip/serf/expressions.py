@@ -105,7 +105,7 @@ class _Reader:
         before.append(_Piece(partial(_build_repetition, piece, least, most), copies))
 
     def _pieces(self) -> list[_Piece]:
-        """What begins here and is no repetition: one piece, or those of a quotation, or none for a change of flags."""
+        """The pieces that begin here and are no repetition: one, those of a quotation, or none for a flag change."""
         character = self._text[self._index]
         if character == "(":
             return self._group()
@@ -155,7 +155,7 @@ class _Reader:
         return [self._characters((part,) if part else _literal(self._escaped_character()).parts)]
 
     def _named_part(self) -> Part | None:
-        r"""What `\d` or `\pL` stand for, if one of them begins here."""
+        r"""The characters that `\d` or `\pL` stand for, if one of them begins here."""
         if found := _CATEGORY.match(self._text, self._index):
             self._index = found.end()
             return character_classes.category(found[2] or found[3], is_negated=found[1] == "P")

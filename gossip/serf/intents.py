@@ -19,7 +19,7 @@ INTENT_LIFE_NS = 300 * 1_000_000_000
 
 
 class Status(enum.IntEnum):
-    """What a member does; the numbers are the wire's."""
+    """The status of a member; the numbers are the wire's."""
 
     ALIVE = 1
     LEAVING = 2

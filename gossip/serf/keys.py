@@ -17,7 +17,7 @@ NAMES: Final = frozenset({*_CHANGES, _LIST})
 
 
 def answer(name: str, payload: bytes, keyring: Keyring | None, *, size_bytes_max: int) -> tuple[bytes, bool]:
-    """Does what a query about keys asks for.
+    """Carries out a query about keys.
 
     Args:
         name: one of `NAMES`.

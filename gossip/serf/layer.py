@@ -4,8 +4,8 @@ Theory of operation
 -------------------
 A Serf cluster is a memberlist cluster whose members send each other a second kind of news in user messages, each
 stamped with one of three logical clocks. *Intents* tell a departure from a failure: a member that leaves says so
-first, and only then is its notice of leaving believed. *User events* reach everybody once: whoever sees one for the
-first time spreads it on. *Queries* do the same, and each member answers straight to the asker. Clocks, events and
+first, and only then is its notice of leaving believed. *User events* reach everybody once: a member that sees one for
+the first time spreads it on. *Queries* do the same, and each member answers straight to the asker. Clocks, events and
 the status of members ride along with the tables of an exchange, so that a newcomer catches up.
 
 A message that is not of this layer passes through to the application.
@@ -127,7 +127,7 @@ class Serf:
         return member if is_shown else self._gone.get(NodeName(name))
 
     def status(self, name: str) -> Status | None:
-        """What Serf's own tools would show of a member; None if it is not known."""
+        """The status that Serf's own tools would show of a member; None if it is not known."""
         return self._standings.status(NodeName(name))
 
     @property
@@ -234,7 +234,7 @@ class Serf:
         self._digest(now_ns)
 
     def set_state(self, state: Callable[[], bytes]) -> None:
-        """Gives what goes along with this node's table, beside the state of the layer; Serf's agents skip it."""
+        """Sets the state that goes along with this node's table, beside the layer's own; Serf's agents skip it."""
         self._extra = state
 
     def broadcast(self, payload: bytes, *, key: str | None = None, now_ns: int) -> Ticket:
@@ -294,7 +294,7 @@ class Serf:
     # --- from the machine below
 
     def _digest(self, now_ns: int) -> None:
-        """Reads what the machine below reports; handling it may make it report more."""
+        """Reads the events of the machine below; handling them may make it report more."""
         while events := self._swim.take_events():
             for event in events:
                 self._on_event(event, now_ns)
@@ -355,7 +355,7 @@ class Serf:
             self._spread(data, now_ns)
 
     def _is_timely(self, message: Intent | EventMessage | QueryMessage) -> bool:
-        """Whether the time of a message is plausible: one far ahead would put out of date what honest members send."""
+        """Whether the time of a message is plausible: one far ahead would outdate the messages of honest members."""
         match message:
             case Intent():
                 clock = self._clock
@@ -454,7 +454,7 @@ class Serf:
         """Moves our clocks past those of a peer; false if they are implausible.
 
         The first member that this node joined says where the cluster stands, be it far ahead; from then on a peer is
-        believed a jump at most. What happened before this node came is none of its business.
+        believed a jump at most. Events from before this node came are none of its business.
         """
         clocks = (self._clock, self._event_clock, self._queries.clock)
         times = (state.time, state.event_time, state.query_time)

@@ -23,7 +23,7 @@ EVENT_TIMES_MAX = 4_096
 """Slots of recent events that one state may show: other implementations keep 512, and operators may raise that."""
 
 STATUSES_MAX = 65_536
-"""Members in one state; several times what a table of ours may hold."""
+"""Members in one state; several times as many as a table of ours may hold."""
 
 _UNPACK_ERRORS = (ValueError, TypeError, OverflowError, RecursionError, msgpack.UnpackException)
 
@@ -101,7 +101,7 @@ class RelayMessage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class State:
-    """What a node adds to its table in an exchange. `extra` is ours: other implementations skip it."""
+    """The state that a node adds to its table in an exchange. `extra` is ours: other implementations skip it."""
 
     time: int
     event_time: int

@@ -166,7 +166,7 @@ class Queries:
         return None
 
     def _conflict_answer(self, name: str) -> bytes | None:
-        """Who has that name, as far as we know; its bearers ask that when there are two, and do not vote."""
+        """The member with that name, as far as we know; its bearers ask when there are two, and do not vote."""
         if name == self._swim.local.name:
             return None
         member = self._swim.member(name)

@@ -1,6 +1,6 @@
-"""The transport interface: what an agent asks of it, and what it reports.
+"""The transport interface: an agent's requests to a transport, and the transport's reports.
 
-A transport has one endpoint for datagrams and streams alike. It knows nothing of what it carries.
+A transport has one endpoint for datagrams and streams alike. It knows nothing of the bytes that it carries.
 """
 
 from typing import Protocol
@@ -10,7 +10,7 @@ from gossip.outputs import StreamId
 
 
 class Receiver(Protocol):
-    """Takes what comes in. None of its methods raises or blocks."""
+    """Takes incoming datagrams and streams. None of its methods raises or blocks."""
 
     def on_datagram(self, data: bytes, source: Endpoint) -> None:
         """A packet came."""
@@ -52,7 +52,7 @@ class Transport(Protocol):
         """Writes to an open stream; nothing happens if it is gone."""
 
     def close_stream(self, stream: StreamId) -> None:
-        """Closes a stream after what was written; an unknown one is no error."""
+        """Closes a stream after the bytes that were written; an unknown one is no error."""
 
     async def close(self) -> None:
         """Closes everything; repeating is harmless."""

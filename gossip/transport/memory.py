@@ -104,7 +104,7 @@ class MemoryTransport:
             asyncio.get_running_loop().call_soon(peer.feed, number, data)
 
     def close_stream(self, stream: StreamId) -> None:
-        """Closes a stream after what was written."""
+        """Closes a stream after the bytes that were written."""
         if stream in self._peers:
             peer, number = self._peers.pop(stream)
             asyncio.get_running_loop().call_soon(peer.end, number)

@@ -64,7 +64,7 @@ class SocketTransport:
             self._tcp.send(stream, data)
 
     def close_stream(self, stream: StreamId) -> None:
-        """Closes a stream after what was written."""
+        """Closes a stream after the bytes that were written."""
         if self._tcp is not None:
             self._tcp.close_stream(stream)
 

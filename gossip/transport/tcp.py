@@ -36,7 +36,7 @@ class TcpStreams:
             connection.write(data)
 
     def close_stream(self, stream: StreamId) -> None:
-        """Closes a stream once what was written has left, or gives up connecting."""
+        """Closes a stream once the written bytes have left, or gives up connecting."""
         dial = self._dials.pop(stream, None)
         if dial is not None:
             dial.cancel()

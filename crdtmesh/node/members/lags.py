@@ -5,7 +5,7 @@
 
 Peers are asked by a query of the gossip layer, which nodes of older releases leave without an answer; their lag is not
 known. Peers are only asked while `status` or the metrics are read. A dead peer may have got all events that were here
-until it was last heard, whatever it had answered long before. So its lag is then the least that it can be:
+until it was last heard, regardless of its answer long before. So its lag is then the least that it can be:
 
     asked at noon          at a peer   north: 10
     last heard at 1 pm     here        north: 50        it may have got them all

@@ -148,7 +148,7 @@ class Membership:
         }
 
     def has(self, name: str) -> bool:
-        """Whether a member of that name is in the table, in whatever state."""
+        """Whether a member of that name is in the table, in any state."""
         return any(member.name == name for member in self._agent.members())
 
     def is_present(self, name: str) -> bool:

@@ -4,7 +4,7 @@ A run that crashed, or that had no peer to hand its rights to, leaves them at it
 back by itself. Of two copies of a directory only one may: both would spend the same stock. So a run first writes its
 own id under the gone one, as a value that all voters agree on (`runtime.agreed_values`), and only if there is none yet.
 
-Claims chain: run 3 may take over what run 2 had claimed of run 1, once it has won the id of run 2.
+Claims chain: run 3 may take over the rights that run 2 had claimed of run 1, once it has won the id of run 2.
 
 Clients may come before the node has joined. The first update that lacks such rights has them taken back, and waits for
 that (`runtime.routing.router`). Without one the recovery waits until the start has succeeded: each run that takes

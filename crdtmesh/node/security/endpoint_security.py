@@ -31,7 +31,7 @@ class EndpointSecurity:
         certificate: of this node, PEM; None without.
 
     Attributes:
-        access: decides which caller may do what.
+        access: decides the rights of each caller.
         http_context: for the HTTP port; None for plain TCP.
         warnings: for an operator.
 

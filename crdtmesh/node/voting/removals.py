@@ -3,15 +3,15 @@
 The list itself is joined like all state, so two nodes could take off two others at the same moment:
 
     n0 to n3 vote. n0 hears that n2 is taken off, n1 and n3 that n0 is. n1 and n3 are a majority of the three that they
-    know, n0 and n2 could be one of theirs: each pair confirms what the other never hears of.
+    know, n0 and n2 could be one of theirs: each pair confirms writes that the other never hears of.
 
 So a removal is written down first, in one register for the whole mesh, under a ballot that a majority has promised. A
 node that finds one there which was not carried out does that before its own. The register names the seat too: a node
 that came back with another disk is not meant.
 
 Nodes of commit a01a7e5 take each other off without asking, and confirm every removal. So no node is taken off while one
-of them votes, but that one itself, and one of two that leaves. `tests/property/voter_removal_model.py` shows what goes
-wrong without each rule.
+of them votes, but that one itself, and one of two that leaves. `tests/property/voter_removal_model.py` shows the
+failure without each rule.
 """
 
 from __future__ import annotations

@@ -80,7 +80,7 @@ class MemberWarnings:
         Args:
             present: members that are nodes of this mesh, this one included.
             voters: names of the nodes that count in majorities.
-            unlinked: those of the present members to which no link is up: they confirm nothing, whatever gossip says.
+            unlinked: those of the present members to which no link is up: they confirm nothing, regardless of gossip.
         """
         found = self._noted.shown()
         found += [self._apart(each) for each in present if is_out_of_reach(self._address, each.endpoint.host)][:1]

@@ -1,4 +1,4 @@
-"""The table of warnings: what `status` tells an operator of each condition, and for how long.
+"""The table of warnings: the text that `status` shows an operator for each condition, and for how long.
 
 The parts of a node find out that a condition holds, and give its facts. Some warnings have other tables: findings of an
 audit (`crdtmesh.replication.transfer.audit`), faults of a contract, and trouble that gossip has with discovery.

@@ -7,7 +7,7 @@
             ◄── REPAIR  entries, base               when B has events that A lacks
 
 A round takes two round trips for any number of differing keys. When more than a few chunks are on their way to a peer,
-the next ones wait for ACKs. `repair_session` says what a chunk holds.
+the next ones wait for ACKs. `repair_session` describes the contents of a chunk.
 
 Once a second, with jitter, each replica asks one random peer; peers that missed pushes come first. A peer whose link
 just came up is asked at once. Of the two ends of a new link the one with the smaller name asks, so only one does.

@@ -170,7 +170,7 @@ class RepairSession:
         self._seen = self._seen.union(self.shard.known)
 
     def _gather(self) -> tuple[list[int], list[tuple[Dot, Dot]]]:
-        """The entries of the next chunk; those that share an event of several keys go together, whatever their size."""
+        """The entries of the next chunk; those that share an event of several keys go together, at any size."""
         numbers: dict[int, None] = {}
         spans: dict[tuple[Dot, Dot], None] = {}
         size = 0

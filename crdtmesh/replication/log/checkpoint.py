@@ -87,7 +87,7 @@ class PeersRow(NamedTuple):
 # The row of a larger entry is kept until its fingerprint is taken of it too: it takes long to write.
 _KEPT_ROW_BYTES_MIN: Final = 64 * 1024
 
-# What an event counts for in the length of the log, beyond an eighth of its own.
+# The bytes that an event counts for in the length of the log, beyond an eighth of its own.
 _EVENT_BYTES: Final = 128
 _LENGTH_PART: Final = 8
 
@@ -114,7 +114,7 @@ class _Covered(NamedTuple):
 
 
 def counted_bytes(size_bytes: int, events: int) -> int:
-    """What a row of the log counts for, by what a restart takes for it: the time for an event grows little with it.
+    """The bytes that a log row counts for, by its time in a restart: an event's time grows little with its size.
 
     By its length alone a state of 1 KiB that is written often would be in a checkpoint once for every three writes.
 

@@ -27,7 +27,7 @@ POLL_INTERVAL_MS: Final = 2_000
 """Between two polls of a shard: a poll takes some 20 bytes for each start of a node that ever wrote there."""
 
 POLL_AGAIN_MS: Final = 10_000
-"""After a poll that did not reach all: time for anti-entropy to bring most of what the members lack of each other."""
+"""After a poll that did not reach all: time for anti-entropy to bring most events that members lack of each other."""
 
 FIRST_POLL_MS: Final = 10_000
 """After a start: a node that lost its disk, or was away, hears meanwhile of members that are on no voter list here."""

@@ -10,7 +10,7 @@ well. To *give way* is one step in memory, and one commit:
    began before they were met.
 
 No message tells of it before it is on disk, so after a crash it begins again. `node.voting.founder` decides when.
-`tests/property/founding_model.py` shows what goes wrong without each rule.
+`tests/property/founding_model.py` shows the failure without each rule.
 """
 
 from collections.abc import Iterator, Mapping
@@ -110,7 +110,7 @@ class Founding:
     def follow(self) -> None:
         """Notes that there are several voters, so that the last one of them gives way no more.
 
-        Of what an older release has founded nothing is noted: a voter that counts makes up for it.
+        Of a mesh that an older release has founded nothing is noted: a voter that counts makes up for it.
         """
         if self._kernel.read_only_reason is not None:
             return

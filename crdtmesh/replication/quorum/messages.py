@@ -22,7 +22,7 @@
 Numbers are the asker's own. They begin at a random one in each run, so that an answer to an earlier run of a node under
 the same name counts for nothing. A number also holds the label of the asker's voter list (`quorum.seats`): a voter
 that has another list answers later. Nodes of commit a01a7e5 set no label, and read none. To a TELL with a label answer
-voters with what they have promised too (INHERIT), and TOLD says whether they count; those that are as new as the asker
+voters with their promises too (INHERIT), and TOLD says whether they count; those that are as new as the asker
 send TOLD alone.
 """
 

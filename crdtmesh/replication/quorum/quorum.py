@@ -1,6 +1,6 @@
 """Consistency levels of a replica: the coordinator, the voter and the recovery behind one face.
 
-They decide what "acknowledged" means above this node's own disk: `coordinator` asks, `voter` answers, `recovery` says
+The levels define "acknowledged" above this node's own disk: `coordinator` asks, `voter` answers, `recovery` says
 which nodes may count, and `handover` comes before a removal from the voter list. Driven by `Replica`, which gives it
 time and peers, and `Receiver`, which gives it messages.
 """

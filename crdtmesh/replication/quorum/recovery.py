@@ -9,7 +9,7 @@ gone, so until it has caught up it neither confirms nor is counted. The steps:
    every majority of a list without its seat, and after their answer they answer no more questions under such a list.
 
 For it each peer is asked for its E of every shard (TELL); these are the marks to reach. The data itself comes by
-anti-entropy. `tests/property/voter_list_model.py` shows what goes wrong without each rule.
+anti-entropy. `tests/property/voter_list_model.py` shows the failure without each rule.
 
 When *none* of the voters counts, as after a restore of all nodes, it needs the events of all others: there is nothing
 else. It is *whole* then, and the events of one whole node are enough for those that come after it under this list.
@@ -283,7 +283,7 @@ class Recovery:
     # --- asking
 
     def _ask_all(self) -> None:
-        """Asks all peers anew: answers to an earlier question tell nothing of what came since."""
+        """Asks all peers anew: answers to an earlier question tell nothing of the events that came since."""
         self._counter += 1
         is_labelled = self._is_catching_up
         self._number = (

@@ -5,7 +5,7 @@ something only if all counted voters mean the same list. So each question to vot
 was asked under, and a voter answers it once it has that list:
 
     n0 to n2 vote, and a write is confirmed by n0 and n1. n3 and n4 join. n2 does not know them yet, and would go on to
-    confirm for a majority of three, while n3 and n4, with what n2 had, make a majority of five.
+    confirm for a majority of three, while n3 and n4, with n2's earlier events, make a majority of five.
 
 A name is on the list by the dot of its addition, which no other disk can have made. A node that comes back without its
 disk finds its name there under a *seat* that is not its own. It counts under a new one, which gives the list another

@@ -1,8 +1,8 @@
 """Session tokens: let a read at one node wait for the updates and reads that a client did at another.
 
 A token holds the events of one shard that were applied when an update or a read was answered. It is valid at every
-node, and after restarts. A read that brings a token shows at least what the token's answer showed. So a client reads
-its own writes, and never an older state than before. Driven by `Replica`.
+node, and after restarts. A read that brings a token shows at least the state that the token's answer showed. So a
+client reads its own writes, and never an older state than before. Driven by `Replica`.
 
 A client gets a token as text, SHARD-DISK.TOKEN. It keeps the latest one for each text before the full stop, and brings
 all of them. On one disk the applied events only grow, so there a later token includes an earlier one. Tokens of two

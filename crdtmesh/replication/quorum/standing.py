@@ -3,7 +3,7 @@
 Until its first link is up a node can't know whether there is a mesh. Alone it may found one, and is its majority:
 
     n0 to n2 gave a seat to anna. n3 is added, and finds nobody yet. It gives the seat to bert, under a later ballot.
-    The links come up, and bert's ballot replaces what the three had agreed on.
+    The links come up, and bert's ballot replaces the value that the three had agreed on.
 
 So of two meshes that meet one *gives way* before any state passes, if it is *single*: its voter list has never had
 another name. It gives way to a mesh of several, or to a single one that has run for longer (`founding`). Two meshes of

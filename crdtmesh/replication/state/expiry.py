@@ -6,7 +6,7 @@ entry; an ordinary event *removes* it, an observed remove of entry and cell toge
 that were away, never bring an entry back that others have removed. An update that the remover had not seen survives
 with the expiry that came with it.
 
-One node writes the removal (`quorum.expiry_removal`), once all voters were asked what they have applied, since one of
+One node writes the removal (`quorum.expiry_removal`), once all voters were asked for their applied events, since one of
 them may have prolonged the entry's life.
 
 A cell is written anew with each update that names a ttl, also when the time stays the same. So an update that is

@@ -2,7 +2,7 @@
 
 Names of entries are hashed into 4,096 buckets. Each bucket has the sum, modulo 2**128, of one hash for each of its
 entries. To update a sum, the old hash is subtracted and the new one added. Only the live part of an entry counts, and
-an empty one counts nothing. So replicas with equal entries have equal sums, whatever their contexts are.
+an empty one counts nothing. So replicas with equal entries have equal sums, regardless of their contexts.
 
 An update only lists its entry. Hashing is done when sums are wanted, in slices. Nothing is kept until then.
 """

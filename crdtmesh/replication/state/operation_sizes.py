@@ -1,4 +1,4 @@
-"""Sizes of operations: roughly what they add to an entry."""
+"""Sizes of operations: roughly the bytes that they add to an entry."""
 
 from collections.abc import Mapping, Sequence
 from typing import Final, cast
@@ -15,7 +15,7 @@ _SCALARS: Final = _NUMBERS | {str, bytes}
 
 
 def size_of(operations: Sequence[Operation]) -> int:
-    """Roughly what operations add to an entry, without encoding them. Complexity: O(1) for `sized` ones."""
+    """Roughly the bytes that operations add to an entry, without encoding them. Complexity: O(1) for `sized` ones."""
     if isinstance(operations, SizedOperations):
         return operations.size_bytes
     size = 0

@@ -114,7 +114,7 @@ class RecentChanges:
         is_on: whether changes are noted; not while the log of a start is applied again.
         at_ms: wall clock of the change under way.
         size_bytes: of each of its deltas, about.
-        cause: why it is made, in whatever form the holder of the replica understands. The code that sets it resets it.
+        cause: of the change, in any form that the replica's holder understands. The code that sets it resets it.
     """
 
     def __init__(self, bytes_max: int = CHANGES_BYTES_MAX) -> None:

@@ -143,7 +143,7 @@ class Shard:
         """Applies operations to an entry, and to its open snapshot, against which they are computed.
 
         Returns:
-            The event and what it changed, or None when no operation had an effect.
+            The event and the parts of the entry that it changed, or None when no operation had an effect.
 
         Raises:
             InvalidOperation: an operation does not fit; nothing was changed.
@@ -240,7 +240,7 @@ class Shard:
         """Joins an event of another replica, or of the log. Complexity: O(event).
 
         Args:
-            event: what to join.
+            event: the event to join.
             view: the open snapshot through which it was made, which goes on to show its entry.
             ready: the joined stores, by entry, as far as a thread has worked them out.
 

@@ -5,7 +5,7 @@ equal digests. Members are the voters of the system, with or without a link, and
 every peer that had a link in this run is a member. An absent member holds the floor back, which costs only space in the
 index. Limits on the number and age of runs bound that space. A peer that lacks forgotten events is sent the whole shard
 (`transfer`), so a wrong floor costs bytes and never makes replicas diverge. A voter that never had a peer forgets
-everything: what was deleted or has expired would else take memory for an hour.
+everything: deleted or expired entries would else take memory for an hour.
 """
 
 from collections import deque

@@ -58,7 +58,7 @@ class SystemSummary(NamedTuple):
 
 
 def co_located(key: str) -> str:
-    """The part of a key that decides about its shard: what is between its first braces, if that is not empty.
+    """The part of a key that decides about its shard: the text between its first braces, if that is not empty.
 
     Cells beside an entry (`operation_ids`, `expiry`) lie in its shard.
     """
@@ -330,7 +330,7 @@ class Systems:
         """Refuses the first entry of a system beyond the bound. O(1) up to as many names.
 
         Raises:
-            LimitExceeded: says what makes room.
+            LimitExceeded: says how to make room.
         """
         if len(self._systems) < SYSTEMS_MAX or self._is_used(system):
             return

@@ -1,7 +1,7 @@
 """Audit: compares the entries of replicas that applied the same events, one shard a minute.
 
 Vectors can't show a bug, a flipped bit or one event with two contents; the sums of the entries do. A mismatch must
-never happen. It is counted and reported, and each side gets what it has lost (`lost_parts`):
+never happen. It is counted and reported, and each side gets the parts that it has lost (`lost_parts`):
 
     A                                       B
     AUDIT  hashes of E and of the sums  ──►

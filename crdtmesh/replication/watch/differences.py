@@ -67,7 +67,7 @@ class DocumentDifference:
 class Comparison:
     """An entry before and now; None where there was none, or is none. Of a long one the difference is worked out later.
 
-    `is_latest`: only what it reads as now is wanted.
+    `is_latest`: only the entry's current value is wanted.
     """
 
     old: "Shown | None"
@@ -82,7 +82,7 @@ class Shown:
     """The value of an entry at one version. Subscribers share it, so it is never changed.
 
     Args:
-        read: gives the value of a long entry when it is first asked for, in whatever thread.
+        read: gives the value of a long entry when it is first asked for, in any thread.
         size_bytes: memory of that value, about.
 
     Attributes:

@@ -37,7 +37,7 @@ class Selection:
     Attributes:
         key: one key; None for all keys that begin with `prefix`.
         type_name: only entries of this type; empty for all.
-        is_latest: events say what an entry reads as now, and nothing of what was shown before. So a watch of it
+        is_latest: events give an entry's current value, and nothing of the value shown before. So such a watch
             remembers no values.
     """
 
@@ -78,7 +78,7 @@ class SnapshotReason(enum.IntEnum):
 
 
 class WatchEvent(NamedTuple):
-    """One entry, and how it differs from what the reader was shown before.
+    """One entry, and how it differs from the value that the reader was shown before.
 
     Attributes:
         new: PRESENT, and CHANGED without difference: the value now. Of a Yjs document: the new content, as an update.
@@ -100,7 +100,7 @@ class WatchEvent(NamedTuple):
 
 
 def told(event: WatchEvent) -> WatchEvent | None:
-    """The event with its difference; None if there is none. O(entry) for a long entry, in whatever thread."""
+    """The event with its difference; None if there is none. O(entry) for a long entry, in any thread."""
     compared = event.difference
     if not isinstance(compared, Comparison):
         return event
@@ -232,7 +232,7 @@ class Watch:
 
     @property
     def due_ns(self) -> int:
-        """When the next batch may be taken: a snapshot, or what was too much for one batch, goes on at once."""
+        """When the next batch may be taken: a snapshot, or the rest of a batch that was cut, goes on at once."""
         return self._free_ns if self.is_complete and not self._is_cut else 0
 
     def mark(self, key: EntryKey, now_ns: int, *, is_expired: bool = False) -> None:

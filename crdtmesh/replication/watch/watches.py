@@ -1,8 +1,8 @@
 """Watches of a node: mark changed entries, and build batches for subscriptions when they are due, within bounds.
 
 This is a core. It is told which entries changed, reads them from the replica when a batch is due, and names a ticket
-for each batch: the batch may be shown when the replica's barrier has passed the ticket. Versions and values decide what
-a reader gets, not the number of notices: a change is shown once and none is skipped, in whatever order notices came.
+for each batch: the batch may be shown when the replica's barrier has passed the ticket. Versions and values decide a
+reader's events, not the number of notices: a change is shown once and none is skipped, in any order of the notices.
 Snapshots go through the same steps, some entries at a time, so that a big one does not block the engine.
 
 Streams and waiting are in `crdtmesh.engine.watch_streams`. Levels don't apply: a watch shows the state on this node's
@@ -371,7 +371,7 @@ class Watches:
         return event if is_long else told(event)
 
     def _latest(self, watch: Watch, key: EntryKey, view: EntryView, *, is_lagged: bool) -> WatchEvent | None:
-        """The event of an entry that is there, for a reader who wants to know no more than what it reads as."""
+        """The event of an entry that is there, for a reader who wants no more than its current value."""
         old, version = watch.shown.get(key), view.version
         if old is not None and old.version == version:
             return None
