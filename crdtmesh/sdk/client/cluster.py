@@ -259,7 +259,7 @@ class Explanation:
         value: the value that the entry reads as.
         size_bytes: of the store part, canonically encoded.
         fingerprint: hex, of the same; equal on nodes that hold the same.
-        writers: those that wrote the entry first.
+        writers: replicas of the shard; those that wrote the entry stand before the others.
         node: whose knowledge this is.
         peer: the same entry as the named peer has it; its value is left out when it is larger than 3 MiB.
     """
