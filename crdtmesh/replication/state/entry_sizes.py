@@ -14,7 +14,6 @@ from crdtmesh.replication.options import (
     DOCUMENT_UPDATE_BYTES_MAX,
     ENTRY_BYTES_MAX,
     ENTRY_BYTES_SOFT,
-    LONG_BYTES_MIN,
 )
 from crdtmesh.replication.state.entry import Entry, EntryView
 from crdtmesh.replication.state.large_pieces import DOCUMENT_TYPE
@@ -22,6 +21,9 @@ from crdtmesh.replication.state.unknown_types import encoded
 
 _PIECE_BYTES: Final = 12
 """Bytes of a piece of a document beside its update, about."""
+
+_ESTIMATED_BYTES_MAX: Final = 16 * 1024
+"""An estimate up to here is good enough: it lies below the bounds for threads and for steps of a rewriting."""
 
 _PARTS_MAX: Final = 64
 _PART_BYTES: Final = 16
@@ -35,7 +37,7 @@ def length_of(view: EntryView) -> int:
     parts is looked at, which takes some microseconds, and so are sets and the pieces of a document.
     """
     estimate = view.size_bytes
-    if estimate <= LONG_BYTES_MIN:
+    if estimate <= _ESTIMATED_BYTES_MAX:
         return estimate
     found = _size_of_few(view.store)
     return estimate if found is None else min(estimate, found)

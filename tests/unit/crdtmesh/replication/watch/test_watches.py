@@ -53,10 +53,10 @@ def test_a_watch_begins_with_what_is_there_and_goes_on_with_what_changes() -> No
 
 def test_long_entry_is_compared_by_who_tells_of_it() -> None:
     desk, reader = Desk(), Reader()
-    desk.update(LIST, *(add(f"element {number}, a text as people write them") for number in range(600)))
+    desk.update(LIST, *(add(f"element {number}, a text as people write them") for number in range(1_000)))
     watch = desk.open(one(LIST))
     desk.read_all(watch, reader)
-    assert 600 == len(reader.shown[LIST])  # type: ignore[arg-type]
+    assert 1_000 == len(reader.shown[LIST])  # type: ignore[arg-type]
     desk.update(LIST, add("one more"))
     desk.sync()
     [batch] = watch.queue
