@@ -1,6 +1,7 @@
 """Mutation test of the checkers: plants bugs one at a time, and counts the seeds until a checker catches each.
 
-A bug is tried from several first seeds, so that the count is no accident of one of them. The median is printed.
+A bug is tried from several first seeds, so that the count is no accident of one of them. The median is printed. A seed
+that fails is run again without the bug, and has to pass: else the checker has caught something else.
 """
 
 import multiprocessing
@@ -93,18 +94,24 @@ def catch(planted: Planted, *, first: int | None = None) -> tuple[int | None, st
     Args:
         planted: the bug.
         first: seed to begin with; None for the one that is known to show the bug.
+
+    Raises:
+        AssertionError: the seed fails without the bug, too.
     """
     first = planted.first if first is None else first
     patch = Patch()
     planted.plant(patch)
     try:
-        for count in range(1, SEEDS_MAX + 1):
-            failures = _failures(first + count - 1, planted)
-            if failures:
-                return count, failures[0]
+        tried = ((seed, _failures(seed, planted)) for seed in range(first, first + SEEDS_MAX))
+        seed, failures = next((each for each in tried if each[1]), (first, []))
     finally:
         patch.undo()
-    return None, ""
+    if not failures:
+        return None, ""
+    # Each scenario is a test of its own.
+    if not planted.scenario and (anyway := _failures(seed, replace(planted, is_repeated=False))):
+        raise AssertionError(f"seed {seed} of {planted.plant.__name__} fails without the bug: {anyway[0]}")
+    return seed - first + 1, failures[0]
 
 
 def try_all(names: Sequence[str] = (), *, tries: int = TRIES, jobs: int = 1) -> Iterator[Catch]:

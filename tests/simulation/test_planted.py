@@ -1,4 +1,4 @@
-"""Planted bugs are caught, and plans that are turned towards one keep their promises without it.
+"""Planted bugs are caught, by runs that keep their promises without the bug.
 
 `python -m simulations mutations` plants all of them. Here are those that a scenario or short histories catch, which
 take a moment; and of those that take whole runs one for each file of `simulations/planted`.
@@ -8,11 +8,10 @@ import pytest
 
 from simulations.planted.mutations import BUGS, SEEDS_MAX, catch, run_focused
 from simulations.planted.patching import Patch
-from simulations.planted.replication import Focus, Planted, forget_to_log_what_may_wait, many_brief
+from simulations.planted.replication import Planted, forget_to_log_what_may_wait, many_brief
 
 RUNS = [bug for bug in BUGS if not bug.scenario and bug.history is None]
 FIRST = {bug.plant.__module__: bug for bug in reversed(RUNS)}
-FOCUSES = {bug.focus.__name__: bug.focus for bug in RUNS}
 
 
 @pytest.mark.parametrize(
@@ -35,8 +34,3 @@ def test_only_the_loss_rule_sees_that_what_may_wait_was_never_written() -> None:
     finally:
         patch.undo()
     assert {"no_lost_update"} == {failure.partition(":")[0] for failure in failures}
-
-
-@pytest.mark.parametrize("focus", FOCUSES.values(), ids=FOCUSES)
-def test_focused_plan_keeps_its_promises_without_the_bug(focus: Focus) -> None:
-    assert [] == run_focused(1, focus).failures
