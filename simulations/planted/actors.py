@@ -152,11 +152,11 @@ def mesh_is_cut(plan: RunPlan) -> RunPlan:
 
 
 PLANTED: Sequence[Planted] = (
-    Planted(hand_over_without_draining, owners_change, first=2),
-    Planted(keep_one_loser, mesh_is_split, first=2),
+    Planted(hand_over_without_draining, owners_change, first=4),
+    Planted(keep_one_loser, mesh_is_split, first=3),
     Planted(leave_later_calls_to_their_owner, calls_wait),
     Planted(let_timers_die_with_their_node, an_owner_is_lost),
     Planted(run_wherever_it_is_called, owners_change),
-    Planted(send_again_what_was_sent, mesh_is_cut, first=8),
+    Planted(send_again_what_was_sent, mesh_is_cut, first=14),
 )
 """Those that the checkers of this workload catch; `planted.blackbox` has the others."""

@@ -127,7 +127,7 @@ PLANTED: Sequence[Planted] = (
     Planted(begin_flows_before_the_commit, errands_and_crashes),
     Planted(broadcast_before_the_effects, errands_all_the_time),
     Planted(deny_what_ran_before_a_failed_route, errands_to_full_mailboxes),
-    Planted(forget_all_listeners_when_one_goes, errands_all_the_time),
+    Planted(forget_all_listeners_when_one_goes, errands_all_the_time, first=2),
     Planted(forget_how_far_a_route_has_come, errands_all_the_time, first=2),
     Planted(let_instances_be_deaf, errands_all_the_time),
     Planted(publish_to_clients_of_this_node_only, errands_all_the_time),

@@ -87,7 +87,7 @@ def messages_over_bad_lines(plan: RunPlan) -> RunPlan:
 
 
 PLANTED: Sequence[Planted] = (
-    Planted(note_each_try_in_the_message, messages_that_are_often_rejected, first=7),
+    Planted(note_each_try_in_the_message, messages_that_are_often_rejected, first=8),
     Planted(take_a_message_from_all_groups, messages_all_the_time),
     Planted(take_the_next_message_before_an_earlier_one_came, messages_over_bad_lines),
 )
