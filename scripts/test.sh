@@ -115,31 +115,37 @@ try_wheel() (
     "$PYTHON" -m simulations run --seeds 1:2 --seconds 10 --repeat-every 1
 )
 
+# On a new machine Go first compiles gRPC, which takes 40 s: once here, or else in each of two workers.
+build_go() { behind go env CGO_ENABLED=0 GOTOOLCHAIN=local go -C sdks/go vet ./...; }
+# Compilers and linters of three languages, one file for each. The tests say what is wrong with Go, if anything is.
+sdks() {
+    joined go >/dev/null || true
+    pytest -n 3 --dist loadfile tests/sdks tests/editors
+}
+
 if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
     stage "system packages" scripts/system_packages.sh "$PYTHON"
 fi
 # The type checker takes one core. The other one makes the byte code of tests, which each worker would else make itself.
 behind sources "${PYTEST[@]}" --collect-only tests/unit
 install_oldest
-build_wheel
 stage "ruff" "$BIN/ruff" check .
 stage "ruff format" "$BIN/ruff" format --check .
 stage "mypy" "$BIN/mypy"
 stage "import contracts" "$BIN/lint-imports"
-stage "unit" pytest -n 2 --dist worksteal tests/unit
-stage "attacks" pytest -n 2 tests/attacks
-# Tests of very different length, which take all of a core: whoever is idle takes over from the others.
-behind property "${PYTEST[@]}" -n "$(nproc)" --dist worksteal tests/property
-behind simulation "${PYTEST[@]}" -n "$(nproc)" --dist worksteal tests/simulation
+behind unit "${PYTEST[@]}" -n 2 --dist worksteal tests/unit tests/attacks
 # Half of it is waiting for real agents, which passes beside the rest: they come first.
 stage "contract, conformance, interop" \
     pytest -n 3 --dist loadscope --no-loadscope-reorder tests/interop tests/contract tests/conformance
+stage "unit, attacks" joined unit
+build_wheel
+build_go
+# Tests of very different length, which take all of a core: whoever is idle takes over from the others.
+behind computing "${PYTEST[@]}" -n "$(nproc)" --dist worksteal tests/simulation tests/property
 stage "e2e" e2e
 stage "page" env PYTHON="$(realpath -s "$PYTHON")" tests/page/run.sh
-# Compilers and linters of three languages, one file for each: two of them at a time.
-stage "editors, sdks" pytest -n 2 --dist loadfile tests/editors tests/sdks
+stage "editors, sdks" sdks
 stage "oldest dependencies" oldest
 stage "wheel" wheel
-stage "property" joined property
-stage "simulation" joined simulation
+stage "simulation, property" joined computing
 echo "all stages passed in $(($(date +%s) - started)) s"

@@ -38,6 +38,12 @@ def programs(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return folder
 
 
+@pytest.fixture(scope="module")
+def cache(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """For mypy, which reads the SDK once."""
+    return tmp_path_factory.mktemp("cache")
+
+
 def mypy(*arguments: str, folder: Path, cache: Path) -> str:
     """What mypy prints, with nothing of this project's own settings."""
     options = ("--strict", "--config-file=", f"--cache-dir={cache}", "--no-error-summary", "--hide-error-context")
@@ -61,8 +67,8 @@ def pyright(folder: Path, **settings: object) -> list[str]:
     ]
 
 
-def test_mypy_finds_no_error_in_a_program_of_the_manual(programs: Path, tmp_path: Path) -> None:
-    said = "".join(mypy(".", folder=page, cache=tmp_path) for page in sorted(programs.iterdir()) if page.is_dir())
+def test_mypy_finds_no_error_in_a_program_of_the_manual(programs: Path, cache: Path) -> None:
+    said = "".join(mypy(".", folder=page, cache=cache) for page in sorted(programs.iterdir()) if page.is_dir())
     assert "" == said
 
 
@@ -76,10 +82,10 @@ def test_pyright_finds_no_error_in_an_example(tmp_path: Path) -> None:
     assert [] == pyright(tmp_path)
 
 
-def test_misspelt_imports_are_marked(tmp_path: Path) -> None:
+def test_misspelt_imports_are_marked(tmp_path: Path, cache: Path) -> None:
     folder = tmp_path / "program"
     folder.mkdir()
     (folder / "misspelt.py").write_text(MISSPELT)
-    said = mypy("misspelt.py", folder=folder, cache=tmp_path / "cache")
+    said = mypy("misspelt.py", folder=folder, cache=cache)
     found = pyright(folder)
     assert (3, 3) == (said.count("error: Module"), len(found))
