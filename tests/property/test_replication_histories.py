@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from crdtmesh.crdts.context import CausalContext
-from crdtmesh.replication.anti_entropy import differences
+from crdtmesh.replication.anti_entropy import lacking
 from crdtmesh.replication.anti_entropy.repair_session import RepairSession
 from crdtmesh.replication.exchange import Exchange
 from crdtmesh.replication.log.checkpoint import Checkpoints
@@ -53,11 +53,11 @@ def repair_without_base(patch: pytest.MonkeyPatch) -> None:
 def repair_as_if_nothing_was_kept(patch: pytest.MonkeyPatch) -> None:
     """What both hold is left out of a repair, and so it is left out of what the repair speaks for."""
 
-    def lacking(state: Any, theirs: CausalContext, kept: list[int]) -> Any:
+    def without_kept(state: Any, theirs: CausalContext, kept: list[int]) -> Any:
         return original(state, theirs, [])
 
-    original = differences._lacking
-    patch.setattr(differences, "_lacking", lacking)
+    original = lacking._lacking
+    patch.setattr(lacking, "_lacking", without_kept)
 
 
 def repair_below_the_trim_mark(patch: pytest.MonkeyPatch) -> None:

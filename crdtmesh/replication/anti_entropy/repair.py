@@ -32,8 +32,8 @@ from crdtmesh.crdts.dots import ReplicaTable
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.anti_entropy.catch_up import CatchUp
-from crdtmesh.replication.anti_entropy.differences import encode_lacking
 from crdtmesh.replication.anti_entropy.grace import AppliedHistory, Grace
+from crdtmesh.replication.anti_entropy.lacking import encode_lacking
 from crdtmesh.replication.anti_entropy.messages import (
     SHORT_BYTES,
     WHOLE_BYTES,

@@ -22,7 +22,7 @@ from typing import Final
 from crdtmesh.crdts.context import CausalContext
 from crdtmesh.crdts.dots import Dot
 from crdtmesh.replication import messages
-from crdtmesh.replication.anti_entropy.differences import encode_lacking
+from crdtmesh.replication.anti_entropy.lacking import encode_lacking
 from crdtmesh.replication.options import LONG_BYTES_MIN, PAYLOAD_BYTES_MAX, REPAIR_BYTES_MAX, ReplicationOptions
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.entry_sizes import length_of, measure

@@ -8,7 +8,7 @@ from crdtmesh.crdts.map_lww import LWW_MAP
 from crdtmesh.crdts.operations import Operation
 from crdtmesh.persistence.errors import CorruptRecord
 from crdtmesh.replication import long_messages
-from crdtmesh.replication.anti_entropy import differences
+from crdtmesh.replication.anti_entropy import lacking
 from crdtmesh.replication.aside import Aside
 from crdtmesh.replication.log.checkpoint import ENTRY_KIND
 from crdtmesh.replication.long_messages import LongMessage
@@ -192,7 +192,7 @@ def test_long_entry_is_encoded_for_a_peer_beside_the_loop_as_it_was(monkeypatch:
     mesh = Mesh("ab", options=APART)
     mesh.update("a", DOCUMENT, *LONG)
     with monkeypatch.context() as patch:
-        patch.setattr(differences, "_lacking", None)  # nothing is encoded on the loop
+        patch.setattr(lacking, "_lacking", None)  # nothing is encoded on the loop
         mesh.connect("a", "b")
         mesh.drain()
     mesh.update("a", DOCUMENT, Operation("set", (["l"], "short")))

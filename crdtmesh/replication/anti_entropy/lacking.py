@@ -1,4 +1,4 @@
-"""Differences of entries: a REPAIR is noted with whole stores, and encoded with the parts that the peer lacks."""
+"""The parts of entries that a peer lacks: a REPAIR is noted with whole stores, and encoded with these parts alone."""
 
 from typing import Any
 
