@@ -260,7 +260,9 @@ class Jobs:
         if turn is None:
             self._schedules.again(call.key, now_ns=now_ns)
             return
-        self._book.write(job, records.under_way(run), lives_on=True)
+        # This node may not have heard yet that another one has followed it. A repair may take long; this push tells
+        # the other one at once that the job has a later keeper.
+        self._book.write(job, records.kept_by(self._here), records.under_way(run), lives_on=True)
         self._running[job] = _Running(call, host.id, turn, run, now_ns)
         self._scheduler.making.add(call.key)
         timeout_ms = records.terms_in(call.about.notes)[1]

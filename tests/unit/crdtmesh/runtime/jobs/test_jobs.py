@@ -311,6 +311,36 @@ def test_a_job_goes_on_elsewhere_when_its_node_is_gone() -> None:
     assert ([turn.number], JobPhase.RUNNING, "b") == (at_a.cancelled, job(a).phase, job(a).keeper)
 
 
+def test_a_job_runs_at_one_place_though_its_former_keeper_is_not_repaired_yet() -> None:
+    a, at_a = node_with_host(limits=(("echo", 1),))
+    b = Node("b")
+    b.runtime.keep_calls(are_kept=True, is_work_kept=True)
+    link(a, b)
+    submit(a)
+    submit(a, "j2")
+    deliver(a, b)
+    (first,) = at_a.take()
+    unlink(a, b)
+    at_b = b.connect(definition(ECHO))
+    b.runtime.at(b.now_ns, b.wall_ms).remote_offers_changed({})
+    for _ in range(3):
+        a.advance(AGAIN_MS)
+        b.advance(AGAIN_MS)
+    taken = at_b.take()
+    for node, other in ((a, b), (b, a)):  # the repair takes its time, and pushes come
+        node.replica.peer_up(other.name, now_ns=node.now_ns)
+        node.flush()
+        node.pushes.clear()
+    a.advance(1)
+    finish(at_a, first.number)
+    assert (2, 1) == (len(taken), len(at_a.take()))
+    for push in a.pushes:
+        b.replica.receive(push.payload, "a", now_ns=b.now_ns, wall_ms=b.wall_ms)
+    b.flush()
+    at_b.take()
+    assert ({turn.number for turn in taken}, "a") == (set(at_b.cancelled), job(b, "j2").keeper)
+
+
 def test_a_job_goes_on_elsewhere_when_the_disk_of_its_node_has_failed() -> None:
     a, at_a, b, at_b = two_nodes()
     submit(a)
