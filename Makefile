@@ -20,7 +20,7 @@ $(USABLE): pyproject.toml
 setup: $(STAMP)  ## the tools of its developers, too
 
 $(STAMP): $(USABLE)
-	$(BIN)/python -m pip install --editable '.[dev,uvloop]'
+	$(BIN)/python -m pip install --no-compile --editable '.[dev,uvloop]'
 	@touch $@
 
 proto: setup  ## regenerate the wire code from proto/: crdtmesh/wire/gen, and that of sdks/ with Go and npm

@@ -83,7 +83,8 @@ OLDEST_TESTS=(
 )
 install_oldest() {
     "$PYTHON" scripts/oldest_versions.py >"$work/versions"
-    behind oldest "$PYTHON" -m pip install --quiet --target "$work/oldest" --only-binary :all: -r "$work/versions"
+    behind oldest "$PYTHON" -m pip install --quiet --no-compile --target "$work/oldest" --only-binary :all: \
+        -r "$work/versions"
 }
 oldest() {
     joined oldest
@@ -102,7 +103,7 @@ wheel() {
 }
 try_wheel() (
     "$PYTHON" -m venv "$work/venv"
-    "$work/venv/bin/python" -m pip install --quiet "$work"/dist/*.whl
+    "$work/venv/bin/python" -m pip install --quiet --no-compile "$work"/dist/*.whl
     (cd "$work" && "$work/venv/bin/crdtmesh" demo --seconds 5 --format json)
     if [ -z "$compiler" ]; then
         echo "no C compiler found, so compiled cores were not tested"
