@@ -191,6 +191,11 @@ class Schedules:
         """The call is not for this node now, or could not be made: it is looked at again later."""
         heappush(self._again, (now_ns + after_ns, key))
 
+    def hurry(self, keys: set[EntryKey], *, now_ns: int) -> None:
+        """These calls, which were put off, are looked at now. Complexity: O(calls that were put off)."""
+        self._again = [(min(at_ns, now_ns) if key in keys else at_ns, key) for at_ns, key in self._again]
+        heapify(self._again)
+
     def tried_again(self) -> dict[EntryKey, int]:
         """When each of those is looked at again, by the monotonic clock."""
         return {key: at_ns for at_ns, key in self._again}

@@ -169,6 +169,8 @@ class Scheduler:
         self._made_calls: list[Schedule] = []
         self._settle_ns = 0
         self._settled_ns = kernel.now_ns + SETTLE_NS
+        # Calls from the disk that were due before a host was there: a node starts before its hosts do.
+        self._early: set[EntryKey] = set()
         self._abreast_max = min(ABREAST_MAX, kernel.options.mailbox_max)
         self._lanes: dict[ActorAddress, _Lane] = {}
         # How often each call for later may have run.
@@ -207,6 +209,9 @@ class Scheduler:
             self._ageing.declare(definition)
             if definition.crons and not definition.has_instances:
                 self._with_crons[definition.address] = None
+        if self._early:
+            self._schedules.hurry(self._early, now_ns=self._kernel.now_ns)
+            self._early = set()
         self.owners_changed()
 
     def owners_changed(self) -> None:
@@ -309,6 +314,8 @@ class Scheduler:
             is_job = schedule.about.kind is CallKind.JOB
             is_ours = is_job or self._is_at_work_for(schedule.actor)
             if (is_behind and schedule.key in self._schedules.found) or not is_ours:
+                if key in self._schedules.found and not self._hosts.has_host(schedule.actor):
+                    self._early.add(key)
                 self._put_off(key)
                 continue
             if is_job:

@@ -215,6 +215,21 @@ def test_call_for_later_survives_a_restart() -> None:
     assert ["echo"] == answer_all(host)
 
 
+def test_call_that_is_overdue_after_a_restart_is_made_as_soon_as_the_host_is_back() -> None:
+    node = Node()
+    node.connect(definition(ECHO))
+    node.call(ECHO, "echo", extra=later(node, 1_000))
+    node.runtime = Runtime(
+        RuntimeOptions(), placement=Placement("a", b"key"), replica=node.replica, encode_state=lambda *_: b"", now_ns=0
+    )
+    node.advance(1_500)
+    host = node.connect(definition(ECHO))
+    node.advance(1)
+    assert ["echo"] == answer_all(host)
+    node.advance(10_000)
+    assert [] == answer_all(host)
+
+
 def test_call_for_later_waits_for_somebody_who_offers_the_actor() -> None:
     node = Node()
     host = node.connect(definition(ECHO))
