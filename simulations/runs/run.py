@@ -296,7 +296,10 @@ class Run:
                 well_ns = now_ns
             elif is_over:
                 self._let_arrive()
-                return well_ns - healed_ns
+                # Nodes write by themselves, too, as when an entry expires: such a write may be on its way by now.
+                if self.scheduler.now_ns == now_ns or next(self.unwell(), None) is None:
+                    return well_ns - healed_ns
+                well_ns = None
         return None
 
     def _let_arrive(self) -> None:
