@@ -49,11 +49,13 @@ class Poll(NamedTuple):
     Attributes:
         system, shard: that are polled.
         began_ms: by the wall clock.
+        voters: at that time.
     """
 
     system: str
     shard: int
     began_ms: int
+    voters: frozenset[str]
 
 
 class _Held:
@@ -132,7 +134,9 @@ class Polls:
         """All members have answered a poll; or, with an error, not all of them."""
         held = self._held[poll.system, poll.shard]
         held.is_polled = False
-        if error is None:
+        # The read counts answers: a voter that came meanwhile may have answered in place of one that is away.
+        is_whole = error is None and self._quorum.voters.of(poll.system) <= poll.voters
+        if is_whole:
             held.told_ms = self._agreed_ms(poll.system, poll.began_ms, by_all=True)
             self._let_go(held, [key for key, since_ms in held.entries.items() if since_ms <= held.told_ms])
             if not held.entries:
@@ -141,7 +145,7 @@ class Polls:
             for key, since_ms in held.entries.items():
                 if most_ms < since_ms <= poll.began_ms:
                     self._expiry.live_on(key)
-        if error is not None or any(since_ms <= poll.began_ms for since_ms in held.entries.values()):
+        if not is_whole or any(since_ms <= poll.began_ms for since_ms in held.entries.values()):
             self._wait(held, poll.began_ms)
         self._want_tick(held)
 
@@ -168,15 +172,16 @@ class Polls:
 
     def _begin(self, name: ShardName, held: _Held, wall_ms: int) -> None:
         reached = frozenset(self._kernel.outbox.peers) - self._quorum.recovery.unlisted
-        if not self._quorum.voters.of(name[0]) or not self._others(name[0]) <= reached:
+        voters = self._quorum.voters.of(name[0])
+        if not voters or not self._others(name[0]) <= reached:
             self._wait(held, wall_ms)
             return
         held.next_ms = wall_ms + POLL_INTERVAL_MS
         held.is_polled = True
         # Brings everything here that any voter has applied of the shard.
-        everyone = Level(LevelKind.TO, count=len(self._quorum.voters.of(name[0])))
+        everyone = Level(LevelKind.TO, count=len(voters))
         self._quorum.read_range(
-            Poll(*name, wall_ms),
+            Poll(*name, wall_ms, voters),
             EntryKey(name[0], "", ""),
             name[1],
             level=everyone,
