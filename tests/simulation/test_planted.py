@@ -8,10 +8,12 @@ import pytest
 
 from simulations.planted.mutations import BUGS, SEEDS_MAX, catch, run_focused
 from simulations.planted.patching import Patch
-from simulations.planted.replication import Planted, forget_to_log_what_may_wait, many_brief
+from simulations.planted.replication import Focus, Planted, forget_to_log_what_may_wait, many_brief
 
 RUNS = [bug for bug in BUGS if not bug.scenario and bug.history is None]
 FIRST = {bug.plant.__module__: bug for bug in reversed(RUNS)}
+# `catch` runs the plans of the first ones without their bug.
+FOCUSES = {bug.focus.__name__: bug.focus for bug in RUNS if all(bug.focus is not each.focus for each in FIRST.values())}
 
 
 @pytest.mark.parametrize(
@@ -34,3 +36,8 @@ def test_only_the_loss_rule_sees_that_what_may_wait_was_never_written() -> None:
     finally:
         patch.undo()
     assert {"no_lost_update"} == {failure.partition(":")[0] for failure in failures}
+
+
+@pytest.mark.parametrize("focus", FOCUSES.values(), ids=FOCUSES)
+def test_focused_plan_keeps_its_promises_without_the_bug(focus: Focus) -> None:
+    assert [] == run_focused(1, focus).failures
