@@ -12,7 +12,7 @@ from crdtmesh.node.voting.removals import Removals
 from crdtmesh.replication.agreement import promises
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
 from crdtmesh.replication.agreement.promises import Promises
-from crdtmesh.replication.quorum.expiry_polls import Polls
+from crdtmesh.replication.quorum.expiry_polls import Poll, Polls
 from crdtmesh.runtime.state_history import History
 from crdtmesh.runtime.turns import agreed_updates
 from crdtmesh.sdk import state
@@ -71,6 +71,16 @@ def forget_what_is_unknown(patch: Patch) -> None:
 def remove_at_the_end_of_the_old_life(patch: Patch) -> None:
     """What has expired is removed once all voters have told that nobody prolonged it: one may have, behind a cut."""
     patch.setattr(Polls, "allow", lambda *_, **__: True)
+
+
+def let_a_new_voter_answer_for_another(patch: Patch) -> None:
+    """A poll during which the voter list grew is made again: a new voter may have answered for one that is away."""
+
+    def on_told(self: Polls, poll: Poll, error: str | None) -> None:
+        original(self, poll._replace(voters=self._quorum.voters.of(poll.system)), error)
+
+    original = Polls.on_told
+    patch.setattr(Polls, "on_told", on_told)
 
 
 def confirm_what_was_overtaken(patch: Patch) -> None:
@@ -198,6 +208,7 @@ PLANTED: Sequence[Planted] = (
     Planted(forget_promises_of_old_locks, locks_while_clocks_are_wrong, first=5),
     Planted(forget_what_was_done_under_an_id, seats_behind_cuts),
     Planted(keep_one_token_for_all_disks, sessions_behind_cuts),
+    Planted(let_a_new_voter_answer_for_another, scenario="joined_while_voters_were_polled"),
     Planted(let_two_take_one_seat, seats_behind_cuts),
     Planted(promise_an_equal_counter, locks_while_clocks_are_wrong, first=11),
     Planted(refuse_blocks_that_come_twice, scenario="written_by_an_old_library"),
