@@ -45,6 +45,13 @@ def later(node: Node, delay_ms: int) -> CallExtra:
     return CallExtra({"trace": "1"}, STOCK, scheduled_ms=node.wall_ms + delay_ms)
 
 
+def restart(node: Node) -> None:
+    """A new runtime on the state of the old one, without hosts."""
+    node.runtime = Runtime(
+        RuntimeOptions(), placement=Placement("a", b"key"), replica=node.replica, encode_state=lambda *_: b"", now_ns=0
+    )
+
+
 def ticking(actor: ActorAddress = ECHO, **changes: Any) -> Any:
     return definition(actor, timers=(("tick", 100),), actions=frozenset({"echo", "tick"}), **changes)
 
@@ -207,9 +214,7 @@ def test_call_for_later_survives_a_restart() -> None:
     node = Node()
     node.connect(definition(ECHO))
     node.call(ECHO, "echo", extra=later(node, 1_000))
-    node.runtime = Runtime(
-        RuntimeOptions(), placement=Placement("a", b"key"), replica=node.replica, encode_state=lambda *_: b"", now_ns=0
-    )
+    restart(node)
     host = node.connect(definition(ECHO))
     node.advance(1_000)
     assert ["echo"] == answer_all(host)
@@ -219,9 +224,7 @@ def test_call_that_is_overdue_after_a_restart_is_made_as_soon_as_the_host_is_bac
     node = Node()
     node.connect(definition(ECHO))
     node.call(ECHO, "echo", extra=later(node, 1_000))
-    node.runtime = Runtime(
-        RuntimeOptions(), placement=Placement("a", b"key"), replica=node.replica, encode_state=lambda *_: b"", now_ns=0
-    )
+    restart(node)
     node.advance(1_500)
     host = node.connect(definition(ECHO))
     node.advance(1)
@@ -297,9 +300,7 @@ def test_timers_go_on_after_a_restart_without_a_call() -> None:
     node = Node()
     node.connect(ticking())
     node.call(ECHO, "echo")
-    node.runtime = Runtime(
-        RuntimeOptions(), placement=Placement("a", b"key"), replica=node.replica, encode_state=lambda *_: b"", now_ns=0
-    )
+    restart(node)
     host = node.connect(ticking())
     node.advance(0)
     node.advance(100)
