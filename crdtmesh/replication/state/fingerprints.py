@@ -26,7 +26,7 @@ SUM_BYTES: Final = 16
 # are left: of several there would else always be one that waits.
 _TRIES_MAX: Final = 4
 
-# To encode so many bytes takes as long as to hash a small entry. A step of 512 encodes as much as one of a checkpoint.
+# So many encoded bytes count as one more entry: a step of 512 entries encodes about as much as one of a checkpoint.
 _ENTRY_BYTES: Final = 512
 
 _NOTHING: Final = bytes(SUM_BYTES)
