@@ -133,6 +133,7 @@ class UnaryStream:
     def close(self) -> None:
         """Ends it; calls under way fail."""
         self._reader.cancel()
+        self._release()  # a reader that has not begun never comes to its end
 
     async def call(self, method: str, request: Parts, *, timeout_s: float, metadata: Mapping[str, str]) -> Response:
         """The response and its trailing metadata.
@@ -223,12 +224,15 @@ class UnaryStream:
         except grpc.aio.AioRpcError as status:
             error = status
         finally:
-            self._stream.cancel()
-            if self._writer is not None:
-                self._writer.cancel()
-            if self._timer is not None:
-                self._timer.cancel()
+            self._release()
             self._fail(list(self._waiting), error)
+
+    def _release(self) -> None:
+        self._stream.cancel()
+        if self._writer is not None:
+            self._writer.cancel()
+        if self._timer is not None:
+            self._timer.cancel()
 
     def _receive(self, message: pb.UnaryAnswers) -> None:
         for number, response in zip(message.id, message.response, strict=True):

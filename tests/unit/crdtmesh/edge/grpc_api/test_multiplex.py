@@ -264,3 +264,13 @@ async def test_of_a_call_under_way_when_the_node_goes_the_outcome_is_unknown(ser
     with pytest.raises(ConnectionLost) as lost:
         await waiting
     assert "unknown" == lost.value.outcome
+
+
+async def test_a_stream_that_is_closed_as_soon_as_it_is_open_leaves_no_connection(served: Served) -> None:
+    stream = await UnaryStream.open(served.calls._channel)
+    assert stream is not None
+    stream.close()
+
+    with pytest.raises(asyncio.CancelledError):
+        await asyncio.wait_for(stream._stream.read(), 5)
+    assert stream._writer is None or stream._writer.cancelling()
