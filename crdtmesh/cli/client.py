@@ -26,6 +26,9 @@ F = TypeVar("F", bound=Callable[..., Any])
 TIMEOUT_DEFAULT_S: Final = 10.0
 
 ATTEMPT_S_MIN: Final = 0.5
+"""The last attempt to connect has time to be answered, too."""
+SILENT_S_MIN: Final = 2.0
+"""After a refusal a shorter silence is no sign of a node that stands still: a busy machine holds this process up."""
 TOLD_AFTER_S: Final = 1.0
 """After this time the command says that it waits for a node. One may be starting, as in a script, so it goes on."""
 
@@ -218,8 +221,8 @@ async def _wait_for_node(address: str, timeout_s: float, *, is_told: bool) -> No
 
     loop = asyncio.get_running_loop()
     began_at = tried_at = loop.time()
+    refusal: NotConnected | None = None
     while True:
-        # The last attempt has time to be refused, too.
         left_s = max(round(timeout_s - (tried_at - began_at), 2), min(timeout_s, ATTEMPT_S_MIN))
         try:
             channel = await open_channel(address, timeout_s=left_s)
@@ -227,13 +230,15 @@ async def _wait_for_node(address: str, timeout_s: float, *, is_told: bool) -> No
             raise
         except NotConnected as error:
             now = loop.time()
-            is_silent = now - tried_at >= left_s - 0.005  # timers may be that early; nobody refused in that time either
-            hint = _WHERE_SILENT if is_silent else _WHERE_NONE
-            if is_silent or now - began_at >= timeout_s:
-                raise NotConnected(f"{error}; {hint}", outcome="not_applied") from None
+            if now - tried_at < left_s - 0.005:  # timers may be that early
+                refusal = error
+            elif refusal is None or left_s > SILENT_S_MIN:
+                raise NotConnected(f"{error}; {_WHERE_SILENT}", outcome="not_applied") from None
+            if now - began_at >= timeout_s:
+                raise NotConnected(f"{refusal}; {_WHERE_NONE}", outcome="not_applied") from None
             if is_told and now - began_at >= TOLD_AFTER_S:
                 is_told = False
-                click.echo(f"{error}; waiting up to {timeout_s:g} s; {hint}", err=True)
+                click.echo(f"{refusal}; waiting up to {timeout_s:g} s; {_WHERE_NONE}", err=True)
             await asyncio.sleep(0.1)
             tried_at = loop.time()
         else:

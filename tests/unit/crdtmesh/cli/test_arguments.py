@@ -1,5 +1,6 @@
 """How the commands read their arguments and show their results, without a node."""
 
+import asyncio
 import errno
 import json
 import os
@@ -32,6 +33,7 @@ from crdtmesh.cli.tables import echo_table
 from crdtmesh.config_sources import own_endpoint
 from crdtmesh.errors import ConfigError
 from crdtmesh.sdk import Client
+from crdtmesh.sdk.errors import NotConnected
 
 
 @click.command(cls=JsonCommand)
@@ -200,12 +202,27 @@ async def test_a_time_that_is_none_is_answered_with_one() -> None:
 
 def test_a_command_without_a_node_says_how_to_get_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("crdtmesh.cli.client.TOLD_AFTER_S", 0.0)
-    ran = CliRunner().invoke(cli, ["members", "--endpoint", f"unix:{tmp_path}/none", "--timeout", "0.3"])
+    ran = CliRunner().invoke(cli, ["members", "--endpoint", f"unix:{tmp_path}/none", "--timeout", "2"])
 
     assert 1 == ran.exit_code
     told, failed = ran.output.splitlines()
-    assert "waiting up to 0.3 s; start one by crdtmesh up" in told
+    assert "waiting up to 2 s; start one by crdtmesh up" in told
     assert "start one by crdtmesh up" in failed
+
+
+def test_a_last_attempt_that_a_busy_machine_holds_up_keeps_the_advice(monkeypatch: pytest.MonkeyPatch) -> None:
+    attempts = []
+
+    async def refused_then_held_up(address: str, *, timeout_s: float) -> None:
+        attempts.append(address)
+        if len(attempts) > 1:
+            await asyncio.sleep(timeout_s)
+        raise NotConnected(f"attempt {len(attempts)}", outcome="not_applied")
+
+    monkeypatch.setattr("crdtmesh.sdk.transport.connection.open_channel", refused_then_held_up)
+    ran = CliRunner().invoke(cli, ["members", "--endpoint", "127.0.0.1:1", "--timeout", "0.5"])
+
+    assert "error: attempt 1; start one by crdtmesh up" in ran.output
 
 
 def test_a_node_that_stands_still_is_waited_for_once_and_not_to_be_started_again_beside_itself() -> None:
