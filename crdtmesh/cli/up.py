@@ -100,6 +100,7 @@ def load_node() -> None:
     gc.set_threshold(*GC_THRESHOLDS)
     with _no_certificates():
         import crdtmesh.node.node  # noqa: F401
+    gc.collect()
 
 
 @contextlib.contextmanager
@@ -122,8 +123,9 @@ def tune_interpreter() -> None:
     The garbage collector skips all loaded modules, and runs less often: a call makes a few tuples
     and no cycles, and with the default thresholds a busy node spends a quarter of its time in it. The event
     loop gives way sooner to the thread that writes to disk, since replies wait for that.
+
+    It collects nothing: the node serves by now, and would stand still while the collector walks its first state.
     """
-    gc.collect()
     gc.freeze()
     gc.set_threshold(*GC_THRESHOLDS)
     sys.setswitchinterval(SWITCH_INTERVAL_S)
