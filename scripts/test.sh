@@ -12,12 +12,13 @@ work=$(mktemp -d)
 
 # What only computes runs behind everything else, as far as the kernel groups processes by session: tests that wait for
 # nodes, networks and browsers leave it half of the processors. `behind NAME COMMAND...` begins it; `joined NAME` waits
-# for its end, and shows what it printed.
+# for its end, and shows what it printed. NICE=0 gives it an equal share, for tests with sockets and timeouts.
 declare -A behind=()
 behind() {
     local name=$1
     shift
-    setsid bash -c 'echo 19 2>/dev/null >/proc/self/autogroup; exec nice -n 19 "$@"' "$name" "$@" >"$work/$name.log" 2>&1 &
+    setsid bash -c 'echo "$0" 2>/dev/null >/proc/self/autogroup; exec nice -n "$0" "$@"' "${NICE:-19}" "$@" \
+        >"$work/$name.log" 2>&1 &
     behind[$name]=$!
 }
 joined() {
@@ -134,7 +135,7 @@ stage "ruff" "$BIN/ruff" check .
 stage "ruff format" "$BIN/ruff" format --check .
 stage "mypy" "$BIN/mypy"
 stage "import contracts" "$BIN/lint-imports"
-behind unit "${PYTEST[@]}" -n 2 --dist worksteal tests/unit tests/attacks
+NICE=0 behind unit "${PYTEST[@]}" -n 2 --dist worksteal tests/unit tests/attacks
 # Half of it is waiting for real agents, which passes beside the rest: they come first.
 stage "contract, conformance, interop" \
     pytest -n 3 --dist loadscope --no-loadscope-reorder tests/interop tests/contract tests/conformance
