@@ -1036,7 +1036,7 @@ type ExplainResponse struct {
 	SizeBytes uint64 `protobuf:"varint,6,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
 	// Hex, of the store part; equal on nodes that hold the same.
 	Fingerprint string `protobuf:"bytes,7,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
-	// Those that wrote the entry first; 1,000 at most.
+	// The writers of the entry come first, then other replicas of its shard; 1,000 at most.
 	Writers []*EntryWriter `protobuf:"bytes,8,rep,name=writers,proto3" json:"writers,omitempty"`
 	// The node whose knowledge this is.
 	Node string `protobuf:"bytes,9,opt,name=node,proto3" json:"node,omitempty"`

@@ -575,7 +575,7 @@ export type ExplainResponse = Message<"crdtmesh.v1.ExplainResponse"> & {
   fingerprint: string;
 
   /**
-   * Those that wrote the entry first; 1,000 at most.
+   * The writers of the entry come first, then other replicas of its shard; 1,000 at most.
    *
    * @generated from field: repeated crdtmesh.v1.EntryWriter writers = 8;
    */
