@@ -192,30 +192,49 @@ class _Shown:
 
 def _events(responses: Sequence[state_pb2.WatchStateResponse], before: str) -> Iterator[WatchEvent]:
     """The events of messages that came together. Only with the last one the reader has all, so that has their token."""
-    events: list[WatchEvent] = []
-    # Where the last change of an entry stands, which a later one may join.
-    places: dict[tuple[str, str, str], int] = {}
+    runs: list[list[WatchEvent]] = []
+    # The last changes of each entry, which a later one may join.
+    open_runs: dict[tuple[str, str, str], list[WatchEvent]] = {}
     for response in responses:
         if response.snapshot_begins:
-            places.clear()  # the reader forgets the entries shown before
-            events.append(WatchEvent(kind="snapshot", reason=_REASONS.get(response.snapshot_begins, "expired")))
+            open_runs.clear()  # the reader forgets the entries shown before
+            runs.append([WatchEvent(kind="snapshot", reason=_REASONS.get(response.snapshot_begins, "expired"))])
         for change in response.changes:
             event = _event(change, before)
             entry = (event.system, event.key, event.type_name)
-            place = places.get(entry)
-            if event.kind != "changed":
-                places.pop(entry, None)
-            elif place is not None and type(event.change) is type(events[place].change):
-                events[place] = _joined(events[place], event)
-                continue
-            else:
-                places[entry] = len(events)
-            events.append(event)
+            run = open_runs.pop(entry, None)
+            if event.kind != "changed" or run is None or type(event.change) is not type(run[0].change):
+                runs.append(run := [])
+            run.append(event)
+            if event.kind == "changed":
+                open_runs[entry] = run
         if response.snapshot_complete:
-            events.append(WatchEvent(kind="complete"))
+            runs.append([WatchEvent(kind="complete")])
+    events = [event for run in runs for event in _fewest(run)]
     if events:
         yield from events[:-1]
         yield replace(events[-1], token=responses[-1].resume_token)
+
+
+def _fewest(run: list[WatchEvent]) -> list[WatchEvent]:
+    """Changes of one entry as one event; as two if the last one undoes the others.
+
+    One would be a change of nothing, and none would hide an entry that these changes have made.
+    """
+    if len(run) == 1:
+        return run
+    earlier = functools.reduce(_joined, run[:-1])
+    whole = _joined(earlier, run[-1])
+    if whole.change is None:
+        is_undone = whole.old_value is not None and _is_same(whole.old_value, whole.value)
+    else:
+        is_undone = whole.change in (SetChange(), MapChange())
+    return [earlier, run[-1]] if is_undone else [whole]
+
+
+def _is_same(a: PlainValue, b: PlainValue) -> bool:
+    """`True`, `1` and `1.0` are equal, and three values."""
+    return a == b and repr(a) == repr(b)
 
 
 def _joined(first: WatchEvent, then: WatchEvent) -> WatchEvent:
@@ -250,7 +269,7 @@ def _joined_maps(first: MapChange, then: MapChange) -> MapChange:
     return MapChange(
         added={key: new for key, new in now.items() if key not in was},
         removed={key: old for key, old in was.items() if key not in now},
-        changed={key: (was[key], new) for key, new in now.items() if key in was},
+        changed={key: (was[key], new) for key, new in now.items() if key in was and not _is_same(was[key], new)},
     )
 
 

@@ -11,7 +11,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 from google.protobuf.any_pb2 import Any as AnyMessage
-from hypothesis import given
+from hypothesis import assume, given
 from hypothesis import strategies as st
 
 from crdtmesh.sdk.client.answer_watch import watched
@@ -137,6 +137,7 @@ def test_changes_before_and_behind_a_snapshot_are_not_joined() -> None:
 
 @given(st.lists(st.tuples(SETS, MAPS), min_size=2, max_size=5))
 def test_joined_changes_say_what_all_of_them_say(steps: list[tuple[frozenset[Any], dict[str, int]]]) -> None:
+    assume(steps[0][0] != steps[-1][0] and steps[0][1] != steps[-1][1])
     pairs = list(pairwise(steps))
     messages = numbered([[items(a[0], b[0]), prices(a[1], b[1])] for a, b in pairs])
     listed, priced = list(_events(messages[1:], ""))
@@ -146,8 +147,22 @@ def test_joined_changes_say_what_all_of_them_say(steps: list[tuple[frozenset[Any
     assert isinstance(priced.change, MapChange)
     assert {key: new[key] for key in new.keys() - old.keys()} == priced.change.added
     assert {key: old[key] for key in old.keys() - new.keys()} == priced.change.removed
-    assert {key: (old[key], new[key]) for key in old.keys() & new.keys()}.items() >= priced.change.changed.items()
-    assert {key for key in old.keys() & new.keys() if old[key] != new[key]} <= priced.change.changed.keys()
+    both = old.keys() & new.keys()
+    assert {key: (old[key], new[key]) for key in both if old[key] != new[key]} == priced.change.changed
+
+
+def test_changes_that_undo_each_other_are_no_change_of_nothing() -> None:
+    steps = [(count % 2, frozenset(range(count % 2)), {"a": count % 2}) for count in range(21)]
+    messages = numbered([[stock(a[0], b[0]), items(a[1], b[1]), prices(a[2], b[2])] for a, b in pairwise(steps)])
+
+    assert [
+        (0, 1, None),
+        (1, 0, None),
+        (None, None, SetChange(added=(0,))),
+        (None, None, SetChange(removed=(0,))),
+        (None, None, MapChange(changed={"a": (0, 1)})),
+        (None, None, MapChange(changed={"a": (1, 0)})),
+    ] == [(event.old_value, event.value, event.change) for event in _events(messages[1:], "")]
 
 
 async def test_failure_comes_behind_what_came_before_it() -> None:
