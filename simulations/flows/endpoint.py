@@ -9,6 +9,7 @@ from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.wire import payloads
 from simulations.clients.history import Outcome, told_by
 from simulations.flows.history import Errand
+from simulations.world.network import Network
 from simulations.world.node import SimulatedNode
 from simulations.world.scheduler import MILLISECOND_NS, Scheduler
 from simulations.world.trace import Trace
@@ -24,6 +25,7 @@ class Nodes(Protocol):
 
     names: list[str]
     nodes: dict[str, SimulatedNode]
+    network: Network
 
 
 class ErrandEndpoint:

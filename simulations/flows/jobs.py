@@ -1,7 +1,7 @@
 """Jobs under faults: each that was acknowledged ends with its answer, and runs at one place at a time.
 
 It may run at two while a cut hides the one from the other. What counts is whether the second node had a link to the
-first when it began, and the first went on all the same.
+first from its beginning on, for long enough to tell it, and the first went on all the same.
 """
 
 import asyncio
@@ -27,6 +27,7 @@ from simulations.flows.endpoint import TIMEOUT_MS, ErrandEndpoint, Nodes
 from simulations.flows.history import Errand
 from simulations.runs.plan import JobPlan
 from simulations.world.clocks import MachineClock
+from simulations.world.network import Path
 from simulations.world.node import SimulatedNode
 from simulations.world.scheduler import SECOND_NS, Scheduler, SeedStreams
 from simulations.world.trace import Trace
@@ -47,14 +48,14 @@ class Baked:
         number: of the job.
         node: where.
         began_ns: when.
-        linked: the nodes to which that one had a link then.
+        linked: the nodes to which that one had a link then, over a path that was open, and for `GOING_NS`.
         ended_ns: when it ended or was cancelled; 0 for one that was lost with its host.
     """
 
     number: int
     node: str
     began_ns: int
-    linked: frozenset[str]
+    linked: set[str]
     ended_ns: int = 0
 
 
@@ -87,6 +88,7 @@ class JobWork(Workload):
             _Submitter(plan, mesh, streams.stream("jobs", number), scheduler, self._endpoint, self._errands)
             for number in range(plan.clients)
         ]
+        mesh.network.watch(self._path_changed)
 
     def declare(self, system: System, node: str, *, rng: random.Random, clock: MachineClock) -> None:
         """Adds the actor to what a host offers."""
@@ -110,8 +112,22 @@ class JobWork(Workload):
         """A handler begins."""
         here = self._mesh.nodes.get(node)
         linked = [name for name in self._mesh.names if here is not None and here.engine.runtime.reaches(name)]
-        self.baked.append(run := Baked(number, node, self._scheduler.now_ns, frozenset(linked)))
+        # A link outlives its path until its idle timeout.
+        is_open = self._mesh.network.is_open
+        heard = {name for name in linked if is_open(node, name) and is_open(name, node)}
+        self.baked.append(run := Baked(number, node, self._scheduler.now_ns, heard))
         return run
+
+    def _just_begun(self, node: str) -> list[Baked]:
+        """The runs at a node of which others need not have heard yet."""
+        since_ns = self._scheduler.now_ns - GOING_NS
+        return [run for run in self.baked if run.node == node and run.began_ns > since_ns]
+
+    def _path_changed(self, path: Path, is_open: bool) -> None:
+        if not is_open:
+            for here, there in (path, path[::-1]):
+                for run in self._just_begun(here):
+                    run.linked.discard(there)
 
     def start(self) -> None:
         """The clients begin."""
@@ -127,6 +143,8 @@ class JobWork(Workload):
     def lost(self, node: SimulatedNode) -> None:
         """A node's process is gone."""
         self._endpoint.lost(node)
+        for run in self._just_begun(node.name):
+            run.linked.clear()
 
     def unfinished(self) -> list[str]:
         """Jobs that have no answer yet."""

@@ -48,7 +48,7 @@ def jobs_all_the_time(plan: RunPlan) -> RunPlan:
 
 
 PLANTED: Sequence[Planted] = (
-    Planted(follow_a_keeper_that_lives, jobs_all_the_time, first=7),
+    Planted(follow_a_keeper_that_lives, jobs_all_the_time, first=16),
     Planted(clear_a_job_before_it_has_run, jobs_all_the_time),
     Planted(keep_no_count_of_who_is_gone, jobs_all_the_time, first=2),
 )
