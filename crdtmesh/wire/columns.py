@@ -1,6 +1,7 @@
 """Columns and numbered names: how a batch on a stream is written and read, at either end.
 
 Decides the bound on numbers, when a batch is cut, and which batches are malformed. Each end numbers its own names.
+Writers pass None for a column that is mostly empty: protobuf takes as long for an empty list as for one with an item.
 """
 
 from __future__ import annotations
@@ -36,14 +37,17 @@ class Numbers(Generic[T]):
 
     Args:
         nothing: the name that has number 0 without being told.
+
+    Attributes:
+        new: the bindings that were not taken yet; most batches have none.
     """
 
-    __slots__ = ("_given", "_new", "_nothing")
+    __slots__ = ("_given", "_nothing", "new")
 
     def __init__(self, nothing: T | None = None) -> None:
         self._nothing = nothing
         self._given: dict[T, int] = {}
-        self._new: list[tuple[int, T]] = []
+        self.new: list[tuple[int, T]] = []
 
     def of(self, name: T) -> int:
         """The number of a name."""
@@ -52,7 +56,7 @@ class Numbers(Generic[T]):
             if name == self._nothing:
                 return 0
             number = self._given[name] = len(self._given) + 1
-            self._new.append((number, name))
+            self.new.append((number, name))
         return number
 
     def __contains__(self, name: T) -> bool:
@@ -60,9 +64,9 @@ class Numbers(Generic[T]):
 
     def take_new(self) -> list[tuple[int, T]]:
         """The new bindings for this batch. Where the next one could give too many numbers, numbering begins anew."""
-        new = self._new
+        new = self.new
         if new:
-            self._new = []
+            self.new = []
             if len(self._given) > HANDLES_MAX - BATCH_ITEMS_MAX:
                 self._given.clear()
         return new
@@ -80,6 +84,8 @@ class NameBinder:
 
     def take_new(self) -> list[actors_pb2.Binding]:
         """The bindings of this batch."""
+        if not (self.actors.new or self.actions.new or self.type_urls.new):
+            return []
         found = [
             actors_pb2.Binding(handle=number, actor=actor_pb2.ActorId(system=system, name=name, parent=parent))
             for number, (system, name, parent) in self.actors.take_new()

@@ -152,11 +152,11 @@ class CallStream:
                 urls = [NO_PAYLOAD if url == STATE_REPEATED else url for url in urls]
             type_urls = [self._binder.type_urls.of(url) for url in urls]
             yield actors_pb2.ReplyBatch(
-                bindings=self._binder.take_new(),
+                bindings=self._binder.take_new() or None,
                 id=columns.ids[cut],
                 type_url=type_urls,
                 payload=columns.payloads[cut],
-                failures=failures,
+                failures=failures or None,
             )
             failures = []
 

@@ -233,9 +233,9 @@ class HostStream:
                 actions = [binder.actions.of(action) for action in columns.actions[cut]]
                 type_urls = [binder.type_urls.of(url) for url in columns.type_urls[cut]]
                 yield actors_pb2.TurnBatch(
-                    bindings=binder.take_new(),
-                    released=released,
-                    states=states,
+                    bindings=binder.take_new() or None,
+                    released=released or None,
+                    states=states or None,
                     turn=columns.turns[cut],
                     actor=actors,
                     action=actions,
@@ -244,9 +244,9 @@ class HostStream:
                     timeout_ms=columns.timeouts_ms[cut],
                     extras=[_extra(turn, extras[turn]) for turn in columns.turns[cut] if turn in extras]
                     if extras
-                    else (),
+                    else None,
                     # Behind all turns: one of them may have been cancelled meanwhile.
-                    cancelled=cancelled if cut is parts[-1] else (),
+                    cancelled=cancelled if cancelled and cut is parts[-1] else None,
                 )
                 states, released = [], []
         if is_last:

@@ -77,14 +77,15 @@ class Answers:
         for cut in cuts_by_size(sizes):
             # A column of zeros or empty bytes is left out.
             column = [self._names.of(url) for url in type_urls[cut]]
+            new = self._names.take_new()
             yield pb.HostBatch(
-                bindings=[pb.Binding(handle=number, type_url=url) for number, url in self._names.take_new()],
+                bindings=[pb.Binding(handle=number, type_url=url) for number, url in new] if new else None,
                 turn=turns[cut],
-                type_url=column if any(column) else (),
-                payload=column_b if any(column_b := payloads[cut]) else (),
-                mutations=column_c if any(column_c := mutations[cut]) else (),
-                failures=failures,
-                effects=[effects[turn] for turn in turns[cut] if turn in effects] if effects else (),
-                steps=steps.values(),
+                type_url=column if any(column) else None,
+                payload=column_b if any(column_b := payloads[cut]) else None,
+                mutations=column_c if any(column_c := mutations[cut]) else None,
+                failures=failures or None,
+                effects=[effects[turn] for turn in turns[cut] if turn in effects] if effects else None,
+                steps=steps.values() or None,
             )
             failures, steps = [], {}

@@ -180,10 +180,10 @@ class Calls:
             type_url=[type_url(call.type_url) for call in calls],
             payload=[call.payload for call in calls],
             timeout_ms=[max(1, int((call.deadline - now) * 1_000)) for call in calls],
-            cancelled=self._cancelled,
+            cancelled=self._cancelled or None,
+            extras=[_extra(call) for call in calls if call.metadata or call.caller] or None,
+            bindings=self._names.take_new() or None,  # last: the columns above give the numbers
         )
-        batch.extras.extend([_extra(call) for call in calls if call.metadata or call.caller])
-        batch.bindings.extend(self._names.take_new())
         self._cancelled = []
         return batch
 
