@@ -670,6 +670,8 @@ class Replica:
 
     def take_events(self) -> list[OutputEvent]:
         """The events since the last call, in order."""
+        if not self._kernel.events:  # mostly so: the engine asks three times in a turn
+            return []
         events = self._kernel.events.copy()
         self._kernel.events.clear()
         return events

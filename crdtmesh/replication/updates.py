@@ -116,7 +116,8 @@ class Updates:
         outlet.queue(shard, event)
         self._kernel.wait(ticket)
         self._kernel.events.append(Changed(entry.key, touched, True, entry.version))
-        self._tell_outgrown()
+        if self._outgrown:
+            self._tell_outgrown()
         return UpdateResult(self._run(shard, event), touched, entry)
 
     def _apply_in_parts(self, update: Update, *, ticket: Hashable | None, wall_ms: int) -> UpdateResult:

@@ -15,7 +15,7 @@ from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.definition import MESH_SYSTEM, ActorDefinition, check_definitions
+from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE, ActorDefinition, check_definitions
 from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, Outcome, ShuttingDown
 from crdtmesh.runtime.events import Event, OffersChanged, PeerRejected
 from crdtmesh.runtime.messages import (
@@ -417,19 +417,21 @@ class Runtime:
 
     def state_changed(self, key: EntryKey, touched: Touched, version: int) -> None:
         """`Changed` of the replica, for a change of any origin. Give the event on before other inputs."""
-        if key.system == MESH_SYSTEM:
+        is_of_mesh, is_beside = key.system == MESH_SYSTEM, SEPARATOR in key.key
+        if is_of_mesh:
             self.jobs.changed(key)
-        if SEPARATOR in key.key and self._scheduler.beside_changed(key, touched):
+        if is_beside and self._scheduler.beside_changed(key, touched):
             return
-        if key.system == MESH_SYSTEM:
+        if is_of_mesh:
             self._scheduler.changed(key)
             self._forgotten(key)
             return
         if (activation := self._lifecycle.by_key.get(key)) is not None:
             activation.account(touched, version)
-        self._scheduler.followed_changed(key)
         self._fates.changed(key, now_ns=self._kernel.now_ns)
-        self._unheard.changed(key, now_ns=self._kernel.now_ns)
+        if is_beside or key.type_name == OPAQUE_TYPE:  # a state that merges has no followers, and no write is unheard
+            self._scheduler.followed_changed(key)
+            self._unheard.changed(key, now_ns=self._kernel.now_ns)
 
     def _forgotten(self, key: EntryKey) -> None:
         """An entry of the system `_mesh` changed: perhaps an instance was deleted, here or on another node."""

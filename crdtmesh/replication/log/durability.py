@@ -25,7 +25,7 @@ class Durability:
 
     def of(self, system: str, events: Iterable[Event]) -> int:
         """The shortest interval that the entries of events ask for; NEVER_MS when all of them are `none`."""
-        if not self._rules:
+        if self._rules.is_empty:
             return SYNC_MS
         shortest = NEVER_MS
         for event in events:

@@ -127,7 +127,7 @@ class Expiry:
 
     def rule_ms(self, key: EntryKey) -> int | None:
         """The ttl that each update of a key renews by the options."""
-        if not self._rules or SEPARATOR in key.key:
+        if self._rules.is_empty or SEPARATOR in key.key:
             return None
         ttl_ms = self._rules.of(key)
         return None if ttl_ms is None or removal_of(key.type_name) is None else ttl_ms

@@ -21,6 +21,9 @@ class KeyRules(Generic[V]):
 
     Cells beside an entry follow the entry's rule. The system `_mesh` has none.
 
+    Attributes:
+        is_empty: there are no rules.
+
     Args:
         rules: (pattern, value), the first that fits wins.
 
@@ -28,19 +31,16 @@ class KeyRules(Generic[V]):
         ValueError: a pattern is empty or too long.
     """
 
-    __slots__ = ("_found", "_rules")
+    __slots__ = ("_found", "_rules", "is_empty")
 
     def __init__(self, rules: Sequence[tuple[str, V]]) -> None:
         self._rules = [(_compiled(pattern), value) for pattern, value in rules]
         self._found: dict[str, V | None] = {}
-
-    def __bool__(self) -> bool:
-        """Whether there are any."""
-        return bool(self._rules)
+        self.is_empty: Final = not rules
 
     def of(self, key: EntryKey) -> V | None:
         """The value in force for a key, or None."""
-        if not self._rules or key.system == MESH_SYSTEM:
+        if self.is_empty or key.system == MESH_SYSTEM:
             return None
         name = key.key
         if name in self._found:

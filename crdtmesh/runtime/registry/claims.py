@@ -26,6 +26,7 @@ class Claim:
     Attributes:
         ballot: that a majority has promised; none while not all voters compare ballots.
         ballot_bytes: the same, as stamps begin.
+        is_agreed: writes are under a ballot, and so in one order with those of other activations.
         stamp: of the latest write under the ballot; empty when there was none.
         write_count: how many writes there were under the ballot.
         has_news: a majority is to be asked before the activation goes on: somebody else has changed the state since it
@@ -44,6 +45,7 @@ class Claim:
         "ballot_bytes",
         "fresh_until_ns",
         "has_news",
+        "is_agreed",
         "is_refused",
         "overtaken",
         "seen_until_ns",
@@ -54,7 +56,7 @@ class Claim:
 
     def __init__(self, *, asks_majority: bool) -> None:
         self.fresh_until_ns = self.seen_until_ns = 0 if asks_majority else _FOREVER
-        self.ballot = NO_BALLOT
+        self.ballot, self.is_agreed = NO_BALLOT, False
         self.ballot_bytes = b""
         self.stamp = NO_STAMP
         self.write_count = 0
@@ -63,24 +65,19 @@ class Claim:
         self.is_refused = False
         self.asked_ns = self.told_ns = 0
 
-    @property
-    def is_agreed(self) -> bool:
-        """Whether writes are under a ballot, and so in one order with those of other activations."""
-        return self.ballot is not NO_BALLOT
-
     def is_fresh(self, now_ns: int) -> bool:
         """Whether the activation may go on without asking a majority."""
         return self.fresh_until_ns > now_ns and not self.has_news
 
     def changed(self) -> None:
         """Somebody else changed the entry."""
-        self.has_news = self.ballot is not NO_BALLOT
+        self.has_news = self.is_agreed
 
     def wrote(self, written: bytes) -> None:
         """The activation changed the entry, by a write with this stamp."""
         self.stamp = written
         self.write_count += 1
-        if self.write_count >= WRITES_MAX and self.ballot is not NO_BALLOT:
+        if self.write_count >= WRITES_MAX and self.is_agreed:
             self.has_news = True
 
     def promised(self, ballot: Ballot) -> bool:
@@ -88,7 +85,7 @@ class Claim:
         self.has_news = False
         if ballot == self.ballot:
             return False
-        self.ballot = ballot
+        self.ballot, self.is_agreed = ballot, ballot is not NO_BALLOT
         self.ballot_bytes = ballot.encode()
         self.stamp = NO_STAMP
         self.write_count = 0

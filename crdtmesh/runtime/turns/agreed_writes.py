@@ -3,7 +3,6 @@
 from collections.abc import Mapping, Sequence
 
 from crdtmesh.crdts.operations import Operation
-from crdtmesh.replication.agreement.ballots import NO_BALLOT
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state import operation_ids
@@ -50,7 +49,7 @@ def write_state(  # noqa: PLR0913 - options by name
     assert activation.key is not None
     written = activation.claim.stamp
     beside: list[Part] = []
-    if activation.claim.ballot is not NO_BALLOT:
+    if activation.claim.is_agreed:
         written = stamp(activation.claim.ballot_bytes, activation.claim.write_count)
         history = history.written(written)
         if operation_id:
@@ -68,7 +67,7 @@ def write_state(  # noqa: PLR0913 - options by name
     if until_ms is not None:
         history = history._replace(until_ms=until_ms)
     if history.calls:
-        if activation.claim.ballot is NO_BALLOT:
+        if not activation.claim.is_agreed:
             moved = history.calls  # there is no majority to wait for
         history = history._replace(calls=tuple(call for call in history.calls if call not in moved))
     if history.events.last and activation.claim.is_agreed:
@@ -129,7 +128,7 @@ def write_found(replica: Replica, activation: Activation, *, wall_ms: int) -> No
         CrdtError, ReplicationError: nothing was changed.
     """
     assert activation.key is not None
-    if activation.claim.ballot is NO_BALLOT or activation.claim.write_count:
+    if not activation.claim.is_agreed or activation.claim.write_count:
         return
     entry = activation.view or replica.read(activation.key)
     kept = None if entry is None or entry.is_hidden else opaque.current(entry.store)

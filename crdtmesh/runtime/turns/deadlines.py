@@ -25,7 +25,7 @@ class Deadlines:
         """Adds a turn. Complexity: O(1) for deadlines that grow, O(log n) otherwise, amortised."""
         heap = self._heap
         heapq.heappush(heap, (deadline_ns, number))
-        self.first_ns = min(self.first_ns, deadline_ns)
+        self.first_ns = heap[0][0]
         if len(heap) & 0xFFF == 0 and len(heap) > 2 * len(self._live) + 4096:
             live = self._live
             heap[:] = [item for item in heap if item[1] in live]
@@ -43,6 +43,8 @@ class Deadlines:
     def next_ns(self) -> int:
         """The next deadline of a turn that has not ended, else NEVER_NS. Complexity: O(log n) amortised."""
         heap, live = self._heap, self._live
+        if not live:
+            heap.clear()
         while heap and heap[0][1] not in live:
             heapq.heappop(heap)
         self.first_ns = heap[0][0] if heap else NEVER_NS

@@ -253,9 +253,9 @@ class Turns:
 
     def _has_room(self, activation: Activation, now_ns: int) -> bool:
         """Whether one more turn may be in flight (rules 2, 3 and 7)."""
-        if activation.phase is not Phase.ACTIVE or len(activation.in_flight) >= activation.host.window_max:
-            return False
         host = activation.host
+        if activation.phase is not Phase.ACTIVE or len(activation.in_flight) >= host.window_max:
+            return False
         if host.turn_count >= self._host_turns_max:
             if not activation.is_blocked:
                 activation.is_blocked = True
@@ -478,7 +478,8 @@ class Turns:
                 self.close_view(activation)
             if activation.phase is Phase.DRAINING:
                 self.drained.append(activation)
-        self._have_folded(activation, now_ns)
+        if activation.moving is not None:
+            self._have_folded(activation, now_ns)
         if activation.mailbox:
             self.pump(activation, now_ns=now_ns)
 

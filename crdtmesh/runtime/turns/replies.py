@@ -9,7 +9,6 @@ from collections.abc import Hashable, Iterable
 from typing import Final
 
 from crdtmesh.levels import LevelKind
-from crdtmesh.replication.agreement.ballots import NO_BALLOT
 from crdtmesh.replication.levels import MAJORITY, Level
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.definition import StateKind
@@ -162,7 +161,7 @@ class Replies:
     def hold_seen(self, activation: Activation, turn: Turn, type_url: str, payload: bytes, *, now_ns: int) -> None:
         """Holds a reply behind the level of the turn's write, or of an opaque state that it saw."""
         level = turn.write_level or activation.write_level
-        is_agreed = activation.claim.ballot is not NO_BALLOT
+        is_agreed = activation.claim.is_agreed
         if is_agreed:
             turn.stamp = activation.claim.stamp
             if activation.inside:
@@ -205,7 +204,7 @@ class Replies:
         self, activation: Activation, turn: Turn, code: ErrorCode, message: str, *, now_ns: int
     ) -> None:
         """Ends a turn that left nothing; its words may show the state, so they wait as a reply does."""
-        if activation.claim.ballot is NO_BALLOT:
+        if not activation.claim.is_agreed:
             self.hold_failure(turn, code, message)
             return
         turn.failure = CallFailure(turn.id, code, Outcome.NOT_APPLIED, message)

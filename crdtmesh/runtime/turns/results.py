@@ -5,11 +5,10 @@ state of an actor that keeps nothing goes into the activation's memory.
 """
 
 from collections.abc import Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
 from crdtmesh.crdts.errors import CrdtError, InsufficientRights, InvalidOperation
 from crdtmesh.crdts.operations import Operation
-from crdtmesh.replication.agreement.ballots import NO_BALLOT
 from crdtmesh.replication.errors import ReplicaIdLost, ReplicationError, StorageFailed
 from crdtmesh.replication.state.entry import Snapshot
 from crdtmesh.replication.update import Update
@@ -37,8 +36,10 @@ _UNDONE: Final = "a turn before it was refused, so its own was undone; call agai
 """Why a turn that had nothing wrong with it left nothing."""
 
 
-class Cause(NamedTuple):
+class Cause:
     """Why a state changed: a call, without its payload.
+
+    One is made for each turn that writes, so it is no named tuple, which takes longer to make.
 
     Attributes:
         caller: the caller that waits for the call; None when none does.
@@ -47,10 +48,13 @@ class Cause(NamedTuple):
         extra: as in `messages.Call`.
     """
 
-    caller: Caller | None
-    call: int
-    action: str
-    extra: CallExtra | None
+    __slots__ = ("action", "call", "caller", "extra")
+
+    def __init__(self, caller: Caller | None, call: int, action: str, extra: CallExtra | None) -> None:
+        self.caller: Final = caller
+        self.call: Final = call
+        self.action: Final = action
+        self.extra: Final = extra
 
 
 def cause_of(turn: Turn) -> Cause:
@@ -228,14 +232,14 @@ class Results:
         self, activation: Activation, turn: Turn, type_url: str, payload: bytes, *, now_ns: int, wall_ms: int
     ) -> None:
         """Holds the reply of a turn until the state that it shows is confirmed."""
-        if activation.claim.ballot is NO_BALLOT or self._has_found(activation, turn, wall_ms):
+        if not activation.claim.is_agreed or self._has_found(activation, turn, wall_ms):
             self._replies.hold_seen(activation, turn, type_url, payload, now_ns=now_ns)
 
     def show_failure(
         self, activation: Activation, turn: Turn, code: ErrorCode, words: str, *, now_ns: int, wall_ms: int
     ) -> None:
         """Holds the words of a turn that failed until the state that they may show is confirmed."""
-        if activation.claim.ballot is NO_BALLOT or self._has_found(activation, turn, wall_ms):
+        if not activation.claim.is_agreed or self._has_found(activation, turn, wall_ms):
             self._replies.hold_seen_failure(activation, turn, code, words, now_ns=now_ns)
 
     def _has_found(self, activation: Activation, turn: Turn, wall_ms: int) -> bool:
@@ -272,8 +276,9 @@ class Results:
 
 def _update_of(view: Snapshot, turn: Turn, operations: Sequence[Operation]) -> Update:
     """A turn's update of a replicated state."""
-    beside = parts_beside(view.key, turn.left)
-    update = Update(view.key, operations, operation_id=turn.operation_id, view=view, beside=beside, answer=turn.answer)
+    key = view.key
+    beside = parts_beside(key, turn.left) if turn.left else ()
+    update = Update(key, operations, operation_id=turn.operation_id, view=view, beside=beside, answer=turn.answer)
     if turn.long is not None:
         update.worked_out = turn.long.worked_out
     return update

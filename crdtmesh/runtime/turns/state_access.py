@@ -231,7 +231,7 @@ class OwnWork:
             if turn.is_clients_own:
                 self.refuse_id(turn)
             return turn.is_clients_own  # others see their ids, and keep none
-        if activation.claim.ballot is not NO_BALLOT and self._history(key).has_done(turn.operation_id, wall_ms=wall_ms):
+        if activation.claim.is_agreed and self._history(key).has_done(turn.operation_id, wall_ms=wall_ms):
             self._results.show(activation, turn, *self._answer(turn, key, wall_ms), now_ns=now_ns, wall_ms=wall_ms)
             return True
         if not self._replica.has_done(key, turn.operation_id, wall_ms=wall_ms):
