@@ -13,6 +13,7 @@ import os
 import shutil
 import subprocess
 import sys
+import sysconfig
 import tempfile
 import threading
 import time
@@ -147,12 +148,25 @@ def compile_cores(root: Path, folder: Path) -> None:
                         self.build_extension(extension)
                     else:
                         doors.append(extension)
+                precompile_header(getattr(self.compiler, "compiler_so", []), doors, Path(scratch, "precompiled"))
                 list(pool.map(self.build_extension, doors))
 
         command = BuildInParallel(Distribution({"name": "crdtmesh", "ext_modules": extensions}))
         command.build_lib, command.build_temp = str(folder), scratch
         command.ensure_finalized()
         command.run()
+
+
+def precompile_header(command: list[str], doors: list[Any], folder: Path) -> None:
+    """Has GCC read `Python.h` once for all doors, which is most of the time of each. Other compilers ignore it."""
+    if not command:
+        return
+    folder.mkdir()
+    header = Path(sysconfig.get_path("include"), "Python.h")
+    options = [*doors[0].extra_compile_args, "-x", "c-header", str(header), "-o", str(folder / "Python.h.gch")]
+    subprocess.run([*command, *options], check=False, capture_output=True)  # noqa: S603  # the compiler of this Python
+    for door in doors:
+        door.include_dirs = [str(folder), *door.include_dirs]
 
 
 def in_c(files: list[str], scratch: str) -> list[Any]:
