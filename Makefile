@@ -9,9 +9,13 @@ USABLE := $(VENV)/.usable
 
 install: $(USABLE)  ## what it takes to use crdtmesh, in .venv
 
+define make_venv
+@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "Python 3.11 or newer is needed; name it with make PYTHON=..."; exit 1; }
+@$(BIN)/python -m pip --version > /dev/null 2>&1 || { $(PYTHON) -m venv $(VENV) && $(BIN)/python -m pip uninstall -qq -y setuptools; }
+endef
+
 $(USABLE): pyproject.toml
-	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "Python 3.11 or newer is needed; name it with make PYTHON=..."; exit 1; }
-	@$(BIN)/python -m pip --version > /dev/null 2>&1 || { $(PYTHON) -m venv $(VENV) && $(BIN)/python -m pip uninstall -qq -y setuptools; }
+	$(make_venv)
 	$(BIN)/python -m pip install --no-compile --editable '.[uvloop,text]'
 	@$(BIN)/python -c 'import crdtmesh.cli.up, crdtmesh.node.node, uvloop'  # makes the byte code of what is used
 	@touch $@
@@ -19,9 +23,12 @@ $(USABLE): pyproject.toml
 
 setup: $(STAMP)  ## the tools of its developers, too
 
-$(STAMP): $(USABLE)
-	$(BIN)/python -m pip install --no-compile --editable '.[dev,uvloop]'
-	@touch $@
+# The pip that comes with Python 3.11 takes half as long again for these packages, and tests use it five times more.
+$(STAMP): pyproject.toml
+	$(make_venv)
+	$(BIN)/python -m pip install --quiet 'pip>=25'
+	$(BIN)/python -m pip install --no-compile --editable '.[dev,uvloop,text]'
+	@touch $@ $(USABLE)
 
 proto: setup  ## regenerate the wire code from proto/: crdtmesh/wire/gen, and that of sdks/ with Go and npm
 	$(BIN)/python scripts/generate_proto.py

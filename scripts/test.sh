@@ -103,8 +103,8 @@ wheel() {
     try_wheel
 }
 try_wheel() (
-    "$PYTHON" -m venv "$work/venv"
-    "$work/venv/bin/python" -m pip install --quiet --no-compile "$work"/dist/*.whl
+    "$PYTHON" -m venv --without-pip "$work/venv"
+    "$PYTHON" -m pip --python "$work/venv/bin/python" install --quiet --no-compile "$work"/dist/*.whl
     (cd "$work" && "$work/venv/bin/crdtmesh" demo --seconds 5 --format json)
     if [ -z "$compiler" ]; then
         echo "no C compiler found, so compiled cores were not tested"
@@ -135,13 +135,13 @@ stage "ruff" "$BIN/ruff" check .
 stage "ruff format" "$BIN/ruff" format --check .
 stage "mypy" "$BIN/mypy"
 stage "import contracts" "$BIN/lint-imports"
+build_wheel
+build_go
 NICE=0 behind unit "${PYTEST[@]}" -n 2 --dist worksteal tests/unit tests/attacks
 # Half of it is waiting for real agents, which passes beside the rest: they come first.
 stage "contract, conformance, interop" \
     pytest -n 3 --dist loadscope --no-loadscope-reorder tests/interop tests/contract tests/conformance
 stage "unit, attacks" joined unit
-build_wheel
-build_go
 # Tests of very different length, which take all of a core: whoever is idle takes over from the others.
 behind computing "${PYTEST[@]}" -n "$(nproc)" --dist worksteal tests/simulation tests/property
 stage "e2e" e2e

@@ -13,7 +13,7 @@ TYPESCRIPT: Final = SDKS / "typescript"
 
 def install_package(project: Path) -> None:
     """Makes a project with the npm package in it, from a clean install of what the lock file names."""
-    run("npm", "ci", "--prefer-offline", folder=TYPESCRIPT)
+    run("npm", "ci", "--prefer-offline", "--no-audit", "--no-fund", folder=TYPESCRIPT)
     shutil.rmtree(TYPESCRIPT / "dist", ignore_errors=True)
     packed = run("npm", "pack", "--silent", "--pack-destination", str(project), folder=TYPESCRIPT).split()[-1]
     (project / "package.json").write_text('{"type": "module"}')
