@@ -95,7 +95,7 @@ class HostStream:
             self._refuse_large(columns)
         if self._spans is not None and columns.extras:
             _trace(columns, self._spans)
-        takes_long = any(update.copy is not None for update in columns.states)
+        takes_long = bool(columns.states) and any(update.copy is not None for update in columns.states)
         self._pump.put(columns, size + len(columns.turns) * TURN_OVERHEAD_BYTES, takes_long=takes_long)
 
     def _refuse_large(self, columns: TurnColumns) -> None:
@@ -168,9 +168,9 @@ class HostStream:
             _done(batch, column(batch.mutations, count, b"", "mutations")),
             strict=False,
         )
-        failures = [_failure(failed) for failed in batch.failures]
+        failures = list(map(_failure, batch.failures))
         if batch.mutations:
-            is_much = any(len(each) > LONG_BYTES_MIN for each in batch.mutations)
+            is_much = max(map(len, batch.mutations)) > LONG_BYTES_MIN
             found = answers if is_much else [*answers]
             if is_much or any(self._engine.runtime.long_update(answer) is not None for answer in found):
                 return self._take_long(host, found, failures, is_leaving=batch.leaving)
@@ -194,12 +194,12 @@ class HostStream:
             await self._let_go(host)
 
     def _batches(self, items: list[TurnColumns]) -> Iterator[actors_pb2.TurnBatch]:
-        is_last = any(item is self._last for item in items)
+        is_last = self._last is not None and any(item is self._last for item in items)
         if self._notices:
             notices, self._notices = self._notices, []
             yield actors_pb2.TurnBatch(notices=notices)
         for columns in _merged(items):
-            released = [self._binder.actors.of(actor) for actor in columns.released]
+            released = list(map(self._binder.actors.of, columns.released))
             for update in columns.states:
                 if update.copy is not None:  # written where it is to stand: to copy it takes as long, and in one go
                     batch = actors_pb2.TurnBatch(released=released)
@@ -221,7 +221,7 @@ class HostStream:
                     yield actors_pb2.TurnBatch(bindings=self._binder.take_new(), released=released, states=states[cut])
                     released = []
                 states = states[last]
-            sizes = [len(payload) for payload in columns.payloads]
+            sizes = list(map(len, columns.payloads))
             if extras:
                 sizes = [
                     size + _metadata_size(extras.get(turn)) for turn, size in zip(columns.turns, sizes, strict=True)
@@ -229,9 +229,9 @@ class HostStream:
             parts = list(cuts_by_size(sizes))
             for cut in parts:
                 binder = self._binder
-                actors = [binder.actors.of(actor) for actor in columns.actors[cut]]
-                actions = [binder.actions.of(action) for action in columns.actions[cut]]
-                type_urls = [binder.type_urls.of(url) for url in columns.type_urls[cut]]
+                actors = list(map(binder.actors.of, columns.actors[cut]))
+                actions = list(map(binder.actions.of, columns.actions[cut]))
+                type_urls = list(map(binder.type_urls.of, columns.type_urls[cut]))
                 yield actors_pb2.TurnBatch(
                     bindings=binder.take_new() or None,
                     released=released or None,

@@ -207,6 +207,8 @@ class Watches:
 
     def tick(self, *, now_ns: int) -> list[WatchTicket]:
         """Takes the batches that are due; each may be shown when the barrier has passed its ticket."""
+        if not (self._active or self._parked):
+            return []
         while self._parked:
             watch = next(iter(self._parked.values()))
             if now_ns < (watch.parked_ns or 0) + self._options.parked_ns_max:
@@ -257,6 +259,8 @@ class Watches:
 
     def take_ready(self) -> list[Watch]:
         """The watches that have something for their readers: a batch in the queue, or an end."""
+        if not self._ready:
+            return []
         ready, self._ready = self._ready, {}
         return list(ready.values())
 
