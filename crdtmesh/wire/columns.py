@@ -59,6 +59,11 @@ class Numbers(Generic[T]):
             self.new.append((number, name))
         return number
 
+    def of_all(self, names: Iterable[T]) -> list[int]:
+        """The numbers of a column of names."""
+        given = self._given
+        return [given.get(name) or self.of(name) for name in names]
+
     def __contains__(self, name: T) -> bool:
         return name in self._given
 

@@ -150,7 +150,7 @@ class CallStream:
             urls = columns.type_urls[cut]
             if STATE_REPEATED in urls:
                 urls = [NO_PAYLOAD if url == STATE_REPEATED else url for url in urls]
-            type_urls = list(map(self._binder.type_urls.of, urls))
+            type_urls = self._binder.type_urls.of_all(urls)
             yield actors_pb2.ReplyBatch(
                 bindings=self._binder.take_new() or None,
                 id=columns.ids[cut],

@@ -199,7 +199,7 @@ class HostStream:
             notices, self._notices = self._notices, []
             yield actors_pb2.TurnBatch(notices=notices)
         for columns in _merged(items):
-            released = list(map(self._binder.actors.of, columns.released))
+            released = self._binder.actors.of_all(columns.released)
             for update in columns.states:
                 if update.copy is not None:  # written where it is to stand: to copy it takes as long, and in one go
                     batch = actors_pb2.TurnBatch(released=released)
@@ -229,9 +229,9 @@ class HostStream:
             parts = list(cuts_by_size(sizes))
             for cut in parts:
                 binder = self._binder
-                actors = list(map(binder.actors.of, columns.actors[cut]))
-                actions = list(map(binder.actions.of, columns.actions[cut]))
-                type_urls = list(map(binder.type_urls.of, columns.type_urls[cut]))
+                actors = binder.actors.of_all(columns.actors[cut])
+                actions = binder.actions.of_all(columns.actions[cut])
+                type_urls = binder.type_urls.of_all(columns.type_urls[cut])
                 yield actors_pb2.TurnBatch(
                     bindings=binder.take_new() or None,
                     released=released or None,

@@ -76,7 +76,7 @@ class Answers:
             ]
         for cut in cuts_by_size(sizes):
             # A column of zeros or empty bytes is left out.
-            column = list(map(self._names.of, type_urls[cut]))
+            column = self._names.of_all(type_urls[cut])
             new = self._names.take_new()
             yield pb.HostBatch(
                 bindings=[pb.Binding(handle=number, type_url=url) for number, url in new] if new else None,

@@ -90,11 +90,12 @@ class Cell:
 class Route:
     """One action of one actor, as a pair of handles names it."""
 
-    __slots__ = ("action", "arguments", "cell")
+    __slots__ = ("action", "arguments", "cell", "takes_steps")
 
     def __init__(self, cell: Cell, action: ActionSpec) -> None:
         self.cell = cell
         self.action = action
+        self.takes_steps = action.takes_steps  # asked twice for each turn
         self.arguments: dict[bytes, tuple[Any, ...]] = {}
 
     def bind(self, type_url: str, payload: bytes) -> tuple[Any, ...]:

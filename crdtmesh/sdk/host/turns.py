@@ -165,7 +165,7 @@ class Turns:
                 if JOB_METADATA in extra.metadata and route.cell.spec.state is None:
                     # It may take days, and the others of its actor go on.
                     route = Route(Cell(route.cell.spec, route.cell.ref, route.cell.user), route.action)
-                elif route.action.takes_steps:
+                elif route.takes_steps:
                     route = self._streams.route(route, extra)
             if route.cell.is_busy:
                 deadline = self._now_s() + timeout_ms / 1_000 if timeout_ms else None
@@ -262,7 +262,7 @@ class Turns:
         context: Context[Any] | None = None
         try:
             call = route.action.call
-            if route.action.takes_steps:
+            if route.takes_steps:
                 call, arguments = self._streams.step(route, type_url, payload, extra)
             else:
                 arguments = route.bind(type_url, payload)
@@ -285,11 +285,11 @@ class Turns:
                 waiting = _fill(context, extra)
                 if JOB_METADATA in extra.metadata and state is None:
                     context.steps = Progress(partial(self._tell, turn))
-                    if not (route.action.is_async or route.action.takes_steps):
+                    if not (route.action.is_async or route.takes_steps):
                         call = in_thread(call)
                 if tracing.is_on():
                     call = tracing.traced(call, cell.spec.name, route.action.name, context.metadata)
-            if route.action.is_async or route.action.takes_steps:
+            if route.action.is_async or route.takes_steps:
                 context.calls = self._calls_of(cell, turn, context, waiting, timeout_s)
             variables = contextvars.copy_context()
             result = variables.run(call, cell.user, context, *arguments)

@@ -17,7 +17,7 @@ from typing import Final
 
 from crdtmesh.sdk.errors import CallError, CallTimeout, ConnectionLost, NodeDraining, NotConnected, Outcome, error_for
 from crdtmesh.sdk.transport.refs import ActorRef
-from crdtmesh.wire.columns import NameBinder, fitting
+from crdtmesh.wire.columns import BATCH_ITEMS_MAX, NameBinder, fitting
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 from crdtmesh.wire.gen.crdtmesh.v1 import values_pb2
 from crdtmesh.wire.gen.spawn.actors import actor_pb2
@@ -167,22 +167,23 @@ class Calls:
         Args:
             now: the loop's time, in seconds.
         """
-        calls = list(itertools.islice(self._unsent.values(), fitting(call.size for call in self._unsent.values())))
+        calls = list(itertools.islice(self._unsent.values(), BATCH_ITEMS_MAX))
+        del calls[fitting([call.size for call in calls]) :]
         for call in calls:
             del self._unsent[call.id]
             self._sent[call.id] = call
             call.sent_at = now
-        actor, action, type_url = self._names.actors.of, self._names.actions.of, self._names.type_urls.of
+        names = self._names
         batch = pb.CallBatch(
             id=[call.id for call in calls],
-            actor=[actor(call.actor) for call in calls],
-            action=[action(call.action) for call in calls],
-            type_url=[type_url(call.type_url) for call in calls],
+            actor=names.actors.of_all([call.actor for call in calls]),
+            action=names.actions.of_all([call.action for call in calls]),
+            type_url=names.type_urls.of_all([call.type_url for call in calls]),
             payload=[call.payload for call in calls],
             timeout_ms=[max(1, int((call.deadline - now) * 1_000)) for call in calls],
             cancelled=self._cancelled or None,
             extras=[_extra(call) for call in calls if call.metadata or call.caller] or None,
-            bindings=self._names.take_new() or None,  # last: the columns above give the numbers
+            bindings=names.take_new() or None,  # last: the columns above give the numbers
         )
         self._cancelled = []
         return batch
