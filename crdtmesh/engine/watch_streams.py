@@ -159,8 +159,9 @@ class WatchStreams:
 
     def changed(self, key: EntryKey, *, version: int = 0, is_expired: bool = False, is_local: bool = True) -> None:
         """An entry has changed in memory, or has expired; see `Watches.changed`."""
-        now_ns = self._clock_ns()
-        self.watches.changed(key, now_ns=now_ns, version=version, is_expired=is_expired, is_local=is_local)
+        if len(self.watches):
+            now_ns = self._clock_ns()
+            self.watches.changed(key, now_ns=now_ns, version=version, is_expired=is_expired, is_local=is_local)
 
     def work(self, now_ns: int) -> None:
         """Takes the changes that are due; readers see them behind the barrier."""

@@ -5,7 +5,7 @@ An update may also change two cells beside its entries: their operation ids (`op
 """
 
 from collections.abc import Callable, Hashable, Iterable, Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
 from crdtmesh.crdts import registry
 from crdtmesh.crdts.base import Touched
@@ -45,8 +45,8 @@ UNTOUCHED_MAX: Final = 1_024
 _Part = tuple[Entry, Sequence[Operation]]
 
 
-class UpdateResult(NamedTuple):
-    """The effect of an update in memory; it is acknowledged by `Committed`.
+class UpdateResult:
+    """The effect of an update in memory; it is acknowledged by `Committed`. No named tuple, as `Update` is none.
 
     Attributes:
         event: its dots; None when no operation had an effect.
@@ -55,10 +55,15 @@ class UpdateResult(NamedTuple):
         others: the further entries after it, in the order in which they were named.
     """
 
-    event: EventRun | None
-    touched: Touched
-    entry: EntryView
-    others: Sequence[EntryView] = ()
+    __slots__ = ("entry", "event", "others", "touched")
+
+    def __init__(
+        self, event: EventRun | None, touched: Touched, entry: EntryView, others: Sequence[EntryView] = ()
+    ) -> None:
+        self.event: Final = event
+        self.touched: Final = touched
+        self.entry: Final = entry
+        self.others: Final = others
 
 
 class Updates:
@@ -132,7 +137,7 @@ class Updates:
             if following is not None:
                 run = following if run is None else run._replace(last=following.last)
         self._kernel.wait(ticket)
-        return done._replace(event=run)
+        return UpdateResult(run, done.touched, done.entry, done.others)
 
     def _apply_all(self, update: Update, *, ticket: Hashable | None, wall_ms: int) -> UpdateResult:
         """Changes any entries of one shard, those beside them included, unless it was done before."""

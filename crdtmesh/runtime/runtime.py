@@ -196,7 +196,8 @@ class Runtime:
         turn = self._kernel.live.get(answer[0])
         if turn is None:
             return None
-        self._left.note_answer(turn, *answer[1:])
+        if turn.operation_id:
+            self._left.note_answer(turn, *answer[1:])
         return self._turns.results.long_update(turn, answer[3])
 
     def host_leaving(self, host: HostId) -> None:
