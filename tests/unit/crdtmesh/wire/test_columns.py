@@ -37,6 +37,15 @@ def test_a_name_is_bound_once() -> None:
     assert [] == binder.take_new()
 
 
+def test_a_column_binds_each_new_name_once() -> None:
+    binder = NameBinder()
+    binder.type_urls.of("known")
+    binder.take_new()
+
+    assert [2, 0, 1, 2] == binder.type_urls.of_all(["new", "", "known", "new"])
+    assert [Binding(handle=2, type_url="new")] == binder.take_new()
+
+
 def test_no_type_url_needs_no_binding() -> None:
     binder = NameBinder()
 
