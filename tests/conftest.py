@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import gc
 import os
-from collections.abc import Generator
+from collections.abc import Generator, Iterator
 from typing import Any
 
 import pytest
@@ -51,3 +51,11 @@ def pytest_runtest_makereport(
 
 def _reason(call: pytest.CallInfo[Any]) -> str:
     return str(call.excinfo.value) if call.excinfo else "no reason given"
+
+
+@pytest.fixture
+def no_collector() -> Iterator[None]:
+    """Only what is in no reference cycle leaves memory, as in a node between two collections."""
+    gc.disable()
+    yield
+    gc.enable()

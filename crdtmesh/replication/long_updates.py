@@ -117,7 +117,9 @@ class LongUpdate(Aside):
     def use(self) -> None:
         """Leaves this with the update, unless its entries have changed meanwhile."""
         if self.is_current:
-            self._update.worked_out = self
+            # A twin stands in for it from here on: a cycle would keep all of this until a full collection.
+            update, self._update = self._update, self._update.leaving(self._update.beside)
+            update.worked_out = self
 
     @property
     def is_current(self) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import weakref
 from typing import Any
 
 import pytest
@@ -26,7 +27,8 @@ def begun(mesh: Mesh, update: Update) -> Update:
     long = mesh["a"].replica.begin_long(update, wall_ms=mesh.wall_ms)
     assert long is not None
     long.work()
-    update.worked_out = long
+    long.use()
+    assert long is update.worked_out
     return update
 
 
@@ -206,3 +208,14 @@ def test_clock_goes_on_after_a_long_update_though_the_time_was_set_back() -> Non
     mesh.restart("a")
 
     assert before < mesh["a"].replica._systems.clock.time
+
+
+@pytest.mark.usefixtures("no_collector")
+def test_work_on_an_update_leaves_memory_with_the_update() -> None:
+    mesh = Mesh("a")
+    update = begun(mesh, Update(DOCUMENT, LONG))
+    work = weakref.ref(update.worked_out)
+    mesh["a"].replica.apply(update, wall_ms=mesh.wall_ms)
+    del update
+
+    assert work() is None
