@@ -94,8 +94,8 @@ def _answering(method: Method) -> Method:
 def _failed(error: Exception) -> Failed | None:
     """The code and the outcome of an error; None for one that no request may cause."""
     match error:
-        case Failed():
-            return error
+        case Failed():  # a copy: in the frame that caught it, the error itself would be a cycle with the request in it
+            return Failed(error.code, "", error.outcome, refusal=error.refusal, token=error.token)
         case RuntimeRefusal():
             return Failed(error.code, "")
         case WatchEnded():

@@ -102,18 +102,18 @@ class GuardedServer:
         """A handler behind its guard; `method` decides which roles may use the handler."""
         if handler.request_streaming and not handler.response_streaming:
             parse = _batch_reader(handler.request_deserializer)
-            behavior = self._entered(method, handler.stream_unary)
+            behavior = _forgetting(self._entered(method, handler.stream_unary))
             return grpc.stream_unary_rpc_method_handler(behavior, parse, handler.response_serializer)
         if handler.request_streaming:
             parse, serialize = _batch_reader(handler.request_deserializer), handler.response_serializer
             behavior = self._shortcuts.passing(handler.stream_stream, parse, serialize)
-            return grpc.stream_stream_rpc_method_handler(self._entered(method, behavior), parse, serialize)
+            return grpc.stream_stream_rpc_method_handler(_forgetting(self._entered(method, behavior)), parse, serialize)
         if handler.response_streaming:
             # The caller is judged before its message is parsed: a stranger's message is not worth reading.
             behavior = self._entered(method, self._unary(handler.unary_stream, handler.request_deserializer))
-            return grpc.unary_stream_rpc_method_handler(behavior, None, handler.response_serializer)
-        behavior = self._entered(method, self._unary(handler.unary_unary, handler.request_deserializer))
-        return grpc.unary_unary_rpc_method_handler(self._counted(behavior), None, handler.response_serializer)
+            return grpc.unary_stream_rpc_method_handler(_forgetting(behavior), None, handler.response_serializer)
+        behavior = self._counted(self._entered(method, self._unary(handler.unary_unary, handler.request_deserializer)))
+        return grpc.unary_unary_rpc_method_handler(_forgetting(behavior), None, handler.response_serializer)
 
     def _counted(self, behavior: Behavior) -> Behavior:
         async def serve(request: Any, context: CallerContext) -> Any:
@@ -189,6 +189,24 @@ class GuardedServer:
             return await behavior(request, context)
 
         return serve
+
+
+def _forgetting(behavior: Behavior) -> Behavior:
+    """A behavior that lets go of a refused request.
+
+    gRPC keeps the error that ends a call in a cycle, and its traceback would keep the request there: the collector
+    counts objects and not bytes, so a hundred refusals of 2 MB would stay as 400 MB.
+    """
+
+    async def serve(request: Any, context: CallerContext) -> Any:
+        try:
+            return await behavior(request, context)
+        except grpc.aio.AbortError as ended:
+            del request
+            ended.__traceback__ = ended.__context__ = None
+            raise
+
+    return serve
 
 
 def _batch_reader(parse: Callable[[bytes], Any]) -> Callable[[bytes], Any]:

@@ -81,6 +81,12 @@ class Pump(Generic[Item]):
 
     async def run(self) -> None:
         """Writes until `end`; cancelled when the stream is."""
+        try:
+            await self._write_all()
+        finally:
+            self._items = []  # a stream and its pump are a cycle, which may stay until a full collection
+
+    async def _write_all(self) -> None:
         while True:
             if self._failure is not None:
                 raise self._failure

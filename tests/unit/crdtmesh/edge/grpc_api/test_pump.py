@@ -1,4 +1,5 @@
 import asyncio
+import weakref
 from collections.abc import Iterable
 
 from crdtmesh.edge.grpc_api.pump import QUEUED_BYTES_MAX, Pump
@@ -94,3 +95,18 @@ async def test_an_idle_pump_ends_at_once() -> None:
     pump.end()
 
     await asyncio.wait_for(running, 1)
+
+
+async def test_what_an_ended_stream_still_owed_leaves_memory() -> None:
+    pump: Pump[set[str]] = Pump(Stream().write, lambda items: ["message"])
+    running = asyncio.create_task(pump.run())
+    pump.put({"is being written"}, 1)
+    await _settle()
+    owed = {"waits"}
+    kept = weakref.ref(owed)
+    pump.put(owed, 1)
+    del owed
+    running.cancel()
+    await _settle()
+
+    assert kept() is None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import tempfile
+import weakref
 from collections.abc import AsyncIterator
 from functools import partial
 from pathlib import Path
@@ -15,7 +16,9 @@ import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
 from crdtmesh.edge.access import Access
+from crdtmesh.edge.grpc_api.failures import Failed, answering
 from crdtmesh.edge.grpc_api.server import LOOK_S, LOOKS_MAX, GrpcServer, Service
+from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc, state_pb2, state_pb2_grpc
 
 ACTORS = "crdtmesh.v1.Actors"
@@ -90,3 +93,36 @@ async def test_a_call_that_comes_when_the_server_ends_is_answered(tmp_path: Path
         await asyncio.sleep(0)
         await server.stop(grace_s=600)
         assert all([(await call).found for call in calls])
+
+
+@answering
+class Refusing(state_pb2_grpc.StateServicer):
+    """Refuses calls, and tells when what it had made of one has left memory."""
+
+    def __init__(self) -> None:
+        self.is_freed = asyncio.Event()
+
+    async def Get(self, request: Any, context: Any) -> Any:  # noqa: N802 - the name is the protocol's
+        del context
+        made = {request.ByteSize()}
+        weakref.finalize(made, self.is_freed.set)
+        raise Failed(ErrorCode.INVALID_REQUEST, "no")
+
+    Watch = Get
+
+
+@pytest.mark.usefixtures("no_collector")
+@pytest.mark.parametrize("is_stream", [False, True])
+async def test_refused_request_leaves_memory_with_its_call(tmp_path: Path, is_stream: bool) -> None:
+    refusing = Refusing()
+    service = Service("crdtmesh.v1.State", partial(state_pb2_grpc.add_StateServicer_to_server, refusing))
+    server = GrpcServer([service], on_rejected=lambda *_: None, access=Access("home"))
+    await server.start(host="127.0.0.1", port=0, socket_path=tmp_path / "n.sock")
+    try:
+        async with grpc.aio.insecure_channel(f"127.0.0.1:{server.port}") as channel, asyncio.timeout(10):
+            stub = state_pb2_grpc.StateStub(channel)
+            call = stub.Watch(state_pb2.WatchStateRequest()) if is_stream else stub.Get(state_pb2.GetStateRequest())
+            assert grpc.StatusCode.INVALID_ARGUMENT == await call.code()
+            await refusing.is_freed.wait()
+    finally:
+        await server.stop(grace_s=0)
