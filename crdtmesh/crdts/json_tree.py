@@ -27,6 +27,7 @@ from crdtmesh.crdts import values
 from crdtmesh.crdts.base import Delta
 from crdtmesh.crdts.context import CausalContext, require_same_table
 from crdtmesh.crdts.dots import Dot
+from crdtmesh.crdts.pauses import with_pauses
 from crdtmesh.crdts.stores import are_news, spans, spoken_dots
 
 
@@ -152,7 +153,7 @@ class Node:
             self._order = sorted(
                 [
                     (uid[0] if isinstance(child, tuple) else child.place_of(uid), uid)
-                    for uid, child in self.elements.items()
+                    for uid, child in with_pauses(self.elements.items())
                     if weight_of(child)
                 ]
             )
@@ -336,15 +337,15 @@ def plain(place: Node | Leaf) -> values.PlainValue:
     if place.is_object:
         shown = [key for key, child in place.keys.items() if weight_of(child)]
         keys = [key for _, key in sorted(zip(values.encode_all(shown), shown, strict=True))]
-        return dict(zip(keys, _plain_all([place.keys[key] for key in keys]), strict=True))
+        return dict(zip(keys, _plain_all([place.keys[key] for key in with_pauses(keys)]), strict=True))
     if place.is_list:
-        return tuple(_plain_all([place.elements[uid] for _, uid in place.order]))
+        return tuple(_plain_all([place.elements[uid] for _, uid in with_pauses(place.order)]))
     return values.decode(place.writes[-1][2])
 
 
 def _plain_all(places: Sequence[Node | Leaf]) -> Sequence[values.PlainValue]:
     """What several places read as; the scalars among them are decoded in one pass."""
-    scalars = [scalar_of(place) for place in places]
+    scalars = [scalar_of(place) for place in with_pauses(places)]
     found = [scalar for scalar in scalars if scalar is not None]
     decoded = values.decode_all(found)
     if len(found) == len(places):
@@ -365,7 +366,7 @@ def _enter_all(root: Node, facts: Mapping[Dot, Fact]) -> None:
     keys: dict[str, Node | Leaf] = _NO_KEYS
     elements: dict[Uid, Node | Leaf] = _NO_ELEMENTS
     added = 0
-    for leaf in facts.items():
+    for leaf in with_pauses(facts.items()):
         path = leaf[1][0]
         if path[:-1] == above and leaf[1][1] is not Kind.PLACE:
             step = path[-1]

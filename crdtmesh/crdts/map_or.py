@@ -29,6 +29,7 @@ from crdtmesh.crdts.errors import CodecError, shorten
 from crdtmesh.crdts.mixed_maps import MixedMap, held, shown
 from crdtmesh.crdts.nested import Nested
 from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.pauses import with_pauses
 from crdtmesh.crdts.values import PlainValue
 
 _GONE_MAX: Final = 64
@@ -71,7 +72,7 @@ class KeyAndType(MixedMap):
     def value(self, store: Nested) -> dict[str, PlainValue]:
         """Key to type to what the entry reads as, keys in the order of their bytes."""
         read: dict[str, dict[str, PlainValue]] = {}
-        for entry in sorted(store.keys):
+        for entry in with_pauses(sorted(store.keys)):
             key, kind = key_and_type(entry)
             value, is_shown = self._read(entry, store.keys[entry])
             if is_shown:

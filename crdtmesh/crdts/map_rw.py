@@ -33,6 +33,7 @@ from crdtmesh.crdts.errors import CodecError, shorten
 from crdtmesh.crdts.mixed_maps import MixedMap, decode_within, held, shown
 from crdtmesh.crdts.nested import Nested, NestedType
 from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.pauses import with_pauses
 from crdtmesh.crdts.values import PlainValue
 
 Names = frozenset[bytes]
@@ -89,8 +90,8 @@ class RWMap(MixedMap):
     def value(self, store: Nested) -> dict[str, PlainValue]:
         """Key to type to what the entry reads as, keys in the order of their bytes."""
         ordered = sorted(store.keys)
-        read = zip(values.decode_all(ordered), [_CELL.value(store.keys[entry]) for entry in ordered], strict=True)
-        return {str(key): kinds for key, kinds in read if kinds}
+        read = [_CELL.value(store.keys[entry]) for entry in with_pauses(ordered)]
+        return {str(key): kinds for key, kinds in zip(values.decode_all(ordered), read, strict=True) if kinds}
 
     def _decode_inner(self, kind: DataType[Any], reader: Reader, depth: int) -> Any:
         return _CELL._decode(reader, depth)

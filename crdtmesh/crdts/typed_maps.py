@@ -8,6 +8,7 @@ from crdtmesh.crdts.base import DataType, Delta, Mutation
 from crdtmesh.crdts.errors import CodecError, InvalidOperation, shorten
 from crdtmesh.crdts.nested import Nested, NestedType
 from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.pauses import with_pauses
 from crdtmesh.crdts.values import PlainValue
 
 
@@ -41,5 +42,5 @@ class TypedMap(NestedType):
     def value(self, store: Nested) -> dict[str, PlainValue]:
         """Key to what its value reads as, in the order of the keys' bytes."""
         ordered = sorted(store.keys)
-        read = map(self.inner.value, map(store.keys.__getitem__, ordered))
+        read = map(self.inner.value, map(store.keys.__getitem__, with_pauses(ordered)))
         return {str(key): value for key, value in zip(values.decode_all(ordered), read, strict=True)}
