@@ -15,7 +15,7 @@ from crdtmesh.crdts.dots import Dot, replica_of
 from crdtmesh.crdts.errors import InvalidOperation, shorten
 from crdtmesh.crdts.json_codec import STEPS_MAX, require_key
 from crdtmesh.crdts.json_tree import Fact, Facts, Kind, Node, Path, Uid, scalar_leaves, uids_of
-from crdtmesh.crdts.pauses import pause
+from crdtmesh.crdts.pauses import pause, with_pauses
 from crdtmesh.crdts.positions import Bias, between, in_a_row, tag_of
 from crdtmesh.crdts.values import PlainValue
 
@@ -230,7 +230,8 @@ class Draft:
         replica_id, next_dot = self._replica_id, self._mutation.next_dot
         if values.are_scalars(items):
             dots = [next_dot() for _ in items]
-            self._write_scalars([(*path, uid) for uid in uids_of(positions, replica_id, dots)], dots, items)
+            uids = uids_of(with_pauses(positions), replica_id, dots)
+            self._write_scalars([(*path, uid) for uid in with_pauses(uids)], dots, items)
             return
         for position, item in zip(positions, items, strict=True):
             dot = next_dot()
@@ -242,8 +243,7 @@ class Draft:
             time, replica_id = self._written()
             pause()
             data = values.encode_all(items)
-            pause()
-            self._facts.update(scalar_leaves(paths, dots, data, times=repeat(time), replica_id=replica_id))
+            self._facts.update(scalar_leaves(with_pauses(paths), dots, data, times=repeat(time), replica_id=replica_id))
 
     def _written(self) -> Stamp:
         """The stamp of all that this operation writes."""

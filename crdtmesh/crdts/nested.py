@@ -23,7 +23,7 @@ from crdtmesh.crdts.context import CausalContext, require_same_table
 from crdtmesh.crdts.dots import Dot
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.crdts.operations import Operation, require_operation
-from crdtmesh.crdts.pauses import pause
+from crdtmesh.crdts.pauses import pause, with_pauses
 from crdtmesh.crdts.stores import KeyedDots, spans
 from crdtmesh.crdts.values import PlainValue
 
@@ -133,7 +133,7 @@ class NestedType(abc.ABC):
             return store, gone
         visited = self._visited(store, context, delta)
         touched = []
-        for entry in visited:
+        for entry in with_pauses(visited):
             kind = self.type_of(entry)
             ours, theirs = store.keys.get(entry), delta.store.keys.get(entry)
             if store.own is not None and entry not in store.own:
@@ -161,7 +161,9 @@ class NestedType(abc.ABC):
             if len(store.keys) <= _SCANNED_UP_TO:
                 return named + [entry for entry in store.keys if entry not in delta.store.keys]
             store.owners = {
-                dot: entry for entry, inner in store.keys.items() for dot in self.type_of(entry).dots(inner)
+                dot: entry
+                for entry, inner in with_pauses(store.keys.items())
+                for dot in self.type_of(entry).dots(inner)
             }
         owners, spoken = store.owners, delta.context
         few: Iterable[Dot] = spoken if len(spoken) <= len(owners) else list(owners)
@@ -181,7 +183,7 @@ class NestedType(abc.ABC):
         spoken = delta.context
         left = len(spoken)
         to_look_at = len(store.keys)
-        for entry, theirs in delta.store.keys.items():
+        for entry, theirs in with_pauses(delta.store.keys.items()):
             kind = self.type_of(entry)
             added = set(kind.dots(theirs))
             left -= len(added)
@@ -220,7 +222,10 @@ class NestedType(abc.ABC):
     def _removed(self, store: Nested, entries: list[bytes], mutation: Mutation) -> Delta[Nested] | None:
         """The delta that supersedes all dots of these entries."""
         observed = [
-            dot for entry in entries if entry in store.keys for dot in self.type_of(entry).dots(store.keys[entry])
+            dot
+            for entry in with_pauses(entries)
+            if entry in store.keys
+            for dot in self.type_of(entry).dots(store.keys[entry])
         ]
         if not observed:
             return None

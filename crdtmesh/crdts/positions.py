@@ -32,6 +32,7 @@ from functools import lru_cache
 from typing import Final
 
 from crdtmesh.crdts.errors import CodecError, InvalidOperation, shorten
+from crdtmesh.crdts.pauses import with_pauses
 
 POSITION_BYTES_MAX: Final = 1024
 """Longest position: 170 runs within each other, which takes two replicas that insert between each other's newest
@@ -222,7 +223,7 @@ def _ascending(run: bytes, start: int, stop: int) -> list[bytes]:
         length = (start.bit_length() + 7) // 8
         end = min(stop, 1 << 8 * length)
         head = run + bytes([_ZERO + _SMALL - 1 + length])
-        positions += [head + each.to_bytes(length, "big") + _END for each in range(start, end)]
+        positions += [head + each.to_bytes(length, "big") + _END for each in with_pauses(range(start, end))]
         start = end
     return positions
 
