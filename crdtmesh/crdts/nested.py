@@ -85,7 +85,7 @@ class NestedType(abc.ABC):
 
     def dots(self, store: Nested) -> Iterator[Dot]:
         """The live dots of all entries."""
-        for entry, inner in store.keys.items():
+        for entry, inner in with_pauses(store.keys.items()):
             yield from self.type_of(entry).dots(inner)
 
     def copy(self, store: Nested) -> Nested:

@@ -29,7 +29,7 @@ no way to refuse arrays within the message before it makes room for them: 85 of 
 each are 174 kB for an instant. Whoever reads the items refuses a list among them."""
 
 
-_AT_A_TIME: Final = 16 * 1024
+_AT_A_TIME: Final = 4 * 1024
 """A long message is decoded in several calls, between which other threads may go on."""
 
 

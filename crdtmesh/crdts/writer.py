@@ -6,6 +6,7 @@ from typing import Final
 
 from crdtmesh.crdts.context import CausalContext
 from crdtmesh.crdts.dots import DOT_BITS, N_MAX, Dot, ReplicaTable
+from crdtmesh.crdts.pauses import pause
 from crdtmesh.crdts.scalars import pack_flat, pack_header, pack_scalar
 
 FORMAT: Final = 2
@@ -22,6 +23,9 @@ _ONE_DOT_OF_FIRST: Final = pack_flat((ONE_DOT, 0))
 
 _SHORT_HEADS: Final = tuple(pack_header(count) + _SMALL[FORMAT] for count in range(16))
 """The first byte of a message of so few items."""
+
+_JOINED_MAX: Final = 4_096
+"""Pieces that are joined in one call: those of a long map would keep other threads waiting for 50 ms."""
 
 
 class Writer:
@@ -210,4 +214,15 @@ class Writer:
         pieces = self._pieces
         count = len(pieces) + self._more + 2
         head = _SHORT_HEADS[count] if count < 16 else pack_header(count) + _SMALL[FORMAT]
+        if len(pieces) > _JOINED_MAX:
+            pieces = _joined(pieces)
         return b"".join((head, pack_scalar(self._table.ids_of(self._replicas)), *pieces))
+
+
+def _joined(pieces: list[bytes]) -> list[bytes]:
+    """The same bytes in few pieces."""
+    few = []
+    for at in range(0, len(pieces), _JOINED_MAX):
+        pause()
+        few.append(b"".join(pieces[at : at + _JOINED_MAX]))
+    return few
