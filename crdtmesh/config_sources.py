@@ -18,8 +18,8 @@ from typing import Any, Final, get_args
 from crdtmesh.config import COUNTS, ENVIRONMENT_PREFIX, PORTS, ApiAuth, Discovery, LogLevel, NodeConfig, nearest
 from crdtmesh.errors import ConfigError
 from crdtmesh.networks import joined
-from crdtmesh.saved_text import UnreadableText, decode, saved_path, saved_value
 from crdtmesh.service_links import without_service_links
+from crdtmesh.text_files import UnreadableText, decode, saved_path, saved_value
 
 # Read by the client commands, not by the node.
 CLIENT_VARIABLES: Final = frozenset(

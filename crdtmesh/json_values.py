@@ -9,7 +9,7 @@ import base64
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
-from crdtmesh.shown_text import json_text
+from crdtmesh.terminal_text import json_text
 
 if TYPE_CHECKING:
     from google.protobuf.any_pb2 import Any as AnyMessage

@@ -37,7 +37,7 @@ SOURCES: Final = (
     "crdtmesh/edge/access.py",
     "crdtmesh/wire/columns.py",
     "crdtmesh/edge/grpc_api/pump.py",
-    "crdtmesh/edge/grpc_api/quick_states.py",
+    "crdtmesh/edge/grpc_api/state_fast_path.py",
     "crdtmesh/edge/unary_calls.py",
     "crdtmesh/edge/http_api/api.py",
     "crdtmesh/edge/user_functions/response.py",
@@ -47,7 +47,7 @@ SOURCES: Final = (
 )
 # `State` and `Operation` are what users of the library handle: they tell of wrong use in words of their own.
 # Long work that is done in a thread lets others go on where it comes to something that is not compiled.
-INTERPRETED: Final = ("pauses.py", "long_updates.py")
+INTERPRETED: Final = ("gil_yield.py", "offloaded_updates.py")
 EXCLUDED: Final = (
     *("__init__.py", "errors.py", "operations.py", "crdts/state.py", "watches.py", "differences.py"),
     *INTERPRETED,

@@ -74,17 +74,17 @@ ROWS: Final = (
             "Writers merge what they wrote themselves. The rest is written anew by the key's owner, in bounded steps,"
             " and waits for nobody."
         ),
-        "crdtmesh/node/data/rewriting.py",
+        "crdtmesh/node/data/document_compaction.py",
         (
-            "tests/unit/crdtmesh/node/data/test_rewriting.py::test_node_that_is_away_holds_nothing_up_and_gets_all_when_it_is_back"
+            "tests/unit/crdtmesh/node/data/test_document_compaction.py::test_node_that_is_away_holds_nothing_up_and_gets_all_when_it_is_back"
         ),
     ),
     Row(
         "What gives the writes of an agreed value one order?",
         "Each is made under a ballot that a majority has promised; voters confirm none of a lower one.",
-        "crdtmesh/runtime/turns/agreed_updates.py",
+        "crdtmesh/runtime/turns/register_updates.py",
         (
-            "tests/unit/crdtmesh/runtime/test_agreed_values.py::test_write_behind_a_cut_is_tried_again_on_what_the_others_wrote"
+            "tests/unit/crdtmesh/runtime/test_linearizable_registers.py::test_write_behind_a_cut_is_tried_again_on_what_the_others_wrote"
         ),
     ),
     Row(
@@ -101,7 +101,7 @@ ROWS: Final = (
             "A question carries a label of the list. A voter answers under that list only, and when the list changes "
             "all are asked anew."
         ),
-        "crdtmesh/replication/quorum/seats.py",
+        "crdtmesh/replication/quorum/voter_registrations.py",
         (
             "tests/unit/crdtmesh/replication/quorum/test_voter_lists.py::test_two_new_nodes_and_a_voter_that_missed_a_write_are_no_majority"
         ),

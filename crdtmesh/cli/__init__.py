@@ -6,7 +6,7 @@ import io
 import sys
 from typing import Final
 
-from crdtmesh.cli.endings import INTERRUPTED, discard_output
+from crdtmesh.cli.interrupts import INTERRUPTED, discard_output
 from crdtmesh.cli.overview import HELP, overview
 
 _ESCAPED: Final = "crdtmesh.escaped"

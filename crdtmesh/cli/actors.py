@@ -15,7 +15,7 @@ from crdtmesh.cli.tables import echo, echo_table
 from crdtmesh.json_values import payload_json
 from crdtmesh.sdk.errors import UnknownAction
 from crdtmesh.sdk.transport.refs import ActorRef
-from crdtmesh.shown_text import json_text, visible
+from crdtmesh.terminal_text import json_text, visible
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client

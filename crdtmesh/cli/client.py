@@ -18,8 +18,8 @@ from crdtmesh.cli.tables import echo
 from crdtmesh.config_sources import own_endpoint
 from crdtmesh.durations import duration_ms
 from crdtmesh.errors import ConfigError
-from crdtmesh.saved_text import MARK, UnreadableText, decode
-from crdtmesh.shown_text import visible
+from crdtmesh.terminal_text import visible
+from crdtmesh.text_files import MARK, UnreadableText, decode
 
 F = TypeVar("F", bound=Callable[..., Any])
 

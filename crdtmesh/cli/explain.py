@@ -12,7 +12,7 @@ from crdtmesh.cli.client import client_command, parent_option, split_name, type_
 from crdtmesh.cli.tables import echo, echo_table
 from crdtmesh.entry_keys import split_entry_key
 from crdtmesh.json_values import plain_json, shown
-from crdtmesh.shown_text import entry_text
+from crdtmesh.terminal_text import entry_text
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client

@@ -11,7 +11,7 @@ import click
 from crdtmesh.cli.client import client_command, split_name
 from crdtmesh.cli.tables import echo
 from crdtmesh.json_values import payload_json
-from crdtmesh.shown_text import json_text, visible
+from crdtmesh.terminal_text import json_text, visible
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client

@@ -14,7 +14,7 @@ from crdtmesh.cli.schedules import schedule
 from crdtmesh.cli.values import typed
 from crdtmesh.errors import ConfigError
 from crdtmesh.json_values import payload_json, unknown_type
-from crdtmesh.shown_text import json_text, visible
+from crdtmesh.terminal_text import json_text, visible
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client

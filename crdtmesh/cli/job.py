@@ -10,7 +10,7 @@ import click
 from crdtmesh.cli.client import client_command
 from crdtmesh.cli.node_types import types_for
 from crdtmesh.json_values import payload_json, unknown_type
-from crdtmesh.shown_text import json_text, visible
+from crdtmesh.terminal_text import json_text, visible
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client

@@ -9,7 +9,7 @@ from typing import Final, NoReturn
 
 import click
 
-from crdtmesh.cli.endings import INTERRUPTED
+from crdtmesh.cli.interrupts import INTERRUPTED
 from crdtmesh.cli.overview import COMMANDS, HELP, SUMMARY, WIDTH_MAX, overview
 from crdtmesh.errors import ConfigError, MeshError
 from crdtmesh.version import __version__, cores
@@ -75,7 +75,7 @@ def _asks_for_json(args: Sequence[str]) -> bool:
 def _fail(ctx: click.Context, message: str, code: int) -> NoReturn:
     import json
 
-    from crdtmesh.shown_text import visible_lines
+    from crdtmesh.terminal_text import visible_lines
 
     is_json = ctx.meta.get(OUTPUT) == "json"
     click.echo(json.dumps({"error": message}) if is_json else visible_lines(f"error: {message}"), err=True)

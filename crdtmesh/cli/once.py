@@ -26,7 +26,7 @@ import click
 from crdtmesh.cli.client import client_command, split_name, ttl_s
 from crdtmesh.cli.tables import echo
 from crdtmesh.errors import ConfigError
-from crdtmesh.shown_text import visible
+from crdtmesh.terminal_text import visible
 
 if TYPE_CHECKING:
     from crdtmesh.crdts.values import PlainValue

@@ -30,7 +30,7 @@ from crdtmesh.cli.values import readable, type_of, typed
 from crdtmesh.entry_keys import split_entry_key
 from crdtmesh.errors import ConfigError
 from crdtmesh.json_values import plain_json
-from crdtmesh.shown_text import visible
+from crdtmesh.terminal_text import visible
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client

@@ -8,7 +8,7 @@ from typing import Final
 
 import click
 
-from crdtmesh.shown_text import visible, visible_lines
+from crdtmesh.terminal_text import visible, visible_lines
 
 _ON_OTHERS: Final = ("Mn", "Me", "Cf")
 _SKIN_TONES: Final = "\U0001f3fb\U0001f3fc\U0001f3fd\U0001f3fe\U0001f3ff"

@@ -9,7 +9,7 @@ import click
 
 from crdtmesh.cli.browser import open_option, open_page
 from crdtmesh.cli.client import client_command
-from crdtmesh.shown_text import json_text
+from crdtmesh.terminal_text import json_text
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client

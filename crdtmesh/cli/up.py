@@ -15,16 +15,16 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 import click
 
-from crdtmesh.cli.endings import INTERRUPTED, discard_output
+from crdtmesh.cli.embedded_node import await_programs
 from crdtmesh.cli.help_groups import GroupedCommand
+from crdtmesh.cli.interrupts import INTERRUPTED, discard_output
 from crdtmesh.cli.options import config_options, format_option, load_config
-from crdtmesh.cli.programs_node import await_programs
-from crdtmesh.cli.supervisor import Supervisor
+from crdtmesh.cli.sd_notify import SystemdNotifier
 from crdtmesh.config import NodeConfig
 from crdtmesh.errors import StartError
 
 if TYPE_CHECKING:
-    from crdtmesh.node.members.cuts import Cuts
+    from crdtmesh.node.members.injected_partitions import InjectedPartitions
     from crdtmesh.node.node import Node
 
 # New objects between two looks of the collector at the youngest ones, then how many of these looks there are between
@@ -131,11 +131,11 @@ def tune_interpreter() -> None:
     sys.setswitchinterval(SWITCH_INTERVAL_S)
 
 
-async def _run(config: NodeConfig, *, as_json: bool, cuts: Cuts | None) -> None:
+async def _run(config: NodeConfig, *, as_json: bool, cuts: InjectedPartitions | None) -> None:
     # Only `crdtmesh.trial.node` gives cuts: no option and no setting can.
     from crdtmesh.node.node import Node
 
-    supervisor = Supervisor()
+    supervisor = SystemdNotifier()
     node = Node(config, cuts=cuts)
     loop = asyncio.get_running_loop()
 
@@ -179,7 +179,7 @@ async def _run(config: NodeConfig, *, as_json: bool, cuts: Cuts | None) -> None:
 
 def _end_now(config: NodeConfig) -> NoReturn:
     """Ends the process as a kill does, from which a node comes back with all that it has acknowledged."""
-    from crdtmesh.node.data.data_place import goes_with_node
+    from crdtmesh.node.data.location import goes_with_node
 
     is_lost = goes_with_node(config.data_path.resolve())
     data = "what no other node has is lost" if is_lost else "what was acknowledged is on disk"

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from crdtmesh.cli.client import parse_json
 from crdtmesh.json_values import shown
-from crdtmesh.saved_text import MARK
+from crdtmesh.text_files import MARK
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client

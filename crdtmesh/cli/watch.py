@@ -12,7 +12,7 @@ from crdtmesh.cli.client import client_command, is_system, parent_option, split_
 from crdtmesh.cli.values import readable
 from crdtmesh.errors import ConfigError
 from crdtmesh.json_values import plain_json, shown
-from crdtmesh.shown_text import entry_text
+from crdtmesh.terminal_text import entry_text
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client

@@ -9,8 +9,8 @@ from typing import Any, Generic, TypeVar, cast
 
 from crdtmesh.crdts.base import DataType, Delta, Mutation
 from crdtmesh.crdts.context import CausalContext
+from crdtmesh.crdts.gil_yield import pause
 from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.pauses import pause
 
 S = TypeVar("S")
 

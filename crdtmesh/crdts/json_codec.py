@@ -19,8 +19,8 @@ from crdtmesh.crdts.clock import TIME_MAX
 from crdtmesh.crdts.codec import Reader, Writer, require_ascending
 from crdtmesh.crdts.dots import DOT_BITS, N_MAX, Dot
 from crdtmesh.crdts.errors import CodecError, InvalidValue
+from crdtmesh.crdts.gil_yield import pause
 from crdtmesh.crdts.json_tree import Fact, Facts, Kind, Leaf, Node, Path, Uid, scalar_leaves, uids_of
-from crdtmesh.crdts.pauses import pause
 from crdtmesh.crdts.positions import first_digit, require_position
 from crdtmesh.crdts.scalars import pack_scalar
 from crdtmesh.crdts.stores import DotSet, dot_set, dots_of

@@ -13,9 +13,9 @@ from crdtmesh.crdts.clock import Stamp
 from crdtmesh.crdts.context import CausalContext
 from crdtmesh.crdts.dots import Dot, replica_of
 from crdtmesh.crdts.errors import InvalidOperation, shorten
+from crdtmesh.crdts.gil_yield import pause, with_pauses
 from crdtmesh.crdts.json_codec import STEPS_MAX, require_key
 from crdtmesh.crdts.json_tree import Fact, Facts, Kind, Node, Path, Uid, scalar_leaves, uids_of
-from crdtmesh.crdts.pauses import pause, with_pauses
 from crdtmesh.crdts.positions import Bias, between, in_a_row, tag_of
 from crdtmesh.crdts.values import PlainValue
 

@@ -27,7 +27,7 @@ from crdtmesh.crdts import values
 from crdtmesh.crdts.base import Delta
 from crdtmesh.crdts.context import CausalContext, require_same_table
 from crdtmesh.crdts.dots import Dot
-from crdtmesh.crdts.pauses import with_pauses
+from crdtmesh.crdts.gil_yield import with_pauses
 from crdtmesh.crdts.stores import are_news, spans, spoken_dots
 
 

@@ -26,10 +26,10 @@ from crdtmesh.crdts import values
 from crdtmesh.crdts.base import DataType, Delta, Mutation, Touched
 from crdtmesh.crdts.context import CausalContext
 from crdtmesh.crdts.errors import CodecError, shorten
+from crdtmesh.crdts.gil_yield import with_pauses
 from crdtmesh.crdts.mixed_maps import MixedMap, held, shown
 from crdtmesh.crdts.nested import Nested
 from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.pauses import with_pauses
 from crdtmesh.crdts.values import PlainValue
 
 _GONE_MAX: Final = 64

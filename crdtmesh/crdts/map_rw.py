@@ -30,10 +30,10 @@ from crdtmesh.crdts.context import CausalContext
 from crdtmesh.crdts.dot_funs import DotFunType
 from crdtmesh.crdts.dots import DOT_BITS, N_MAX, REPLICA_ID_BYTES, Dot, ReplicaTable
 from crdtmesh.crdts.errors import CodecError, shorten
+from crdtmesh.crdts.gil_yield import with_pauses
 from crdtmesh.crdts.mixed_maps import MixedMap, decode_within, held, shown
 from crdtmesh.crdts.nested import Nested, NestedType
 from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.pauses import with_pauses
 from crdtmesh.crdts.values import PlainValue
 
 Names = frozenset[bytes]

@@ -22,8 +22,8 @@ from crdtmesh.crdts.codec import Reader, Writer, require_ascending
 from crdtmesh.crdts.context import CausalContext, require_same_table
 from crdtmesh.crdts.dots import Dot
 from crdtmesh.crdts.errors import CodecError
+from crdtmesh.crdts.gil_yield import pause, with_pauses
 from crdtmesh.crdts.operations import Operation, require_operation
-from crdtmesh.crdts.pauses import pause, with_pauses
 from crdtmesh.crdts.stores import KeyedDots, spans
 from crdtmesh.crdts.values import PlainValue
 

@@ -32,7 +32,7 @@ from functools import lru_cache
 from typing import Final
 
 from crdtmesh.crdts.errors import CodecError, InvalidOperation, shorten
-from crdtmesh.crdts.pauses import with_pauses
+from crdtmesh.crdts.gil_yield import with_pauses
 
 POSITION_BYTES_MAX: Final = 1024
 """Longest position: 170 runs within each other, which takes two replicas that insert between each other's newest

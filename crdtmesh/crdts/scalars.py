@@ -13,7 +13,7 @@ from typing import Final, TypeAlias, cast
 import msgpack
 
 from crdtmesh.crdts.errors import CodecError
-from crdtmesh.crdts.pauses import pause
+from crdtmesh.crdts.gil_yield import pause
 
 Scalar: TypeAlias = bool | int | float | str | bytes | msgpack.ExtType | None
 """The items that the flat decoder yields. A reader that expects another type refuses a Timestamp."""

@@ -6,9 +6,9 @@ from typing import Any, ClassVar
 from crdtmesh.crdts import values
 from crdtmesh.crdts.base import DataType, Delta, Mutation
 from crdtmesh.crdts.errors import CodecError, InvalidOperation, shorten
+from crdtmesh.crdts.gil_yield import with_pauses
 from crdtmesh.crdts.nested import Nested, NestedType
 from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.pauses import with_pauses
 from crdtmesh.crdts.values import PlainValue
 
 

@@ -6,7 +6,7 @@ from typing import Final
 
 from crdtmesh.crdts.context import CausalContext
 from crdtmesh.crdts.dots import DOT_BITS, N_MAX, Dot, ReplicaTable
-from crdtmesh.crdts.pauses import pause
+from crdtmesh.crdts.gil_yield import pause
 from crdtmesh.crdts.scalars import pack_flat, pack_header, pack_scalar
 
 FORMAT: Final = 2

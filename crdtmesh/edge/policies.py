@@ -39,7 +39,7 @@ from typing import Final, NamedTuple
 
 from crdtmesh.errors import ConfigError
 from crdtmesh.identity.names import ROLES
-from crdtmesh.saved_text import UnreadableText, decode
+from crdtmesh.text_files import UnreadableText, decode
 
 # Each costs a few comparisons for every call.
 POLICIES_MAX: Final = 256

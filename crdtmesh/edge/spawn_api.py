@@ -17,7 +17,7 @@ from crdtmesh.engine.ports import CommitLost
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome, RuntimeRefusal
-from crdtmesh.runtime.messages import UNHEARD_TIMEOUT_MS, CallExtra, CallFailure
+from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, CallExtra, CallFailure
 from crdtmesh.runtime.turns.results import refusal
 from crdtmesh.runtime.workflow import Invocation
 from crdtmesh.wire.gen.spawn.actors import protocol_pb2
@@ -88,7 +88,7 @@ class SpawnApi:
             asked.action,
             type_url=asked.type_url,
             payload=asked.payload,
-            timeout_ms=UNHEARD_TIMEOUT_MS if is_enqueued else _timeout_ms(asked) or timeout_ms,
+            timeout_ms=ONE_WAY_TIMEOUT_MS if is_enqueued else _timeout_ms(asked) or timeout_ms,
             extra=_extra(asked, self._access.spoken_for(asked.caller)),
             is_enqueued=is_enqueued,
         )

@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from crdtmesh.runtime.messages import TurnColumns
 
 # After the last look measuring goes on for so long.
-LOOKED_S: Final = 15.0
+MEASURE_FOR_S: Final = 15.0
 
 # An instance counts as its template, so these are the actions of the user's code; beyond, further ones are left out.
 ACTIONS_MAX: Final = 1_024
@@ -28,7 +28,7 @@ ActionKey: TypeAlias = tuple[str, str, str]
 """System, actor or template, and action."""
 
 
-class Spent(NamedTuple):
+class ActionTotals(NamedTuple):
     """The turns of one action while it was measured: how many ended, how many of them failed, and all their seconds."""
 
     calls: int = 0
@@ -43,11 +43,11 @@ class ActionTimes:
         self._clock_s = clock_s
         self._until_s = float("-inf")
         self._open: dict[int, tuple[ActionKey, float]] = {}
-        self._spent: dict[ActionKey, Spent] = {}
+        self._spent: dict[ActionKey, ActionTotals] = {}
 
-    def look(self) -> dict[ActionKey, Spent]:
+    def look(self) -> dict[ActionKey, ActionTotals]:
         """The times so far; the measurement goes on."""
-        self._until_s = self._clock_s() + LOOKED_S
+        self._until_s = self._clock_s() + MEASURE_FOR_S
         return dict(self._spent)
 
     def handed_out(self, columns: TurnColumns) -> None:
@@ -82,5 +82,5 @@ class ActionTimes:
         before = self._spent.get(key)
         if before is None and len(self._spent) >= ACTIONS_MAX:
             return
-        calls, failed, seconds = before or Spent()
-        self._spent[key] = Spent(calls + 1, failed + has_failed, seconds + self._clock_s() - began_s)
+        calls, failed, seconds = before or ActionTotals()
+        self._spent[key] = ActionTotals(calls + 1, failed + has_failed, seconds + self._clock_s() - began_s)

@@ -18,18 +18,18 @@ from mypy_extensions import mypyc_attr
 
 from crdtmesh.engine.action_times import Answers
 from crdtmesh.engine.caller_names import CallerNames
+from crdtmesh.engine.commit_tickets import CommitTickets
 from crdtmesh.engine.commits import Commits
 from crdtmesh.engine.ports import CallerSink, Counters, Hooks, HostSink, SubscriberSink
-from crdtmesh.engine.questions import Questions
+from crdtmesh.engine.replica_requests import ReplicaRequests
 from crdtmesh.engine.reports import Reports
 from crdtmesh.engine.sinks import Sinks
-from crdtmesh.engine.tickets import Tickets
 from crdtmesh.engine.timer import DeadlineTimer
 from crdtmesh.engine.watch_streams import WatchStreams
 from crdtmesh.links.frames import Channel
 from crdtmesh.observability import logs
 from crdtmesh.persistence.base import Record
-from crdtmesh.replication.aside import Aside
+from crdtmesh.replication.offload import OffloadedWork
 from crdtmesh.replication.outputs import (
     CaughtUp,
     Changed,
@@ -43,19 +43,19 @@ from crdtmesh.replication.outputs import (
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.watch.watches import Watches, WatchOptions, WatchTicket
 from crdtmesh.runtime.definition import ActorDefinition
-from crdtmesh.runtime.events import Conflicted, GivenUp
+from crdtmesh.runtime.events import DefinitionsConflict, TurnAbandoned
 from crdtmesh.runtime.messages import CallerId, HostId, Operations, ToPeer
 from crdtmesh.runtime.messaging.subscribers import Topic
 from crdtmesh.runtime.runtime import Runtime
 
 _LOG: Final = logging.getLogger(__name__)
 
-GATHERED_ABOVE: Final = 8
-GATHERING_S: Final = 0.001
-"""With more unary calls than GATHERED_ABOVE in flight, inputs are worked off GATHERING_S after the first of them, and
-not at the end of its loop turn. Unary calls take about 0.4 ms of the loop each, so a loop turn holds one, and each had
-a message to the host, one back and a commit of its own, which cost more than the call itself. Nine of them keep each
-other waiting for 3 ms anyway; a single one is never held up."""
+BATCHING_ABOVE: Final = 8
+BATCHING_DELAY_S: Final = 0.001
+"""With more unary calls than BATCHING_ABOVE in flight, inputs are worked off BATCHING_DELAY_S after the first of them,
+and not at the end of its loop turn. Unary calls take about 0.4 ms of the loop each, so a loop turn holds one, and each
+had a message to the host, one back and a commit of its own, which cost more than the call itself. Nine of them keep
+each other waiting for 3 ms anyway; a single one is never held up."""
 
 
 def wall_clock_ms() -> int:
@@ -96,10 +96,10 @@ class Engine:
         self.runtime = runtime
         self._clock_ns = clock_ns
         self._wall_ms = wall_ms
-        self._tickets = Tickets()
+        self._tickets = CommitTickets()
         # One thread, so that long messages of a peer are taken in their order.
         self._worker = ThreadPoolExecutor(1, thread_name_prefix="long")
-        self.questions = Questions(
+        self.questions = ReplicaRequests(
             replica, self._tickets, wake=self.wake, apart=self._apart, clock_ns=clock_ns, wall_ms=wall_ms
         )
         self.hooks = Hooks()
@@ -229,12 +229,12 @@ class Engine:
         self.woken().peer_down(peer)
 
     def found(self) -> None:
-        """Makes this node the first one of a mesh; see `Founding.found`."""
+        """Makes this node the first one of a mesh; see `Bootstrap.found`."""
         self.replica.founding.found(wall_ms=self._wall_ms())
         self.wake()
 
     def give_way(self) -> int:
-        """Has this node go on as a new one; see `Founding.give_way`. Callers of actors are told `unknown`."""
+        """Has this node go on as a new one; see `Bootstrap.give_way`. Callers of actors are told `unknown`."""
         self.woken().give_way()
         return self.replica.founding.give_way(wall_ms=self._wall_ms())
 
@@ -246,7 +246,7 @@ class Engine:
             self.replica.receive(payload, peer, now_ns=self._clock_ns(), wall_ms=self._wall_ms())
             self.wake()
 
-    def _worked_out(self, aside: Aside, done: asyncio.Future[None]) -> None:
+    def _worked_out(self, aside: OffloadedWork, done: asyncio.Future[None]) -> None:
         """A thread is done with something long. If it raised, the loop logs that, as of any task."""
         self.replica.worked(aside, now_ns=self._clock_ns(), wall_ms=self._wall_ms())
         self.wake()
@@ -312,12 +312,12 @@ class Engine:
     # --- the loop turn
 
     def wake(self) -> None:
-        """Works off inputs and outputs at the end of this loop turn, or a millisecond later: see GATHERED_ABOVE."""
+        """Works off inputs and outputs at the end of this loop turn, or a millisecond later: see BATCHING_ABOVE."""
         if self._is_awake:
             return
         self._is_awake = True
-        if self.single_calls > GATHERED_ABOVE:
-            self._gathering = self._loop.call_later(GATHERING_S, self._turn)
+        if self.single_calls > BATCHING_ABOVE:
+            self._gathering = self._loop.call_later(BATCHING_DELAY_S, self._turn)
         else:
             self._loop.call_soon(self._turn)
 
@@ -429,7 +429,7 @@ class Engine:
                 self._tickets.take(event)
             elif isinstance(event, TicketEvent):
                 self._answered(event)
-            elif isinstance(event, Aside):
+            elif isinstance(event, OffloadedWork):
                 self._apart(event.work).add_done_callback(partial(self._worked_out, event))
             else:
                 self._reports.replica_event(event)
@@ -450,7 +450,7 @@ class Engine:
     def _runtime_events(self) -> None:
         for event in self.runtime.take_events():
             self._reports.runtime_event(event)
-            if isinstance(event, Conflicted | GivenUp):
+            if isinstance(event, DefinitionsConflict | TurnAbandoned):
                 self._sinks.notice(event.hosts, event.message)
 
     def _arm(self, now_ns: int) -> None:

@@ -17,7 +17,14 @@ from crdtmesh.replication.outputs import (
     RightsWanted,
     ShardTaken,
 )
-from crdtmesh.runtime.events import Conflicted, Event, GivenUp, OffersChanged, StateConflict, UnheardFailure
+from crdtmesh.runtime.events import (
+    DefinitionsConflict,
+    Event,
+    OffersChanged,
+    OneWayCallFailed,
+    StateConflict,
+    TurnAbandoned,
+)
 from crdtmesh.runtime.refusals import told
 
 _LOG: Final = logging.getLogger("crdtmesh.engine")
@@ -74,18 +81,18 @@ class Reports:
         """Something happened in the runtime that no call waits for."""
         if isinstance(event, OffersChanged):
             self._hooks.offers_changed()
-        elif isinstance(event, Conflicted):
+        elif isinstance(event, DefinitionsConflict):
             self._counters.definition_conflicts += 1
             if self._limit():
                 logs.event(_LOG, logging.WARNING, "actor.definition_conflict", detail=event.message)
-        elif isinstance(event, GivenUp):
+        elif isinstance(event, TurnAbandoned):
             if self._limit():
                 logs.event(_LOG, logging.WARNING, "actor.given_up", detail=event.message)
         elif isinstance(event, StateConflict):
             self._counters.conflicts += event.losers
             if self._limit():
                 logs.event(_LOG, logging.WARNING, "actor.state_conflict", actor=str(event.actor), losers=event.losers)
-        elif isinstance(event, UnheardFailure):
+        elif isinstance(event, OneWayCallFailed):
             failure = told(event.failure)
             code = failure.code.name.lower()
             self._counters.calls += 1

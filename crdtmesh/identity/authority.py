@@ -19,7 +19,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from crdtmesh.identity.errors import IdentityError
 from crdtmesh.identity.names import SERVER_NAME, Name, parse
-from crdtmesh.saved_pem import HAS_PASSWORD, pem
+from crdtmesh.pem_files import HAS_PASSWORD, pem
 
 AUTHORITY_DAYS: Final = 3_650
 CERTIFICATE_DAYS: Final = 365

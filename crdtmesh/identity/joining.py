@@ -33,8 +33,8 @@ from crdtmesh.identity.invitations import InvitationBook, Refused, Token
 from crdtmesh.identity.names import Name, parse
 from crdtmesh.networks import listening
 from crdtmesh.observability import logs
-from crdtmesh.saved_pem import load_files, pem
-from crdtmesh.saved_text import decode
+from crdtmesh.pem_files import load_files, pem
+from crdtmesh.text_files import decode
 
 _LOG: Final = logging.getLogger("crdtmesh.identity")
 

@@ -17,7 +17,7 @@ from typing import Final
 
 from crdtmesh.identity.errors import IdentityError
 from crdtmesh.identity.files import read_secret
-from crdtmesh.saved_text import UnreadableText, decode
+from crdtmesh.text_files import UnreadableText, decode
 
 KEY_SIZE_BYTES: Final = 32
 # Every key is tried on every packet that does not open. A rotation needs two.

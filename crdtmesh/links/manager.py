@@ -28,7 +28,7 @@ from crdtmesh.links.session import LinkSession
 from crdtmesh.links.states import Closed, LinkStatus
 from crdtmesh.links.tcp import Connection
 from crdtmesh.networks import address_failure
-from crdtmesh.observability.logs import News, RateLimit, event
+from crdtmesh.observability.logs import RateLimit, RepeatFilter, event
 
 _LOG: Final = logging.getLogger("crdtmesh.links")
 
@@ -105,7 +105,7 @@ class LinkManager:
         self._is_closing = False
         self._all_gone = asyncio.Event()
         self._log_limit = RateLimit(_LOGS_PER_S)
-        self._is_news = News()
+        self._is_news = RepeatFilter()
 
     # --- life
 

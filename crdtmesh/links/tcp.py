@@ -135,7 +135,7 @@ class Connection(asyncio.Protocol):
     # --- commands
 
     def cut(self, *, is_cut: bool) -> None:
-        """Let nothing in or out until told otherwise, as if the cable was pulled (`crdtmesh.node.members.cuts`).
+        """Let nothing in or out until told otherwise, as if the cable was pulled (`node.members.injected_partitions`).
 
         Bytes under way wait, as they do until TCP sends them again; the session's own timeouts end a longer cut.
         """

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from crdtmesh.entry_keys import split_entry_key
 from crdtmesh.json_values import payload_json, shown
-from crdtmesh.shown_text import json_text
+from crdtmesh.terminal_text import json_text
 
 APPLICATION_ID: Final = 0x6D657368
 """Marks a file as a mirror, so that none is made of another program's database."""

@@ -9,7 +9,7 @@ from typing import Final
 
 from crdtmesh.config import NodeConfig
 from crdtmesh.engine.engine import wall_clock_ms
-from crdtmesh.replication.options import LONG_BYTES_MIN, PUSHES_GATHERED_NS, ReplicationOptions
+from crdtmesh.replication.options import OFFLOAD_BYTES_MIN, PUSHES_GATHERED_NS, ReplicationOptions
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.options import RuntimeOptions
 from crdtmesh.runtime.registry.placement import Placement
@@ -23,7 +23,7 @@ def make_replica(config: NodeConfig) -> Replica:
     """An empty replica under a fresh id, to be loaded from the disk."""
     return Replica(
         ReplicationOptions(
-            apart_bytes_min=LONG_BYTES_MIN,
+            apart_bytes_min=OFFLOAD_BYTES_MIN,
             expected_nodes=config.expected_nodes,
             ttl_rules=config.ttl_rules,
             expiry_wait_ms_max=config.ttl_wait_s * 1000,

@@ -40,10 +40,10 @@ REPAIR_PERIOD_S: Final = 0.1
 # A node that joins takes over one shard after the other, and counts each when it is whole.
 SHARD_TIMEOUT_S: Final = 20.0
 # So many events may be on their way between nodes that are written to all the time: no reason to wait for long.
-UNDER_WAY_MAX: Final = 1_000
+EVENTS_IN_FLIGHT_MAX: Final = 1_000
 
 # A wait that takes longer is for a peer that has no link, or for a majority that is not there.
-HEARING_TIMEOUT_S: Final = 2.0
+RESPONSE_TIMEOUT_S: Final = 2.0
 SPREAD_TIMEOUT_NS: Final = 2_000_000_000
 
 
@@ -67,7 +67,7 @@ async def _heard(voters: Voters, peers: Collection[str]) -> None:
     voter, and stay on their lists.
     """
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(HEARING_TIMEOUT_S):
+        async with asyncio.timeout(RESPONSE_TIMEOUT_S):
             while voters.unheard(peers):  # noqa: ASYNC110 - a repair tells nobody
                 await asyncio.sleep(REPAIR_PERIOD_S)
 
@@ -117,8 +117,8 @@ async def handed_over(lacking: Lacking, peers: Collection[str]) -> bool:
             if least == sys.maxsize:
                 logs.event(_LOG, logging.INFO, "state.handing_over", events=fewest)
             least, since_s = fewest, clock()
-        is_large = UNDER_WAY_MAX < least < sys.maxsize
-        if clock() - since_s > (SHARD_TIMEOUT_S if is_large else HEARING_TIMEOUT_S):
+        is_large = EVENTS_IN_FLIGHT_MAX < least < sys.maxsize
+        if clock() - since_s > (SHARD_TIMEOUT_S if is_large else RESPONSE_TIMEOUT_S):
             if is_large:
                 logs.event(_LOG, logging.WARNING, "state.not_handed_over", events=least)
             return False

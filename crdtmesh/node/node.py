@@ -22,13 +22,13 @@ from typing import Final
 from crdtmesh.config import NodeConfig
 from crdtmesh.edge.contracts.services import Contracts
 from crdtmesh.edge.documents.documents import Documents
-from crdtmesh.edge.documents.door import Door
+from crdtmesh.edge.documents.endpoint import EditorEndpoint
 from crdtmesh.edge.grpc_api.action_schemas import ActionSchemas
 from crdtmesh.edge.grpc_api.cluster import ClusterView
 from crdtmesh.edge.grpc_api.entry_changes import ChangesView
-from crdtmesh.edge.grpc_api.quick_states import QuickStates
 from crdtmesh.edge.grpc_api.server import GrpcServer
 from crdtmesh.edge.grpc_api.services import services_of
+from crdtmesh.edge.grpc_api.state_fast_path import StateFastPath
 from crdtmesh.edge.http_api.api import HttpApi
 from crdtmesh.edge.http_api.server import HttpServer
 from crdtmesh.edge.spawn_api import SpawnApi
@@ -44,11 +44,11 @@ from crdtmesh.node import phases, views
 from crdtmesh.node.actors.announcer import Announcer, log_refusal
 from crdtmesh.node.actors.own_actors import OwnActors
 from crdtmesh.node.cores import make_replica, make_runtime
-from crdtmesh.node.data import rewriting
-from crdtmesh.node.data.data_place import goes_with_node, missed_data, open_store, room_bytes, warnings_of_room
+from crdtmesh.node.data import document_compaction
+from crdtmesh.node.data.location import free_bytes_at, goes_with_node, missed_data, open_store, warnings_of_room
 from crdtmesh.node.departure import depart, heirs, leave, remove_member
 from crdtmesh.node.entry_changes import changes_of
-from crdtmesh.node.members.cuts import Cuts
+from crdtmesh.node.members.injected_partitions import InjectedPartitions
 from crdtmesh.node.members.membership import Membership
 from crdtmesh.node.members.own_address import link_port_taken, require_own
 from crdtmesh.node.mesh_tag import MeshTag, cluster_hash
@@ -57,11 +57,11 @@ from crdtmesh.node.rights import counter_rights
 from crdtmesh.node.rights.own_rights import OwnRights, begin_run, forget_run
 from crdtmesh.node.rights.rights_requests import RightsRequests
 from crdtmesh.node.security.security import NodeSecurity
-from crdtmesh.node.voting.founder import Founder, look_s
+from crdtmesh.node.voting.bootstrapper import Bootstrapper, look_s
 from crdtmesh.node.voting.invitation import Invitation
 from crdtmesh.node.voting.removals import Removals
 from crdtmesh.node.voting.voters import Voters
-from crdtmesh.node.warnings.noted import Noted
+from crdtmesh.node.warnings.active import ActiveWarnings
 from crdtmesh.node.warnings.table import Condition
 from crdtmesh.observability import logs
 from crdtmesh.observability.descriptors import raise_limit
@@ -93,7 +93,9 @@ class Node:
         failure: why the node asked to be stopped by itself; None where its operator asked.
     """
 
-    def __init__(self, config: NodeConfig, *, awaits_host: bool = False, cuts: Cuts | None = None) -> None:
+    def __init__(
+        self, config: NodeConfig, *, awaits_host: bool = False, cuts: InjectedPartitions | None = None
+    ) -> None:
         self.config = config
         self.name = config.name
         self._cuts = cuts
@@ -101,7 +103,7 @@ class Node:
         self.start_id = secrets.token_bytes(16)
         self.failure: str | None = None
         self._started_s = time.monotonic()
-        self._noted = Noted()
+        self._noted = ActiveWarnings()
         self._phase = Phase.STARTING
         # Done with this node when it has joined, and serves: nobody asks it before all of its parts are there.
         self._whole: asyncio.Future[ClusterView] = asyncio.get_running_loop().create_future()
@@ -292,7 +294,7 @@ class Node:
             config.name, self.start_id, self._engine, wall_ms=wall_clock_ms, refused=log_refusal
         )
         self._voters = Voters(config.name, replica, wall_ms=wall_clock_ms, votes=config.votes)
-        self._founder = Founder(
+        self._founder = Bootstrapper(
             self._engine,
             config.name,
             relink=self._relink,
@@ -316,7 +318,7 @@ class Node:
         self._engine.hooks.read_only = self._went_read_only
         self._engine.hooks.identity_needed = self._renew_replica_id
         self._engine.hooks.failed = self._engine_failed
-        self._closing.callback(rewriting.start(self._engine, config.name, key))
+        self._closing.callback(document_compaction.start(self._engine, config.name, key))
         await self._start_links()
         await self._start_endpoint()
         await self._actors.tried(is_stopping=self._stop_requested.is_set)
@@ -400,7 +402,7 @@ class Node:
             on_rejected=self._engine.client_rejected,
             access=access,
             changing=self._contracts,
-            open_states=partial(QuickStates, self._engine, access, config.system),
+            open_states=partial(StateFastPath, self._engine, access, config.system),
         )
         await self._server.start(
             host=config.api_address,
@@ -456,7 +458,7 @@ class Node:
             level=config.document_level,
             keeps_deleted=not config.document_gc,
         )
-        door = Door(documents, access, on_rejected=rejected, others=self._page)
+        door = EditorEndpoint(documents, access, on_rejected=rejected, others=self._page)
         api = HttpApi(
             self, self._spawn, hosts, on_rejected=rejected, access=access, contracts=self._contracts, page=door
         )
@@ -547,6 +549,6 @@ class Node:
             stall_worst_s=self._stalls.worst_s,
             certificate_ends_s=self._security.expires_s,
             voters=views.voter_gauges(engine.replica, views.reached(engine, self.name), self._membership.unable()),
-            room_bytes=room_bytes(self.config.data_path),
+            room_bytes=free_bytes_at(self.config.data_path),
             nodes=self._membership.states(),
         )

@@ -13,7 +13,7 @@ from crdtmesh.links import LinkManager
 from crdtmesh.node.actors.announcer import Announcer
 from crdtmesh.node.members.membership import Membership
 from crdtmesh.node.security.security import NodeSecurity
-from crdtmesh.node.voting.founder import Founder
+from crdtmesh.node.voting.bootstrapper import Bootstrapper
 from crdtmesh.node.voting.voters import Voters
 from crdtmesh.node.warnings.table import Condition
 from crdtmesh.observability.descriptors import descriptors
@@ -22,8 +22,8 @@ from crdtmesh.observability.metrics import VoterGauges
 from crdtmesh.observability.stalls import StallWatch
 from crdtmesh.replication.outputs import EntryKey, Explanation
 from crdtmesh.replication.replica import Replica
-from crdtmesh.runtime.messaging.kept_messages import COUNT_MAX
-from crdtmesh.shown_text import entry_text
+from crdtmesh.runtime.messaging.durable_messages import COUNT_MAX
+from crdtmesh.terminal_text import entry_text
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import MajorityStatus, PeerStatus, SystemStatus
 
 EXPLAIN_TIMEOUT_NS: Final = 5_000_000_000
@@ -139,7 +139,7 @@ def warnings_of(
     voters: Voters,
     manager: LinkManager,
     *,
-    founder: Founder,
+    founder: Bootstrapper,
     announcer: Announcer,
 ) -> Iterator[str]:
     """The warnings that are looked up for each status; the announcer knows the nodes that have to be upgraded."""

@@ -22,7 +22,7 @@ import traceback
 from collections.abc import Callable
 from typing import Any, Final, TextIO
 
-from crdtmesh.shown_text import visible, visible_lines
+from crdtmesh.terminal_text import visible, visible_lines
 
 # A burst of 10,000 records of about 300 bytes is 3 MB; beyond that records are dropped and counted rather than kept.
 RECORDS_QUEUED_MAX: Final = 10_000
@@ -213,7 +213,7 @@ class RateLimit:
         return True
 
 
-class News:
+class RepeatFilter:
     """Remembers recent messages: a failure that repeats for one reason gets one line a minute."""
 
     __slots__ = ("_clock", "_said")

@@ -45,7 +45,7 @@ class _Frame(NamedTuple):
     covered: bytes
 
 
-class Noted(NamedTuple):
+class WalIndex(NamedTuple):
     """What the index file says of the log.
 
     Attributes:
@@ -57,7 +57,7 @@ class Noted(NamedTuple):
     salts: bytes
 
 
-def noted_in(data: bytes) -> Noted | None:
+def noted_in(data: bytes) -> WalIndex | None:
     """What an index file says; None if it can't be relied on, or if the database has all that the log had."""
     size = _INDEX_HEADER.size
     if len(data) < _BACKFILLED_AT + 4 or data[:size] != data[size : 2 * size]:
@@ -66,10 +66,10 @@ def noted_in(data: bytes) -> Noted | None:
     if struct.pack("=2I", *_checksum(data[: size - 8], (0, 0), "=")) != checksum:
         return None
     backfilled = int.from_bytes(data[_BACKFILLED_AT : _BACKFILLED_AT + 4], sys.byteorder)
-    return Noted(frames, salts) if frames > backfilled else None
+    return WalIndex(frames, salts) if frames > backfilled else None
 
 
-def check_end(log: Path, noted: Noted | None, taken: int) -> None:
+def check_end(log: Path, noted: WalIndex | None, taken: int) -> None:
     """Compares the frames that SQLite takes with those that there were.
 
     Args:

@@ -14,11 +14,10 @@ from crdtmesh.replication import messages as wire
 from crdtmesh.replication.anti_entropy.messages import PackedDigest, Vectors, unpack_digests
 from crdtmesh.replication.anti_entropy.read_repair import NO_SESSION
 from crdtmesh.replication.anti_entropy.repair import Repairer
-from crdtmesh.replication.chores import Chore
+from crdtmesh.replication.event_writer import EventWriter
 from crdtmesh.replication.fields import body_of
 from crdtmesh.replication.kernel import Kernel
-from crdtmesh.replication.long_messages import LongMessages
-from crdtmesh.replication.outlet import Outlet
+from crdtmesh.replication.offloaded_messages import OffloadedMessages
 from crdtmesh.replication.push.recent_frames import describe_run
 from crdtmesh.replication.quorum.quorum import Quorum
 from crdtmesh.replication.replay import apply_events, apply_repair
@@ -26,6 +25,7 @@ from crdtmesh.replication.state.events import Event
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.stability import Trimmer
 from crdtmesh.replication.state.systems import System
+from crdtmesh.replication.task_kinds import MaintenanceTask
 from crdtmesh.replication.transfer.transfer import Transfer
 
 
@@ -47,14 +47,14 @@ class Exchange:
     def __init__(
         self,
         kernel: Kernel,
-        outlet: Outlet,
+        outlet: EventWriter,
         repairer: Repairer,
         quorum: Quorum,
         transfer: Transfer,
-        long_messages: LongMessages,
+        long_messages: OffloadedMessages,
     ) -> None:
         self.trimmer: Final = Trimmer(kernel.options, quorum.voters.of, node=kernel.node, now_ns=kernel.now_ns)
-        kernel.chores.arm(Chore.TRIM, self.trimmer.next_ns)
+        kernel.chores.arm(MaintenanceTask.TRIM, self.trimmer.next_ns)
         self._kernel: Final = kernel
         self._systems: Final = kernel.systems
         self._outlet: Final = outlet
@@ -62,10 +62,10 @@ class Exchange:
         self._quorum: Final = quorum
         self._transfer: Final = transfer
         self._long_messages: Final = long_messages
-        self.on_chore: Final[Mapping[Chore, Callable[[], None]]] = {
-            Chore.ROUND: self._begin_round,
-            Chore.LACK: repairer.ask_for_lacks,
-            Chore.TRIM: self._trim,
+        self.on_chore: Final[Mapping[MaintenanceTask, Callable[[], None]]] = {
+            MaintenanceTask.ROUND: self._begin_round,
+            MaintenanceTask.LACK: repairer.ask_for_lacks,
+            MaintenanceTask.TRIM: self._trim,
         }
         # Shards that are not compared, since what they lack may be being read; and since when, or when they were last.
         self._spared: dict[tuple[str, int], int] = {}
@@ -86,7 +86,7 @@ class Exchange:
         )
         for shard in trimmed:
             self._repairer.trimmed(shard)
-        self._kernel.chores.arm(Chore.TRIM, self.trimmer.next_ns)
+        self._kernel.chores.arm(MaintenanceTask.TRIM, self.trimmer.next_ns)
 
     # --- messages of peers, by kind
 

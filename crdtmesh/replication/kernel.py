@@ -12,7 +12,6 @@ from crdtmesh.crdts.clock import LOGICAL_BITS
 from crdtmesh.crdts.context import CausalContext
 from crdtmesh.persistence.base import Record
 from crdtmesh.replication import messages
-from crdtmesh.replication.chores import BY_VOTER_LISTS, NEVER_NS, Chore, Part, TimerKey, Timers
 from crdtmesh.replication.errors import ReplicaIdLost, StorageFailed
 from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.log.commit_barrier import CommitBarrier, OwnCopy
@@ -35,6 +34,7 @@ from crdtmesh.replication.push.outbox import Outbox
 from crdtmesh.replication.state.expiry import NEVER_DUE_MS
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.systems import Systems
+from crdtmesh.replication.task_kinds import BY_VOTER_LISTS, NEVER_NS, FlushStep, MaintenanceTask, TimerKey, Timers
 
 _MILLISECOND_NS: Final = 1_000_000
 
@@ -83,8 +83,8 @@ class Kernel:
         self.now_ns = self.turn_ns = now_ns
         self.wall_ms = wall_ms
         self.timers: Final[Timers[TimerKey]] = Timers()
-        self.chores: Final[Timers[Chore]] = Timers()
-        self.due: Final[set[Part]] = set()
+        self.chores: Final[Timers[MaintenanceTask]] = Timers()
+        self.due: Final[set[FlushStep]] = set()
         self.takers: Final[dict[type, Callable[[Any, str | None], None]]] = {}
         self.barrier: Final = CommitBarrier()
         self.group: Persist | None = None
@@ -108,7 +108,7 @@ class Kernel:
     def has_news(self) -> bool:
         """Whether outputs, or records to be written, have come since the driver took all."""
         is_written = self.barrier.is_open_awaited and not self.is_tainted
-        return is_written or bool(self.events) or self.outbox.has_due(self.now_ns) or Part.COORDINATOR in self.due
+        return is_written or bool(self.events) or self.outbox.has_due(self.now_ns) or FlushStep.COORDINATOR in self.due
 
     # --- to the driver
 
@@ -192,7 +192,7 @@ class Kernel:
         elif not self.barrier.wait(ticket):
             self._give_back(ticket, None)
         elif self.barrier.is_open_awaited:
-            self.due.add(Part.OUTLET)
+            self.due.add(FlushStep.OUTLET)
 
     def _give_back(self, ticket: Hashable, error: str | None) -> None:
         taker = self.takers.get(type(ticket))
@@ -208,7 +208,7 @@ class Kernel:
         if not self.barrier.hold(peer, message):
             self.outbox.send(peer, message)
         elif self.barrier.is_open_awaited:
-            self.due.add(Part.OUTLET)
+            self.due.add(FlushStep.OUTLET)
 
     def tell(self, peer: str, kind: messages.Kind, body: bytes, system: str = "") -> None:
         """Sends a message of a kind, about a system or about none, as `send` does."""
@@ -219,7 +219,7 @@ class Kernel:
     def keep(self, record: Record) -> None:
         """Has a row written with the open group."""
         self.barrier.record(record)
-        self.due.add(Part.OUTLET)
+        self.due.add(FlushStep.OUTLET)
 
     def require_writable(self) -> None:
         """Refuses an update when no event can be made now.

@@ -59,14 +59,14 @@ KEYS_PER_EVENT_MAX: Final = 2 * KEYS_PER_UPDATE_MAX + 1
 
 # The entries that turns leave beside a state come with one entry, its expiry and the ids of its operations. More of
 # them take further events, which follow at once and are on disk together with the first one.
-BESIDE_PER_EVENT_MAX: Final = KEYS_PER_EVENT_MAX // 2
+COMPANIONS_PER_EVENT_MAX: Final = KEYS_PER_EVENT_MAX // 2
 
 # Coalesced pushes stop growing here: half of a typical socket buffer, and 300 to 500 small events.
 PUSH_FRAME_BYTES: Final = 32 * 1024
 
 # From here on it takes more than some milliseconds to read or write an entry, a request or a message, so a thread does
-# it: see `aside`. A frame of many small events stays below.
-LONG_BYTES_MIN: Final = PUSH_FRAME_BYTES + 8 * 1024
+# it: see `offload`. A frame of many small events stays below.
+OFFLOAD_BYTES_MIN: Final = PUSH_FRAME_BYTES + 8 * 1024
 
 # The most bytes that a peer link takes as one payload.
 PAYLOAD_BYTES_MAX: Final = 256 * 1024
@@ -165,8 +165,8 @@ class ReplicationOptions:
             for the disk; the first that fits. Nodes may have different ones.
         document_bytes_max: an update made here may bring a Yjs document to this size, and no further.
         keeps_deleted: Yjs documents keep their deleted content, when this node writes them anew. All nodes alike.
-        apart_bytes_min: work on entries, updates and messages of this size comes out as an `Aside`, for a thread. Nodes
-            have `LONG_BYTES_MIN`, the simulator also far less. 0: all is done at once.
+        apart_bytes_min: work on entries, updates and messages of this size comes out as an `OffloadedWork`, for a
+            thread. Nodes have `OFFLOAD_BYTES_MIN`, the simulator also far less. 0: all is done at once.
         read_only: refuse updates and ignore peers from the start: how a node serves the data left on its failed disk.
     """
 

@@ -7,7 +7,7 @@ from crdtmesh.crdts.base import Touched
 from crdtmesh.crdts.values import PlainValue
 from crdtmesh.persistence.base import Record
 from crdtmesh.replication.agreement.ballots import Ballot
-from crdtmesh.replication.aside import Aside
+from crdtmesh.replication.offload import OffloadedWork
 
 
 class EntryKey(NamedTuple):
@@ -257,7 +257,7 @@ Event = (
     | ReplicaIdNeeded
     | RightsWanted
     | Rejected
-    | Aside
+    | OffloadedWork
     | ReadOnly
 )
 

@@ -17,9 +17,9 @@ from crdtmesh.replication.exchange import Exchange
 from crdtmesh.replication.explain import messages as explain
 from crdtmesh.replication.explain.peers import PeerExplainer
 from crdtmesh.replication.kernel import Kernel
-from crdtmesh.replication.long_messages import LongMessage, LongMessages
 from crdtmesh.replication.messages import Form, Frame, Kind
-from crdtmesh.replication.push.compression import Incoming, UnknownModel
+from crdtmesh.replication.offloaded_messages import OffloadedMessage, OffloadedMessages
+from crdtmesh.replication.push.compression import Incoming, UnknownReference
 from crdtmesh.replication.push.fragments import MalformedFragment
 from crdtmesh.replication.quorum import messages as quorum_wire
 from crdtmesh.replication.quorum.quorum import Quorum
@@ -47,7 +47,7 @@ class Receiver:
         transfer: Transfer,
         quorum: Quorum,
         explainer: PeerExplainer,
-        long_messages: LongMessages,
+        long_messages: OffloadedMessages,
     ) -> None:
         self._kernel: Final = kernel
         self._transfer: Final = transfer
@@ -107,10 +107,10 @@ class Receiver:
                 self._transfer.stagings.heard(source, self._kernel.now_ns)
             elif not self._long_messages.set_aside(frame, source):
                 self._take(frame, source)
-        except (UnknownModel, MalformedFragment, CrdtError, LimitExceeded) as error:
+        except (UnknownReference, MalformedFragment, CrdtError, LimitExceeded) as error:
             self._reject(source, error)
 
-    def _take_back(self, message: LongMessage) -> None:
+    def _take_back(self, message: OffloadedMessage) -> None:
         """Applies a long message that was read in a thread, and the messages that waited for it."""
         try:
             for frame in self._long_messages.take_back(message):
@@ -123,7 +123,7 @@ class Receiver:
             self._long_messages.went_on()
 
     def _reject(self, source: str, error: Exception) -> None:
-        if isinstance(error, UnknownModel):
+        if isinstance(error, UnknownReference):
             self._kernel.reject(source, "unknown_model", str(error))
             self._kernel.tell(source, Kind.ANEW, b"")
         elif isinstance(error, MalformedFragment):

@@ -7,7 +7,7 @@ from crdtmesh.crdts.errors import CodecError, CrdtError
 from crdtmesh.persistence.errors import CorruptRecord
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.errors import LimitExceeded
-from crdtmesh.replication.outlet import Outlet
+from crdtmesh.replication.event_writer import EventWriter
 from crdtmesh.replication.state.events import EntryName, Event, StaleOffer, are_applied
 from crdtmesh.replication.state.shard import NOTHING_READY, Change, Ready, Shard
 from crdtmesh.replication.state.systems import System, Systems
@@ -20,7 +20,7 @@ FORMS: Final[Mapping[wire.Kind, wire.Form]] = {**wire.FORMS, **shard_wire.FORMS}
 class Replay:
     """Applies the messages of the log again."""
 
-    def __init__(self, systems: Systems, outlet: Outlet) -> None:
+    def __init__(self, systems: Systems, outlet: EventWriter) -> None:
         self._systems: Final = systems
         self._outlet: Final = outlet
         # Chunks of a shard, until the row that makes them count.
@@ -71,7 +71,7 @@ class Replay:
 
 
 def apply_events(
-    outlet: Outlet,
+    outlet: EventWriter,
     events: Sequence[tuple[Shard, Event]],
     size_bytes: int,
     *,
@@ -87,7 +87,7 @@ def apply_events(
 
 
 def apply_repair(
-    outlet: Outlet,
+    outlet: EventWriter,
     shard: Shard,
     repair: wire.Repair,
     size_bytes: int,

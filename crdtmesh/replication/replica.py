@@ -2,7 +2,7 @@
 
 It does no I/O: its driver brings time, entropy and the disk. This module has the commands, the five verbs, and the
 tables that tie the parts together. `kernel` has their shared state, `receiver` reads the messages of peers, `exchange`
-keeps replicas alike, `outlet` logs events and sends them, `quorum` has the consistency levels. The module is long
+keeps replicas alike, `event_writer` logs events and sends them, `quorum` has the consistency levels. The module is long
 because it has a method for each thing that a driver may ask.
 """
 
@@ -22,34 +22,33 @@ from crdtmesh.crdts.operations import Operation
 from crdtmesh.persistence.base import Loaded, StateRecord
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
 from crdtmesh.replication.anti_entropy.repair import Repairer
-from crdtmesh.replication.aside import Aside
-from crdtmesh.replication.chores import Part, Timer
+from crdtmesh.replication.event_writer import EventWriter
 from crdtmesh.replication.exchange import Exchange
-from crdtmesh.replication.explain.explanation import Noted
+from crdtmesh.replication.explain.explanation import EntryCapture
 from crdtmesh.replication.explain.peers import PeerExplainer
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.levels import Level
 from crdtmesh.replication.log.checkpoint import CALLS_KEY, load_rows
 from crdtmesh.replication.log.commit_barrier import OwnCopy
-from crdtmesh.replication.long_messages import LongMessages
+from crdtmesh.replication.offload import OffloadedWork
+from crdtmesh.replication.offloaded_messages import OffloadedMessages
 from crdtmesh.replication.options import PEERS_MAX, ReplicationOptions
-from crdtmesh.replication.outlet import Outlet
 from crdtmesh.replication.outputs import EntryKey, EventRun, Explanation, Outgoing, RightsWanted
 from crdtmesh.replication.outputs import Event as OutputEvent
-from crdtmesh.replication.push.tree import Gathered
+from crdtmesh.replication.push.tree import RelayBatch
 from crdtmesh.replication.quorum.expiry_polls import Poll, Polls
 from crdtmesh.replication.quorum.expiry_removal import ExpiryRemoval
 from crdtmesh.replication.quorum.quorum import Quorum
-from crdtmesh.replication.quorum.seats import VoterList
 from crdtmesh.replication.quorum.session_tokens import Tokens
+from crdtmesh.replication.quorum.voter_registrations import VoterList
 from crdtmesh.replication.receiver import Receiver
 from crdtmesh.replication.replay import Replay
 from crdtmesh.replication.state import operation_ids
+from crdtmesh.replication.state.durable_calls import BLOCK_TYPE, CALL_TYPE, CALLS_MARK, GIVEN_UP_MARK
 from crdtmesh.replication.state.entry import EntryView, Snapshot
 from crdtmesh.replication.state.entry_sizes import length_of
 from crdtmesh.replication.state.events import covers
 from crdtmesh.replication.state.expiry import Expiry
-from crdtmesh.replication.state.kept_calls import BLOCK_TYPE, CALL_TYPE, CALLS_MARK, GIVEN_UP_MARK
 from crdtmesh.replication.state.recent_changes import EntryChange
 from crdtmesh.replication.state.systems import (
     Systems,
@@ -59,6 +58,7 @@ from crdtmesh.replication.state.systems import (
     require_replica_id,
     shard_number,
 )
+from crdtmesh.replication.task_kinds import FlushStep, Timer
 from crdtmesh.replication.transfer.transfer import Transfer
 from crdtmesh.replication.update import Update
 from crdtmesh.replication.updates import UpdateResult, Updates
@@ -103,7 +103,7 @@ class Replica:
         self._kernel = kernel = Kernel(options, node, self._systems, events, now_ns=now_ns, wall_ms=wall_ms)
         self._has_kept_calls = False
         self._expiry: Final = Expiry(options, self._systems, wall_ms=wall_ms, now_ns=now_ns, changed=kernel.changed)
-        self._outlet: Final = Outlet(kernel, self._expiry)
+        self._outlet: Final = EventWriter(kernel, self._expiry)
         self._updates: Final = Updates(kernel, self._outlet, self._expiry)
         self.begin_long: Final = self._updates.begin_long
         self.unmeasured: Final = self._updates.unmeasured
@@ -115,7 +115,7 @@ class Replica:
         self._polls: Final = Polls(kernel, self._quorum, self._expiry)
         self._removal: Final = ExpiryRemoval(kernel, self._expiry, self._quorum.voters, self._polls, self._updates)
         self._explainer: Final = PeerExplainer(kernel)
-        long_messages = LongMessages(self._systems, kernel.emit, options)
+        long_messages = OffloadedMessages(self._systems, kernel.emit, options)
         self._transfer: Final = Transfer(kernel, self._outlet, self._repairer, long_messages, rng)
         self._exchange: Final = Exchange(
             kernel, self._outlet, self._repairer, self._quorum, self._transfer, long_messages
@@ -125,21 +125,21 @@ class Replica:
         )
         self._on_chore: Final = {**self._exchange.on_chore, **self._transfer.on_chore}
         kernel.takers[OwnCopy] = self._quorum.own_copy
-        kernel.takers[Gathered] = self._outlet.pass_on
+        kernel.takers[RelayBatch] = self._outlet.pass_on
         kernel.takers[Poll] = self._polls.on_told
         self._on_timer: Final[Mapping[Timer, Callable[[Any], None]]] = {
             Timer.LEVEL: self._quorum.on_due,
             Timer.TOKEN: self._tokens.expire,
             Timer.EXPLANATION: self._explainer.give_up,
             Timer.WRITE: lambda _: self._outlet.settle(),
-            Timer.PASS_ON: lambda _: kernel.due.add(Part.OUTLET),
+            Timer.PASS_ON: lambda _: kernel.due.add(FlushStep.OUTLET),
             Timer.PUSH: lambda _: None,  # there is a turn: that is all they waited for
             Timer.AGE: lambda _: self.founding.grow_older(),
         }
-        self._on_flush: Final[Mapping[Part, Callable[[], None]]] = {
+        self._on_flush: Final[Mapping[FlushStep, Callable[[], None]]] = {
             **self._quorum.on_flush,
-            Part.TOKENS: self._tokens.flush,
-            Part.OUTLET: self._outlet.flush,
+            FlushStep.TOKENS: self._tokens.flush,
+            FlushStep.OUTLET: self._outlet.flush,
         }
 
     # --- storage
@@ -215,8 +215,8 @@ class Replica:
         """The link had no room for a `SendTo`: the peer is repaired in one of the next rounds."""
         self._kernel.outbox.refused(peer)
 
-    def worked(self, aside: Aside, *, now_ns: int, wall_ms: int) -> None:
-        """Takes back an `Aside` whose `work` is done."""
+    def worked(self, aside: OffloadedWork, *, now_ns: int, wall_ms: int) -> None:
+        """Takes back an `OffloadedWork` whose `work` is done."""
         kernel = self._kernel
         if kernel.read_only_reason is None or not aside.changes_state():
             kernel.now_ns, kernel.wall_ms, self.recent.at_ms = now_ns, wall_ms, wall_ms
@@ -279,8 +279,8 @@ class Replica:
         """Whether to read an entry takes more than some milliseconds, so that it is done in a thread."""
         return self.options.is_long(length_of(view))
 
-    def work_apart(self, aside: Aside) -> None:
-        """Has the driver do the `work` of an `Aside` in a thread, and then give it to `worked`."""
+    def work_apart(self, aside: OffloadedWork) -> None:
+        """Has the driver do the `work` of an `OffloadedWork` in a thread, and then give it to `worked`."""
         self._kernel.emit(aside)
 
     def expires_ms(self, key: EntryKey) -> int | None:
@@ -293,9 +293,9 @@ class Replica:
         noted.work()
         return noted.found
 
-    def noted(self, key: EntryKey) -> Noted:
+    def noted(self, key: EntryKey) -> EntryCapture:
         """The explanation of an entry, to be worked out in a thread."""
-        return Noted(self._systems, key)
+        return EntryCapture(self._systems, key)
 
     def explain_at(self, peer: str, key: EntryKey, *, ticket: Hashable, timeout_ns: int, now_ns: int) -> None:
         """Has `PeerExplained(ticket, ...)` emitted with all that a peer knows of an entry; None in it for no answer.

@@ -4,8 +4,8 @@ from collections.abc import Collection, Sequence
 from typing import Final
 
 from crdtmesh.crdts.operations import Operation
-from crdtmesh.replication.aside import Aside
 from crdtmesh.replication.levels import Level
+from crdtmesh.replication.offload import OffloadedWork
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entry import Snapshot
 from crdtmesh.replication.state.operation_ids import NO_ANSWER, Answer
@@ -33,11 +33,11 @@ class Update:
         view: the open snapshot of the turn that did this, against which the operations are computed.
         is_agreed: writes of the entry have one order: each replaces value and expiry, also of an expired entry.
         inside: entries whose new value holds its own expiry.
-        beside: entries that a turn writes beside its state, such as kept calls (`state.kept_calls`).
+        beside: entries that a turn writes beside its state, such as kept calls (`state.durable_calls`).
         answer: is kept with the operation id.
         is_batch: it changes several entries, or an expiry or operation ids outside of turns and agreed writes. These
             two have looked before whether they were done already.
-        worked_out: the `LongUpdate` that did all this beside the loop; None for none.
+        worked_out: the `OffloadedUpdate` that did all this beside the loop; None for none.
     """
 
     __slots__ = (
@@ -88,7 +88,7 @@ class Update:
         self.inside: Final = inside
         self.beside: Final = beside
         self.answer: Final = answer
-        self.worked_out: Aside | None = None
+        self.worked_out: OffloadedWork | None = None
         is_apart = view is None and not is_agreed
         self.is_batch: Final = True if others else is_apart and (operation_id != "" or ttl_ms is not None)
 

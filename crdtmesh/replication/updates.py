@@ -16,16 +16,16 @@ from crdtmesh.crdts.operations import Operation
 from crdtmesh.crdts.removals import empties, removal_of, replaces, shrinks
 from crdtmesh.entry_keys import key_text
 from crdtmesh.replication.errors import LimitExceeded, ReplicationError, SnapshotInUse
+from crdtmesh.replication.event_writer import EventWriter
 from crdtmesh.replication.kernel import Kernel
-from crdtmesh.replication.long_updates import LONG_OPERATIONS_MIN, LongUpdate, view_of
+from crdtmesh.replication.offloaded_updates import OFFLOAD_OPERATIONS_MIN, OffloadedUpdate, view_of
 from crdtmesh.replication.options import (
-    BESIDE_PER_EVENT_MAX,
+    COMPANIONS_PER_EVENT_MAX,
     ENTRY_BYTES_MAX,
     ENTRY_BYTES_SOFT,
     KEYS_PER_EVENT_MAX,
     OPERATIONS_PER_UPDATE_MAX,
 )
-from crdtmesh.replication.outlet import Outlet
 from crdtmesh.replication.outputs import Changed, EntryKey, EventRun
 from crdtmesh.replication.state import operation_ids
 from crdtmesh.replication.state.entry import Entry, EntryView, Snapshot
@@ -33,7 +33,7 @@ from crdtmesh.replication.state.entry_sizes import is_measured, length_of, requi
 from crdtmesh.replication.state.events import EntryName, Event
 from crdtmesh.replication.state.expiry import INSIDE_MS, NO_EXPIRY_MS, Expiry, cell_of, checked_ttl, writing
 from crdtmesh.replication.state.large_pieces import DOCUMENT_TYPE
-from crdtmesh.replication.state.long_rows import LongRow
+from crdtmesh.replication.state.offloaded_rows import OffloadedRow
 from crdtmesh.replication.state.operation_sizes import size_of
 from crdtmesh.replication.state.shard import Change, Shard
 from crdtmesh.replication.state.systems import require_batch, require_name
@@ -69,7 +69,7 @@ class UpdateResult:
 class Updates:
     """Turns commands into events."""
 
-    def __init__(self, kernel: Kernel, outlet: Outlet, expiry: Expiry) -> None:
+    def __init__(self, kernel: Kernel, outlet: EventWriter, expiry: Expiry) -> None:
         self._kernel: Final = kernel
         self._systems: Final = kernel.systems
         self._outlet: Final = outlet
@@ -86,9 +86,9 @@ class Updates:
     def apply(self, update: Update, *, ticket: Hashable | None, wall_ms: int) -> UpdateResult:
         """Makes one event of an update; see `Replica.apply`."""
         key, operations, view = update.key, update.operations, update.view
-        if (long := update.worked_out) is not None and isinstance(long, LongUpdate) and long.fits(update):
+        if (long := update.worked_out) is not None and isinstance(long, OffloadedUpdate) and long.fits(update):
             return self._join(long, ticket=ticket, wall_ms=wall_ms)
-        if len(update.beside) > BESIDE_PER_EVENT_MAX:
+        if len(update.beside) > COMPANIONS_PER_EVENT_MAX:
             return self._apply_in_parts(update, ticket=ticket, wall_ms=wall_ms)
         shard = self._systems.find_for(key)
         if view is not None and view.entry.key == key:
@@ -128,7 +128,7 @@ class Updates:
     def _apply_in_parts(self, update: Update, *, ticket: Hashable | None, wall_ms: int) -> UpdateResult:
         """Leaves more beside an entry than one event has room for: the rest follows in events of its own."""
         _require_size(update)
-        beside, most = update.beside, BESIDE_PER_EVENT_MAX
+        beside, most = update.beside, COMPANIONS_PER_EVENT_MAX
         done = self.apply(update.leaving(beside[:most]), ticket=None, wall_ms=wall_ms)
         run = done.event
         for first in range(most, len(beside), most):
@@ -168,7 +168,7 @@ class Updates:
         if not options.apart_bytes_min:
             return False
         for key, operations in parts:
-            if len(operations) > LONG_OPERATIONS_MIN or options.is_long(size_of(operations)):
+            if len(operations) > OFFLOAD_OPERATIONS_MIN or options.is_long(size_of(operations)):
                 return True
             is_json = key.type_name == JSON_DOCUMENT.name
             entry = self._systems.entry(key) if is_json or any(map(empties, operations)) else None
@@ -178,26 +178,26 @@ class Updates:
                 return True
         return False
 
-    def unmeasured(self, update: Update) -> list[LongRow]:
+    def unmeasured(self, update: Update) -> list[OffloadedRow]:
         """Rows of long entries that a long update has measured: where a thread has written them, that takes no time."""
-        found: list[LongRow] = []
+        found: list[OffloadedRow] = []
         for key, operations in update.parts:
             shard = self._systems.find_for(key)
             entry = None if shard is None else shard.entries.find(key[1:])
             if shard is None or entry is None or entry.row or key.type_name == DOCUMENT_TYPE:
                 continue
             if self._kernel.options.is_long(entry.size_bytes) and is_measured(entry, size_of(operations)):
-                found.append(LongRow(entry, shard.table))
+                found.append(OffloadedRow(entry, shard.table))
                 found[-1].begin()
         return found
 
-    def begin_long(self, update: Update, *, wall_ms: int) -> LongUpdate | None:
-        """The `LongUpdate` that becomes the `worked_out` of an update, once its `work` was done in a thread.
+    def begin_long(self, update: Update, *, wall_ms: int) -> OffloadedUpdate | None:
+        """The `OffloadedUpdate` that becomes the `worked_out` of an update, once its `work` was done in a thread.
 
         Returns:
             None for an update that was done before, would be refused or has to wait.
         """
-        if len(update.beside) > BESIDE_PER_EVENT_MAX:
+        if len(update.beside) > COMPANIONS_PER_EVENT_MAX:
             return None
         if len(self._untouched) >= self._untouched_max:
             self._forget_untouched()
@@ -211,9 +211,9 @@ class Updates:
             return None
         finally:
             self._untouched += made
-        return LongUpdate(update, begun[0], parts, size_bytes=self._outlet.changes.size_bytes, wall_ms=wall_ms)
+        return OffloadedUpdate(update, begun[0], parts, size_bytes=self._outlet.changes.size_bytes, wall_ms=wall_ms)
 
-    def _join(self, long: LongUpdate, *, ticket: Hashable | None, wall_ms: int) -> UpdateResult:
+    def _join(self, long: OffloadedUpdate, *, ticket: Hashable | None, wall_ms: int) -> UpdateResult:
         """Applies an update that was worked out before."""
         outlet = self._outlet
         self._kernel.require_writable()

@@ -55,7 +55,7 @@ OPAQUE_TYPE: Final = "LWWRegister"
 """The data type that holds an opaque state: it keeps values that were written concurrently until somebody saw them all,
 and knows the later one by the hybrid clock."""
 
-BESIDE_MAX_DEFAULT: Final = 16
+JOB_CONCURRENCY_DEFAULT: Final = 16
 """Long work keeps a core or more busy, or waits for others; this is above the cores of most machines."""
 
 DEACTIVATION_TIMEOUT_MS: Final = 10_000
@@ -230,7 +230,7 @@ class ActorDefinition:
 
     def beside_max(self, action: str) -> int:
         """How many turns of an action one host has at once, where they go on beside each other."""
-        return dict(self.limits).get(action, BESIDE_MAX_DEFAULT)
+        return dict(self.limits).get(action, JOB_CONCURRENCY_DEFAULT)
 
     @property
     def init_action(self) -> str | None:

@@ -29,7 +29,7 @@ class StateConflict(NamedTuple):
     losers: int
 
 
-class Conflicted(NamedTuple):
+class DefinitionsConflict(NamedTuple):
     """Hosts declare one actor as different things.
 
     Attributes:
@@ -41,7 +41,7 @@ class Conflicted(NamedTuple):
     message: str
 
 
-class GivenUp(NamedTuple):
+class TurnAbandoned(NamedTuple):
     """A host did not end a turn long after its deadline; the actor was taken from it, and begins anew.
 
     Attributes:
@@ -54,7 +54,7 @@ class GivenUp(NamedTuple):
     message: str
 
 
-class UnheardFailure(NamedTuple):
+class OneWayCallFailed(NamedTuple):
     """A call that nobody waits for has failed: an effect, a message of a channel, a timer's, or one for later.
 
     Attributes:
@@ -68,4 +68,4 @@ class UnheardFailure(NamedTuple):
     failure: CallFailure
 
 
-Event = OffersChanged | Conflicted | GivenUp | PeerRejected | StateConflict | UnheardFailure
+Event = OffersChanged | DefinitionsConflict | TurnAbandoned | PeerRejected | StateConflict | OneWayCallFailed

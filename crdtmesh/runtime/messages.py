@@ -16,7 +16,7 @@ from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Channel, Kind, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.history.recording import Beginning, Emitted
+from crdtmesh.runtime.history.recording import BaseSnapshot, Emitted
 from crdtmesh.runtime.opaque_state import OpaqueState
 from crdtmesh.runtime.workflow import Workflow
 
@@ -29,7 +29,7 @@ CallerId = NewType("CallerId", int)
 LOCAL_CALLER: Final = "local"
 """The name of a client that showed none: it is on the machine of its node."""
 
-UNHEARD_TIMEOUT_MS: Final = (1 << 32) - 1
+ONE_WAY_TIMEOUT_MS: Final = (1 << 32) - 1
 """In the place of a timeout, between nodes too: nobody waits for the call. Its time begins with its turn, and not while
 it stands behind others. An older node takes it for a long timeout, and cuts it to its own longest."""
 
@@ -129,7 +129,7 @@ class TurnEffects(NamedTuple):
     workflow: Workflow | None = None
     is_checkpoint: bool = False
     events: Sequence[Emitted] = ()
-    beginning: Beginning | None = None
+    beginning: BaseSnapshot | None = None
 
 
 Operations: TypeAlias = Sequence[Operation] | InvalidOperation | TurnEffects

@@ -32,7 +32,7 @@ from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Caller, Turn
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
-from crdtmesh.runtime.routing.peers import Routes
+from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.schedule.call_commands import CallCommands
 from crdtmesh.runtime.schedule.scheduler import Scheduler
@@ -49,7 +49,7 @@ class Commands:
         self,
         *,
         workflows: WorkflowRunner,
-        routes: Routes,
+        routes: PeerCalls,
         lifecycle: Lifecycle,
         replies: Replies,
         scheduler: Scheduler,

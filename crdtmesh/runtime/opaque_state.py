@@ -2,7 +2,7 @@
 
 It is kept as the value of a register whose concurrent values stay until a write has seen them all (`LWWRegister`).
 They come about only when two nodes ran the actor at once: while their views of the members differed, or in a split. The
-value with the greatest stamp (`state_history`), then with the greatest hybrid time, is the state. The others are
+value with the greatest stamp (`state_lineage`), then with the greatest hybrid time, is the state. The others are
 *losers*, which the next write supersedes. Before it does, they are put aside under the same key, in a map from their
 hybrid time to their values, for people to look at.
 
@@ -32,21 +32,21 @@ from crdtmesh.replication.agreement.registers import (
     current_state,
     decoded,
 )
+from crdtmesh.runtime.durable_calls import DurableCall
 from crdtmesh.runtime.history.tail import tail_of
-from crdtmesh.runtime.kept_calls import KeptCall
-from crdtmesh.runtime.state_history import NO_HISTORY, History
+from crdtmesh.runtime.state_lineage import NO_LINEAGE, Lineage
 
 __all__ = [
     "LOSERS_TYPE",
-    "NO_HISTORY",
+    "NO_LINEAGE",
     "NO_STATE",
     "OpaqueState",
     "current",
     "from_plain",
     "given_way",
-    "history_in",
-    "history_of",
     "is_state",
+    "lineage_in",
+    "lineage_of",
     "losers",
     "set_aside",
     "to_plain",
@@ -79,7 +79,7 @@ NO_STATE: Final = OpaqueState()
 """No state and no tags."""
 
 
-def to_plain(state: OpaqueState, history: History = NO_HISTORY) -> PlainValue:
+def to_plain(state: OpaqueState, history: Lineage = NO_LINEAGE) -> PlainValue:
     """The value that stands in the register."""
     tags: dict[str, PlainValue] = dict(state.tags)
     if history.stamps:
@@ -114,7 +114,7 @@ def is_state(value: Any) -> bool:
     return isinstance(value, list | tuple) and len(value) == 3 and isinstance(value[2], Mapping)
 
 
-def history_of(value: Any) -> History:
+def lineage_of(value: Any) -> Lineage:
     """The history in a register's value; none for a value without a ballot."""
     match value:
         case [str(), bytes(), Mapping() as tags]:
@@ -122,21 +122,21 @@ def history_of(value: Any) -> History:
             until_ms, places = tags.get(UNTIL_TAG, 0), tags.get(PLACES_TAG, b"")
             if {*map(type, (stamps, operations, places))} == {bytes} and isinstance(until_ms, int):
                 calls = _calls(tags.get(CALLS_TAG, ()))
-                return History(stamps, operations, until_ms, calls, tail_of(tags.get(EVENTS_TAG)), places)
-    return NO_HISTORY
+                return Lineage(stamps, operations, until_ms, calls, tail_of(tags.get(EVENTS_TAG)), places)
+    return NO_LINEAGE
 
 
-def _calls(kept: Any) -> tuple[KeptCall, ...]:
+def _calls(kept: Any) -> tuple[DurableCall, ...]:
     return tuple(
-        KeptCall(each[0], each[1], each[2])
+        DurableCall(each[0], each[1], each[2])
         for each in (kept if isinstance(kept, list | tuple) else ())
         if isinstance(each, list | tuple) and [*map(type, each[:2])] == [int, str] and len(each) == 3
     )
 
 
-def history_in(store: RegisterStore) -> History:
+def lineage_in(store: RegisterStore) -> Lineage:
     """The history of the value that stands in a register."""
-    return history_of(current_state(store))
+    return lineage_of(current_state(store))
 
 
 def losers(store: RegisterStore) -> list[tuple[str, OpaqueState]]:
@@ -156,8 +156,8 @@ def undecided(store: RegisterStore) -> list[OpaqueState]:
     if len(store) < 2:
         return []
     standing, *lost = map(decoded, by_rank(store))
-    ballot = history_of(standing).ballot
-    return [from_plain(value) for value in lost if not NO_BALLOT < history_of(value).ballot < ballot]
+    ballot = lineage_of(standing).ballot
+    return [from_plain(value) for value in lost if not NO_BALLOT < lineage_of(value).ballot < ballot]
 
 
 def given_way(store: RegisterStore) -> list[tuple[str, Any]]:
@@ -165,10 +165,10 @@ def given_way(store: RegisterStore) -> list[tuple[str, Any]]:
 
     A value that was over at some time is no loss.
     """
-    if len(store) < 2 or not history_in(store).stamps:
+    if len(store) < 2 or not lineage_in(store).stamps:
         return []
     lost = [(f"{cell[0]:016x}-{cell[1].hex()}", decoded(cell)) for cell in by_rank(store)[1:]]
-    histories = [history_of(value) for _, value in lost]
+    histories = [lineage_of(value) for _, value in lost]
     return [
         each
         for each, history in zip(lost, histories, strict=True)

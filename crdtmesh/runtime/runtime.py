@@ -27,7 +27,7 @@ from crdtmesh.runtime.messages import (
     Outgoing,
     ToPeer,
 )
-from crdtmesh.runtime.messaging.kept_messages import Backlog
+from crdtmesh.runtime.messaging.durable_messages import Backlog
 from crdtmesh.runtime.messaging.message_blocks import Group
 from crdtmesh.runtime.messaging.subscribers import Topic
 from crdtmesh.runtime.options import RuntimeOptions
@@ -81,7 +81,7 @@ class Runtime:
         self._remote_offers = parts.remote_offers
         self._lifecycle = parts.lifecycle
         self._replies = parts.replies
-        self._fates = parts.fates
+        self._in_doubt_writes = parts.in_doubt_writes
         self._unheard = parts.unheard
         self._duties = parts.duties
         self._router = parts.router
@@ -429,7 +429,7 @@ class Runtime:
             return
         if (activation := self._lifecycle.by_key.get(key)) is not None:
             activation.account(touched, version)
-        self._fates.changed(key, now_ns=self._kernel.now_ns)
+        self._in_doubt_writes.changed(key, now_ns=self._kernel.now_ns)
         if is_beside or key.type_name == OPAQUE_TYPE:  # a state that merges has no followers, and no write is unheard
             self._scheduler.followed_changed(key)
             self._unheard.changed(key, now_ns=self._kernel.now_ns)
@@ -458,7 +458,7 @@ class Runtime:
             words = f"{event.needed} voters are asked for the state before an actor goes on, {event.acks} answered"
             self._loaded(ticket, (ErrorCode.TIMEOUT, f"{words}; call later"))
         is_confirmed = isinstance(event, Committed)
-        self._fates.answered(ticket, is_confirmed=is_confirmed, now_ns=now_ns)
+        self._in_doubt_writes.answered(ticket, is_confirmed=is_confirmed, now_ns=now_ns)
         followers.answered(ticket, is_confirmed=is_confirmed)
         if isinstance(event, Committed):
             self._do_again()
@@ -467,11 +467,11 @@ class Runtime:
             self._replies.commit_failed(ticket, event.reason)
         else:
             self._replies.level_timeout(ticket, event.acks, event.needed, is_overtaken=event.is_overtaken)
-            self._fates.take(now_ns=now_ns)
+            self._in_doubt_writes.take(now_ns=now_ns)
             self._do_again()
 
     def _do_again(self) -> None:
-        turns, self._fates.again = self._fates.again, []
+        turns, self._in_doubt_writes.again = self._in_doubt_writes.again, []
         self._router.place_again(turns, now_ns=self._kernel.now_ns)
 
     @property
@@ -503,7 +503,7 @@ class Runtime:
 
     def give_way(self) -> None:
         """Ends all claims on opaque states, and the calls under way: this node is about to join another mesh."""
-        self._fates.give_up()
+        self._in_doubt_writes.give_up()
         self._lifecycle.ask_again()
 
     def keep_calls(self, *, are_kept: bool, is_work_kept: bool) -> None:
@@ -549,7 +549,7 @@ class Runtime:
         """Carries out the calls, messages and jobs that finished turns have asked for."""
         if self._replies.carrying:
             self._moving_out.run(now_ns=self._kernel.now_ns)
-            self._fates.take(now_ns=self._kernel.now_ns)
+            self._in_doubt_writes.take(now_ns=self._kernel.now_ns)
         self._workflows.run(now_ns=self._kernel.now_ns)
         self._scheduler.settle()
         self.jobs.settle()

@@ -2,11 +2,11 @@
 
 from collections.abc import Callable, Mapping
 
-from crdtmesh.runtime.jobs.book import JobBook
 from crdtmesh.runtime.jobs.jobs import Jobs
+from crdtmesh.runtime.jobs.store import JobStore
 from crdtmesh.runtime.jobs.submissions import Submissions
 from crdtmesh.runtime.messaging.channels import Channels
-from crdtmesh.runtime.messaging.kept_messages import KeptMessages
+from crdtmesh.runtime.messaging.durable_messages import DurableMessages
 from crdtmesh.runtime.messaging.subscribers import Subscribers
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.node_commands import Commands
@@ -14,25 +14,25 @@ from crdtmesh.runtime.registry.conflicts import Conflicts
 from crdtmesh.runtime.registry.hosts import Hosts
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel, Need
-from crdtmesh.runtime.registry.phases import Duty
+from crdtmesh.runtime.registry.phases import TimedTask
 from crdtmesh.runtime.registry.remote_offers import RemoteOffers
 from crdtmesh.runtime.registry.type_rules import TypeRules
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
-from crdtmesh.runtime.routing.peers import Routes
+from crdtmesh.runtime.routing.peers import PeerCalls
+from crdtmesh.runtime.routing.reproposals import Reproposals
 from crdtmesh.runtime.routing.router import Router
-from crdtmesh.runtime.routing.unheard import Unheard
 from crdtmesh.runtime.schedule.call_commands import CallCommands
-from crdtmesh.runtime.schedule.moving_out import MovingOut
+from crdtmesh.runtime.schedule.outbox_relay import OutboxRelay
 from crdtmesh.runtime.schedule.scheduler import Scheduler
 from crdtmesh.runtime.turns.dispatch import Turns
-from crdtmesh.runtime.turns.fates import Fates
-from crdtmesh.runtime.turns.left_calls import LeftCalls
+from crdtmesh.runtime.turns.in_doubt_writes import InDoubtWrites
+from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.state_access import StateEncoder
 from gossip.timers import Timers
 
 
-class Duties:
+class TimedTasks:
     """Calls the part whose time has come, and arms it for its next one.
 
     Args:
@@ -41,7 +41,7 @@ class Duties:
     """
 
     def __init__(
-        self, timers: Timers[Duty], parts: Mapping[Duty, tuple[Callable[..., None], Callable[[], int | None]]]
+        self, timers: Timers[TimedTask], parts: Mapping[TimedTask, tuple[Callable[..., None], Callable[[], int | None]]]
     ) -> None:
         self._timers = timers
         self._parts = parts
@@ -65,11 +65,11 @@ class Parts:
         self.remote_offers = RemoteOffers()
         self.instances = Instances(kernel.replica, self.hosts, self.remote_offers)
         self.channels = Channels(kernel, self.instances)
-        self.messages = KeptMessages(kernel, self.channels, self.hosts)
-        self.left = LeftCalls(kernel, self.instances, self.messages.calls)
+        self.messages = DurableMessages(kernel, self.channels, self.hosts)
+        self.left = OutboxCalls(kernel, self.instances, self.messages.calls)
         self.turns = Turns(kernel, self.replies, self.left, encode_state)
-        self.fates = Fates(kernel, self.replies, self.left, self.turns.own_work.activations)
-        self.routes = Routes(kernel, self.replies)
+        self.in_doubt_writes = InDoubtWrites(kernel, self.replies, self.left, self.turns.own_work.activations)
+        self.routes = PeerCalls(kernel, self.replies)
         self.lifecycle = Lifecycle(kernel, self.replies, self.turns, self.instances)
         self.router = Router(
             kernel,
@@ -79,7 +79,7 @@ class Parts:
             routes=self.routes,
             instances=self.instances,
         )
-        self.unheard = Unheard(kernel, self.router, self.turns)
+        self.unheard = Reproposals(kernel, self.router, self.turns)
         self.subscribers = Subscribers()
         self.workflows = WorkflowRunner(
             kernel,
@@ -91,7 +91,7 @@ class Parts:
             instances=self.instances,
             left=self.left,
         )
-        self.moving_out = MovingOut(kernel, self.replies, self.left, self.lifecycle.by_key)
+        self.moving_out = OutboxRelay(kernel, self.replies, self.left, self.lifecycle.by_key)
         self.scheduler = Scheduler(
             kernel,
             instances=self.instances,
@@ -110,7 +110,7 @@ class Parts:
             router=self.router,
             replies=self.replies,
         )
-        book = JobBook(kernel)
+        book = JobStore(kernel)
         submissions = Submissions(kernel, book=book, instances=self.instances, replies=self.replies)
         self.jobs = Jobs(
             kernel,
@@ -148,16 +148,16 @@ class Parts:
                 Need.ACTIVATED: (self.scheduler.activated, self.channels.activated),
             }
         )
-        self.duties = Duties(
+        self.duties = TimedTasks(
             kernel.timers,
             {
-                Duty.RETRY: (self.router.retry, self.router.next_retry_ns),
-                Duty.RESUME: (self.lifecycle.resume, self.turns.own_work.pauses.next_ns),
-                Duty.MOVE: (self.lifecycle.move, self.lifecycle.next_move_ns),
-                Duty.PASSIVATE: (self.lifecycle.passivate, self.lifecycle.next_idle_ns),
-                Duty.DECIDE: (self.fates.tick, self.fates.next_ns),
-                Duty.SCHEDULE: (self.scheduler.tick, self.scheduler.next_ns),
-                Duty.JOBS: (self.jobs.tick, self.jobs.next_ns),
-                Duty.REPEAT: (self.unheard.tick, self.unheard.next_ns),
+                TimedTask.RETRY: (self.router.retry, self.router.next_retry_ns),
+                TimedTask.RESUME: (self.lifecycle.resume, self.turns.own_work.pauses.next_ns),
+                TimedTask.MOVE: (self.lifecycle.move, self.lifecycle.next_move_ns),
+                TimedTask.PASSIVATE: (self.lifecycle.passivate, self.lifecycle.next_idle_ns),
+                TimedTask.DECIDE: (self.in_doubt_writes.tick, self.in_doubt_writes.next_ns),
+                TimedTask.SCHEDULE: (self.scheduler.tick, self.scheduler.next_ns),
+                TimedTask.JOBS: (self.jobs.tick, self.jobs.next_ns),
+                TimedTask.REPEAT: (self.unheard.tick, self.unheard.next_ns),
             },
         )

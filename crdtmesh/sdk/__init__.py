@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from crdtmesh.crdts.operations import Operation
     from crdtmesh.sdk.actors.applies import applies
     from crdtmesh.sdk.actors.context import Context
-    from crdtmesh.sdk.actors.marks import action, follows, listens, timer
+    from crdtmesh.sdk.actors.decorators import action, follows, listens, timer
     from crdtmesh.sdk.actors.status_error import StatusError
     from crdtmesh.sdk.actors.system import System
     from crdtmesh.sdk.client.client import Client
@@ -121,11 +121,11 @@ _MODULES: Final = {
     "TwoPhaseSet": "live.sets",
     "Vote": "live.counters",
     "YDocument": "live.y_document",
-    "action": "actors.marks",
+    "action": "actors.decorators",
     "applies": "actors.applies",
-    "follows": "actors.marks",
-    "listens": "actors.marks",
-    "timer": "actors.marks",
+    "follows": "actors.decorators",
+    "listens": "actors.decorators",
+    "timer": "actors.decorators",
     "ActorRef": "actors.context",
     "EntryUpdate": "state",
     "Session": "state",

@@ -20,7 +20,7 @@ from typing import Any, Self, TypeVar, overload
 
 from crdtmesh.sdk import state as state_clients
 from crdtmesh.sdk.actors import proxy as proxies
-from crdtmesh.sdk.actors.declared import DeclaredProxy, declared_ref
+from crdtmesh.sdk.actors.typed_proxy import DeclaredProxy, declared_ref
 from crdtmesh.sdk.client.background import background_loop
 from crdtmesh.sdk.client.methods import ClientMethods
 from crdtmesh.sdk.errors import NotConnected

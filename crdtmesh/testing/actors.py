@@ -20,11 +20,11 @@ from crdtmesh.call_metadata import WAITING_METADATA
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.refusals import told, with_refusal
+from crdtmesh.sdk.actors.call_options import answer_as
 from crdtmesh.sdk.actors.context import AnswerT
-from crdtmesh.sdk.actors.declared import proxy_of
 from crdtmesh.sdk.actors.proxy import ActorProxy
 from crdtmesh.sdk.actors.system import System
-from crdtmesh.sdk.actors.terms import answer_as
+from crdtmesh.sdk.actors.typed_proxy import proxy_of
 from crdtmesh.sdk.errors import CallError, CallTimeout, error_for
 from crdtmesh.sdk.host.calls import HostCalls
 from crdtmesh.sdk.host.turns import TIMEOUT_DEFAULT_S, Turns

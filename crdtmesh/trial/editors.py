@@ -17,7 +17,7 @@ from aiohttp import ClientError, ClientSession, ClientWebSocketResponse, WSMsgTy
 
 from crdtmesh.demo.local_node import LocalNode
 from crdtmesh.edge.documents.connection import READ_BYTES_MAX
-from crdtmesh.edge.documents.door import Y_WEBSOCKET
+from crdtmesh.edge.documents.endpoint import Y_WEBSOCKET
 
 DOCUMENT: Final = "notes/page"
 """The document that the page opens."""

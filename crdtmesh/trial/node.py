@@ -3,15 +3,15 @@
     python -m crdtmesh.trial.node DESCRIPTOR [OPTION]...
 
 The descriptor is that of an inherited socket, over which the table of pulled cables comes
-(`crdtmesh.node.members.cuts`).
+(`crdtmesh.node.members.injected_partitions`).
 """
 
 import socket
 import sys
 
 from crdtmesh.cli.up import command
-from crdtmesh.node.members.cuts import Cuts
+from crdtmesh.node.members.injected_partitions import InjectedPartitions
 
 if __name__ == "__main__":
     control = socket.socket(fileno=int(sys.argv[1]))
-    command.main(sys.argv[2:], prog_name="crdtmesh.trial.node", obj=Cuts(control))
+    command.main(sys.argv[2:], prog_name="crdtmesh.trial.node", obj=InjectedPartitions(control))

@@ -31,7 +31,7 @@ FIRST_NOTE: Final = "Type here, on both sides of a cut.\n"
 _MEET_TIMEOUT_S: Final = 60.0
 
 
-class Unclear(ValueError):
+class BadRequest(ValueError):
     """A button's request that names no node, or something else that there is not; nothing was done."""
 
 
@@ -153,7 +153,7 @@ class Supervisor:
             if "peer" in fields:
                 peer = self._node(fields, "peer")
                 if peer == node:
-                    raise Unclear(f"peer: another node than {node} expected")
+                    raise BadRequest(f"peer: another node than {node} expected")
                 cluster.set_cable(node, peer, is_cut=name == "cut")
             else:
                 cluster.set_cables_of(node, is_cut=name == "cut")
@@ -167,7 +167,7 @@ class Supervisor:
     def _node(self, fields: Mapping[str, Any], field: str) -> str:
         name = fields.get(field)
         if not isinstance(name, str) or name not in self.cluster.nodes:
-            raise Unclear(f"{field}: one of {', '.join(self.cluster.nodes)} expected, got {name!r:.64}")
+            raise BadRequest(f"{field}: one of {', '.join(self.cluster.nodes)} expected, got {name!r:.64}")
         return name
 
     def _begin(self, work: Awaitable[None]) -> None:

@@ -28,12 +28,12 @@ class Status(enum.IntEnum):
 
 
 @dataclass(slots=True)
-class _Standing:
+class _MemberStatus:
     status: Status
     time: int
 
 
-class Standings:
+class MemberStatuses:
     """The status of every member.
 
     Args:
@@ -45,7 +45,7 @@ class Standings:
         self._name = name
         self._clock = clock
         self._members_max = members_max
-        self._standings: dict[NodeName, _Standing] = {name: _Standing(Status.ALIVE, 0)}
+        self._standings: dict[NodeName, _MemberStatus] = {name: _MemberStatus(Status.ALIVE, 0)}
         self._waiting: dict[NodeName, tuple[Intent, int]] = {}
 
     def status(self, name: NodeName) -> Status | None:
@@ -64,12 +64,12 @@ class Standings:
 
     def set_own(self, status: Status, time: int) -> None:
         """This node's own status."""
-        self._standings[self._name] = _Standing(status, time)
+        self._standings[self._name] = _MemberStatus(status, time)
 
     def on_present(self, name: NodeName, *, now_ns: int) -> None:
         """SWIM found a member."""
         standing = self._standings.pop(name, None)
-        standing = _Standing(Status.ALIVE, 0) if standing is None else _Standing(Status.ALIVE, standing.time)
+        standing = _MemberStatus(Status.ALIVE, 0) if standing is None else _MemberStatus(Status.ALIVE, standing.time)
         self._make_room()
         self._standings[name] = standing
         waiting = self._waiting.pop(name, None)
@@ -95,7 +95,7 @@ class Standings:
             del self._standings[intent.node]
         return True
 
-    def _apply(self, standing: _Standing, intent: Intent) -> None:
+    def _apply(self, standing: _MemberStatus, intent: Intent) -> None:
         if intent.time <= standing.time:
             return
         standing.time = intent.time

@@ -39,8 +39,7 @@ from gossip.serf.config import SerfConfig
 from gossip.serf.coordinates import Coordinate, Vivaldi
 from gossip.serf.coordinates import encode as encode_coordinate
 from gossip.serf.events import Ring
-from gossip.serf.gone import Gone
-from gossip.serf.intents import Standings, Status
+from gossip.serf.intents import MemberStatuses, Status
 from gossip.serf.messages import (
     EventMessage,
     Intent,
@@ -55,6 +54,7 @@ from gossip.serf.messages import (
     encode_state,
 )
 from gossip.serf.queries import Queries, check_size
+from gossip.serf.tombstones import Tombstones
 from gossip.swim import Swim
 from gossip.timers import Timers
 
@@ -97,10 +97,10 @@ class Serf:
         self._is_leaving = False
         self._has_caught_up = False
         self._leave_ticket: Ticket | None = None
-        self._standings = Standings(swim.local.name, self._clock, members_max=swim_config.members_max)
+        self._standings = MemberStatuses(swim.local.name, self._clock, members_max=swim_config.members_max)
         self._queries = Queries(swim, config, swim_config, standings=self._standings, emit=self._events.append)
         self._vivaldi = Vivaldi(rng, members_max=swim_config.members_max)
-        self._gone = Gone(life_ns=to_ns(swim_config.reconnect_timeout_s), members_max=swim_config.members_max)
+        self._gone = Tombstones(life_ns=to_ns(swim_config.reconnect_timeout_s), members_max=swim_config.members_max)
         swim.set_state(self._state)
         swim.set_ack_payload(lambda: encode_coordinate(self._vivaldi.own))
 

@@ -17,7 +17,7 @@ from gossip.serf import filters, keys
 from gossip.serf.clock import LamportClock
 from gossip.serf.config import SerfConfig
 from gossip.serf.events import Ring
-from gossip.serf.intents import Standings
+from gossip.serf.intents import MemberStatuses
 from gossip.serf.messages import QueryMessage, RelayMessage, ResponseMessage, SerfType, encode
 from gossip.swim import Swim
 from gossip.versions import PROTOCOL_CRC, protocol_max
@@ -44,7 +44,7 @@ class Queries:
         config: SerfConfig,
         swim_config: SwimConfig,
         *,
-        standings: Standings,
+        standings: MemberStatuses,
         emit: Callable[[Event], None],
     ) -> None:
         self._swim = swim
@@ -226,7 +226,7 @@ def check_size(what: str, data: bytes, maximum: int) -> None:
         raise BroadcastTooLarge(f"the {what} takes {len(data)} bytes, at most {maximum} are allowed; send less")
 
 
-def _member_body(member: Member, standings: Standings) -> dict[str, object]:
+def _member_body(member: Member, standings: MemberStatuses) -> dict[str, object]:
     versions = member.versions.ljust(6, b"\0")
     return {
         "Addr": member.address,

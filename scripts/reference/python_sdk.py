@@ -45,7 +45,7 @@ def python_sdk() -> str:
     makers = {method.name: method for method in methods(MAKERS, "Handles")}
     client = [*methods(METHODS, "ClientMethods"), *methods(CLIENT, "Client"), makers.pop("lock")]
     (context,) = (doc for name, doc in classes(f"{ACTORS}/context.py") if name == "Context")
-    marks = [each for each in callables(f"{ACTORS}/marks.py") if each.name in {"action", "timer", "listens"}]
+    marks = [each for each in callables(f"{ACTORS}/decorators.py") if each.name in {"action", "timer", "listens"}]
     embedded = [each for each in callables("crdtmesh/embedding/mesh.py") if each.name == "embedded"]
     return "\n".join(
         (

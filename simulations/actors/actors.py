@@ -24,7 +24,7 @@ from typing import Any, Final
 from crdtmesh.call_metadata import TICK_METADATA
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.sdk.actors.context import Context
-from crdtmesh.sdk.actors.marks import action, timer
+from crdtmesh.sdk.actors.decorators import action, timer
 from crdtmesh.sdk.actors.system import System
 from simulations.actors.history import ActorHistory, TimerRun, TurnRun
 from simulations.clients.workload import SYSTEM

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
 from crdtmesh.crdts.clock import DRIFT_MS_MAX
-from crdtmesh.runtime.registry.claims import FRESH_NS, SEEN_NS
+from crdtmesh.runtime.registry.claims import READ_STALENESS_NS, REVALIDATE_NS
 from simulations.actors.actors import CHIME, DIARY, GONG, POOL, SHELF
 from simulations.actors.clients import asks_by_actor
 from simulations.actors.history import ActorCall, ActorHistory, FinalActor, TurnRun
@@ -91,7 +91,7 @@ def seen_by_the_next(book: ActorHistory, history: History, finals: Finals) -> li
     for run in book.runs:
         if run.name in LOCAL:
             continue
-        word_ns = SEEN_NS if book.asks[run.ask].outcome is Outcome.OK else FRESH_NS
+        word_ns = READ_STALENESS_NS if book.asks[run.ask].outcome is Outcome.OK else REVALIDATE_NS
         for ask in by_actor.get(run.name, ()):
             before = last.get(ask.number)
             is_due = ask.outcome is Outcome.OK and not ask.later_ms and ask.completed_ns < run.began_ns

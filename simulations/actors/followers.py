@@ -13,7 +13,7 @@ from crdtmesh.runtime import opaque_state as opaque
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.sdk.actors.context import Context
-from crdtmesh.sdk.actors.marks import follows
+from crdtmesh.sdk.actors.decorators import follows
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.wire import payloads
 from simulations.actors.actors import CART, NUMBERS

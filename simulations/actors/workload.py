@@ -9,7 +9,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime import opaque_state as opaque
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE, ActorDefinition
-from crdtmesh.runtime.kept_calls import KeptCall
+from crdtmesh.runtime.durable_calls import DurableCall
 from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
 from crdtmesh.runtime.opaque_state import OpaqueState
 from crdtmesh.runtime.registry.kernel import Need
@@ -86,7 +86,7 @@ class ActorWork(Workload):
             key: EntryKey,
             before: bytes | None,
             after: bytes | None,
-            left: Sequence[KeptCall] = (),
+            left: Sequence[DurableCall] = (),
             *,
             done: Callable[[CallFailure | str], None],
         ) -> None:

@@ -29,8 +29,8 @@ from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.update import Update
 from crdtmesh.replication.watch.subscription import Selection
 from crdtmesh.replication.watch.watches import Watches, WatchOptions
-from crdtmesh.runtime.agreed_values import current
 from crdtmesh.runtime.errors import Outcome
+from crdtmesh.runtime.linearizable_registers import current
 from crdtmesh.runtime.messages import STATE_CHANGED, STATE_REPEATED, STATE_UNCHANGED, CallerId, Outgoing
 from crdtmesh.runtime.options import RuntimeOptions
 from crdtmesh.runtime.registry.placement import Placement

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.sdk.actors.context import Context
-from crdtmesh.sdk.actors.marks import action, listens
+from crdtmesh.sdk.actors.decorators import action, listens
 from crdtmesh.sdk.actors.system import System
 from simulations.clients.workload import SYSTEM
 from simulations.flows.history import FlowHistory, Part, Step, Way

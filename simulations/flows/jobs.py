@@ -13,11 +13,11 @@ from typing import Any, Final
 
 from crdtmesh.call_metadata import JOB_METADATA
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.jobs.jobs import LOST_MAX
+from crdtmesh.runtime.jobs.jobs import HOST_LOSSES_MAX
 from crdtmesh.runtime.jobs.records import JobPhase
 from crdtmesh.runtime.messages import CallExtra, CallFailure
 from crdtmesh.sdk.actors.context import Context
-from crdtmesh.sdk.actors.marks import action
+from crdtmesh.sdk.actors.decorators import action
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.wire import payloads
 from simulations.clients.history import History, Outcome, told_by
@@ -179,7 +179,9 @@ class JobWork(Workload):
                 continue
             for node in self._mesh.nodes.values():
                 job = node.engine.runtime.jobs.find(name_of(number)) if node.is_ready else None
-                if not node.is_ready or (job is not None and job.phase is JobPhase.FAILED and runs[number] >= LOST_MAX):
+                if not node.is_ready or (
+                    job is not None and job.phase is JobPhase.FAILED and runs[number] >= HOST_LOSSES_MAX
+                ):
                     continue
                 if job is None or job.answer != payloads.encode(number):
                     found.append(f"job {number} is {job and (job.phase, job.keeper, job.answer)} on {node.name}")

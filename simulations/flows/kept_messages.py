@@ -19,10 +19,10 @@ from typing import Any, Final
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.messaging.kept_messages import MISSING_NS_MAX
+from crdtmesh.runtime.messaging.durable_messages import MISSING_NS_MAX
 from crdtmesh.runtime.messaging.message_blocks import head_of
 from crdtmesh.sdk.actors.context import Context
-from crdtmesh.sdk.actors.marks import action, listens
+from crdtmesh.sdk.actors.decorators import action, listens
 from crdtmesh.sdk.actors.system import System
 from simulations.clients.history import History, Outcome
 from simulations.clients.thinking import ThinkingClient

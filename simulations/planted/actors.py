@@ -7,15 +7,15 @@ from typing import Any
 from crdtmesh.crdts.operations import Operation
 from crdtmesh.runtime import opaque_state as opaque
 from crdtmesh.runtime.opaque_state import OpaqueState, to_plain
-from crdtmesh.runtime.registry.phases import Happening, TurnPhase
+from crdtmesh.runtime.registry.phases import LifecycleEvent, TurnPhase
 from crdtmesh.runtime.registry.placement import LOCAL, Placement
 from crdtmesh.runtime.registry.records import Activation, Turn
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
-from crdtmesh.runtime.routing.peers import Routes
-from crdtmesh.runtime.schedule.scheduled_calls import Schedules
-from crdtmesh.runtime.schedule.timer_registry import Timed
+from crdtmesh.runtime.routing.peers import PeerCalls
+from crdtmesh.runtime.schedule.scheduled_calls import ScheduledCalls
+from crdtmesh.runtime.schedule.timer_registry import TimerRegistry
 from crdtmesh.runtime.turns.replies import Replies
-from crdtmesh.runtime.turns.state_access import OwnWork
+from crdtmesh.runtime.turns.state_access import StateAccess
 from simulations.actors.plan import with_actors
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
@@ -26,11 +26,11 @@ from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 def begin_without_asking_a_majority(patch: Patch) -> None:
     """A new owner reads at a majority before its first turn, and one that stood still again: its copy may be behind."""
 
-    def load(self: OwnWork, activation: Activation, *, now_ns: int) -> bool:
+    def load(self: StateAccess, activation: Activation, *, now_ns: int) -> bool:
         activation.claim.confirm(now_ns + 3_600 * SECOND_NS)
         return False
 
-    patch.setattr(OwnWork, "load", load)
+    patch.setattr(StateAccess, "load", load)
 
 
 def run_wherever_it_is_called(patch: Patch) -> None:
@@ -60,8 +60,8 @@ def hand_over_without_draining(patch: Patch) -> None:
     def move(self: Lifecycle, activation: Activation, now_ns: int) -> None:
         turns = [*activation.in_flight, *activation.mailbox]
         activation.host.turn_count -= len(activation.in_flight)
-        activation.happen(Happening.REDEFINED)
-        activation.happen(Happening.DRAINED)
+        activation.happen(LifecycleEvent.REDEFINED)
+        activation.happen(LifecycleEvent.DRAINED)
         self._put_out(activation)
         self._place_again(turns, now_ns)
 
@@ -70,7 +70,7 @@ def hand_over_without_draining(patch: Patch) -> None:
 
 def leave_later_calls_to_their_owner(patch: Patch) -> None:
     """A call for later whose owner may die is looked at again by the others."""
-    patch.setattr(Schedules, "again", lambda self, key, now_ns, after_ns=0: None)
+    patch.setattr(ScheduledCalls, "again", lambda self, key, now_ns, after_ns=0: None)
 
 
 def keep_one_loser(patch: Patch) -> None:
@@ -86,7 +86,7 @@ def keep_one_loser(patch: Patch) -> None:
 def send_again_what_was_sent(patch: Patch) -> None:
     """A call that a peer may have run is not run again."""
 
-    def down(self: Routes, name: str) -> Any:
+    def down(self: PeerCalls, name: str) -> Any:
         peer = self._peers.get(name)
         sent = [] if peer is None else list(peer.sent.values())
         if peer is not None:
@@ -96,13 +96,13 @@ def send_again_what_was_sent(patch: Patch) -> None:
             turn.phase = TurnPhase.QUEUED
         return caller, [*unsent, *sent]
 
-    original = Routes.down
-    patch.setattr(Routes, "down", down)
+    original = PeerCalls.down
+    patch.setattr(PeerCalls, "down", down)
 
 
 def let_timers_die_with_their_node(patch: Patch) -> None:
     """Who becomes the owner of an actor with timers begins with them."""
-    patch.setattr(Timed, "owners_changed", lambda self: None)
+    patch.setattr(TimerRegistry, "owners_changed", lambda self: None)
 
 
 def busy(plan: RunPlan, **changes: Any) -> RunPlan:

@@ -19,10 +19,10 @@ from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.registry.records import Activation, Turn
-from crdtmesh.runtime.state_history import History
-from crdtmesh.runtime.turns import agreed_updates
-from crdtmesh.runtime.turns.agreed_updates import AgreedUpdates
-from crdtmesh.runtime.turns.fates import Fates
+from crdtmesh.runtime.state_lineage import Lineage
+from crdtmesh.runtime.turns import register_updates
+from crdtmesh.runtime.turns.in_doubt_writes import InDoubtWrites
+from crdtmesh.runtime.turns.register_updates import RegisterUpdates
 from simulations.blackbox.bare import history
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
@@ -45,7 +45,7 @@ def show_the_latest_by_the_clock(patch: Patch) -> None:
 
 def lose_what_was_written_before_the_agreement(patch: Patch) -> None:
     """A plain write whose node had not heard of the agreement is made again, by agreement."""
-    patch.setattr(AgreedUpdates, "_make_again", lambda self, activation, wall_ms: None)
+    patch.setattr(RegisterUpdates, "_make_again", lambda self, activation, wall_ms: None)
 
 
 def watch_the_latest_by_the_clock(patch: Patch) -> None:
@@ -67,22 +67,22 @@ def tell_what_was_only_found(patch: Patch) -> None:
     """Rule `rewrite`: a value that an activation found is told once a majority confirmed it under its ballot."""
 
     def hold(
-        self: AgreedUpdates, activation: Activation, turn: Turn, kind: str, payload: bytes, *, now_ns: int
+        self: RegisterUpdates, activation: Activation, turn: Turn, kind: str, payload: bytes, *, now_ns: int
     ) -> None:
         if turn.has_written:
             original(self, activation, turn, kind, payload, now_ns=now_ns)
         else:
             self._replies.hold(turn, kind, payload)
 
-    original = AgreedUpdates._hold
-    patch.setattr(AgreedUpdates, "_hold", hold)
+    original = RegisterUpdates._hold
+    patch.setattr(RegisterUpdates, "_hold", hold)
 
 
 def read_what_a_majority_has(patch: Patch) -> None:
     """Rule `reads`: a read tells what a majority confirms under a ballot, not what it has."""
 
     def hold(
-        self: AgreedUpdates, activation: Activation, turn: Turn, kind: str, payload: bytes, *, now_ns: int
+        self: RegisterUpdates, activation: Activation, turn: Turn, kind: str, payload: bytes, *, now_ns: int
     ) -> None:
         if turn.has_written:
             original(self, activation, turn, kind, payload, now_ns=now_ns)
@@ -91,33 +91,33 @@ def read_what_a_majority_has(patch: Patch) -> None:
         turn.activation = None
         self._replies.hold_until_level(turn, activation.key, MAJORITY, kind, payload, now_ns=now_ns)
 
-    original = AgreedUpdates._hold
-    patch.setattr(AgreedUpdates, "_hold", hold)
+    original = RegisterUpdates._hold
+    patch.setattr(RegisterUpdates, "_hold", hold)
 
 
 def keep_operation_ids_beside_the_value(patch: Patch) -> None:
     """Rule `ids`: the ids of operations are in the value, and are lost with it."""
     done: set[str] = set()
 
-    def noting(self: History, operation_id: str, *, wall_ms: int, until_ms: int) -> History:
+    def noting(self: Lineage, operation_id: str, *, wall_ms: int, until_ms: int) -> Lineage:
         del wall_ms, until_ms
         done.add(operation_id)
         return self
 
-    patch.setattr(History, "noting", noting)
-    patch.setattr(History, "has_done", lambda self, operation_id, *, wall_ms: operation_id in done)
+    patch.setattr(Lineage, "noting", noting)
+    patch.setattr(Lineage, "has_done", lambda self, operation_id, *, wall_ms: operation_id in done)
 
 
 def deny_what_was_refused(patch: Patch) -> None:
     """Rule `fate`: the end of a refused call is read from a value that a majority has confirmed."""
 
-    def take(self: Fates, *, now_ns: int) -> None:
+    def take(self: InDoubtWrites, *, now_ns: int) -> None:
         del now_ns
         doubtful, self._replies.doubtful = self._replies.doubtful, []
         for turn in doubtful:
             self._replies.fail(turn, ErrorCode.PEER_LOST, Outcome.NOT_APPLIED, "")
 
-    patch.setattr(Fates, "take", take)
+    patch.setattr(InDoubtWrites, "take", take)
 
 
 def write_on_after_a_later_ballot(patch: Patch) -> None:
@@ -144,8 +144,8 @@ def leave_nothing_of_what_was_removed(patch: Patch) -> None:
         activation.account_own(result.entry.version)
         return result.event
 
-    original = agreed_updates.write_state  # type: ignore[attr-defined]
-    patch.setattr(agreed_updates, "write_state", write_state)
+    original = register_updates.write_state  # type: ignore[attr-defined]
+    patch.setattr(register_updates, "write_state", write_state)
 
 
 def answer_under_any_voter_list(patch: Patch) -> None:

@@ -13,8 +13,8 @@ from crdtmesh.replication.agreement import promises
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
 from crdtmesh.replication.agreement.promises import Promises
 from crdtmesh.replication.quorum.expiry_polls import Poll, Polls
-from crdtmesh.runtime.state_history import History
-from crdtmesh.runtime.turns import agreed_updates
+from crdtmesh.runtime.state_lineage import Lineage
+from crdtmesh.runtime.turns import register_updates
 from crdtmesh.sdk import state
 from crdtmesh.sdk.entries.sessions import Session
 from crdtmesh.sdk.entries.swaps import Swapped
@@ -96,12 +96,12 @@ def let_two_take_one_seat(patch: Patch) -> None:
 
 def forget_what_was_done_under_an_id(patch: Patch) -> None:
     """An agreed value keeps the ids of the operations that led to it: a repeat is told that it was done."""
-    patch.setattr(History, "has_done", lambda self, operation_id, *, wall_ms: False)
+    patch.setattr(Lineage, "has_done", lambda self, operation_id, *, wall_ms: False)
 
 
 def count_versions_from_what_is_left(patch: Patch) -> None:
     """A version has the counter of its ballot in it: of a lock that was given back nothing else is left."""
-    patch.setattr(agreed_updates, "version_of", lambda ballot, number: number + 1)
+    patch.setattr(register_updates, "version_of", lambda ballot, number: number + 1)
 
 
 def promise_an_equal_counter(patch: Patch) -> None:
@@ -118,7 +118,7 @@ def forget_promises_of_old_locks(patch: Patch) -> None:
 
 def write_on_without_a_number(patch: Patch) -> None:
     """Who has used up the numbers of a ballot takes a new one, or they run into those of the next; here after two."""
-    patch.setattr(agreed_updates, "version_of", lambda ballot, number: ballot.counter * 2 + number)
+    patch.setattr(register_updates, "version_of", lambda ballot, number: ballot.counter * 2 + number)
     patch.setattr(promises, "_STEPS", 1)  # so that ballots are close to each other
 
 

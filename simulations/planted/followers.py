@@ -1,10 +1,10 @@
-"""Planted bugs of followers: the rule of `crdtmesh.runtime.history.places`, left out."""
+"""Planted bugs of followers: the rule of `crdtmesh.runtime.history.offsets`, left out."""
 
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-from crdtmesh.runtime.turns.state_access import OwnWork
+from crdtmesh.runtime.turns.state_access import StateAccess
 from simulations.planted.actors import busy
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
@@ -15,11 +15,11 @@ from simulations.world.scheduler import SECOND_NS
 def take_events_as_they_come(patch: Patch) -> None:
     """The state of a follower says up to which place it has a source: earlier events are left out, later ones wait."""
 
-    def has_taken(self: OwnWork, activation: Any, turn: Any, told: Any, *, now_ns: int, wall_ms: int) -> bool:
+    def has_taken(self: StateAccess, activation: Any, turn: Any, told: Any, *, now_ns: int, wall_ms: int) -> bool:
         del self, activation, turn, told, now_ns, wall_ms
         return False
 
-    patch.setattr(OwnWork, "_has_taken", has_taken)
+    patch.setattr(StateAccess, "_has_taken", has_taken)
 
 
 def carts_are_followed(plan: RunPlan) -> RunPlan:

@@ -2,11 +2,11 @@
 
 from collections.abc import Sequence
 
-from crdtmesh.node.voting.founder import Founder
+from crdtmesh.node.voting.bootstrapper import Bootstrapper
+from crdtmesh.replication.quorum.bootstrap import Bootstrap
+from crdtmesh.replication.quorum.bootstrap_status import BootstrapStatus
 from crdtmesh.replication.quorum.coordinator import Coordinator
-from crdtmesh.replication.quorum.founding import Founding
 from crdtmesh.replication.quorum.recovery import Recovery
-from crdtmesh.replication.quorum.standing import Standing
 from crdtmesh.runtime.runtime import Runtime
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
@@ -14,22 +14,22 @@ from simulations.planted.replication import Planted
 
 def join_as_a_mesh_of_several(patch: Patch) -> None:
     """Rule `apart`: a node that was alone gives way before it has a link with others."""
-    patch.setattr(Standing, "yields_to", lambda self, other: False)
+    patch.setattr(BootstrapStatus, "yields_to", lambda self, other: False)
 
 
 def have_several_give_way_to_one(patch: Patch) -> None:
     """Rule `single`: only a node that is alone on the voter list gives way."""
 
-    def yields_to(self: Standing, other: Standing) -> bool:
+    def yields_to(self: BootstrapStatus, other: BootstrapStatus) -> bool:
         return original(other, self)
 
-    original = Standing.yields_to
-    patch.setattr(Standing, "yields_to", yields_to)
+    original = BootstrapStatus.yields_to
+    patch.setattr(BootstrapStatus, "yields_to", yields_to)
 
 
 def keep_the_ballots_of_a_node_alone(patch: Patch) -> None:
     """Rule `lower`: what a node agreed on alone is written again without a ballot before it joins a mesh."""
-    patch.setattr(Founding, "_lower", lambda self, key, entry: False)
+    patch.setattr(Bootstrap, "_lower", lambda self, key, entry: False)
 
 
 def count_at_once_after_giving_way(patch: Patch) -> None:
@@ -56,18 +56,18 @@ def go_on_with_what_was_under_way(patch: Patch) -> None:
 
 def found_a_mesh_at_once(patch: Patch) -> None:
     """Rule `look`: a new node looks for others before it founds a mesh."""
-    patch.setattr(Founder, "_is_first", lambda self: True)
+    patch.setattr(Bootstrapper, "_is_first", lambda self: True)
 
 
 def found_a_mesh_though_invited(patch: Patch) -> None:
     """Rule `invited`: a node that was invited waits for the one that did it."""
 
-    def is_first(self: Founder) -> bool:
+    def is_first(self: Bootstrapper) -> bool:
         self._invitation.by = ""
         return first(self)
 
-    first = Founder._is_first
-    patch.setattr(Founder, "_is_first", is_first)
+    first = Bootstrapper._is_first
+    patch.setattr(Bootstrapper, "_is_first", is_first)
 
 
 PLANTED: Sequence[Planted] = (

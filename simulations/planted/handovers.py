@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from crdtmesh.replication.transfer import lost_parts
 from crdtmesh.replication.transfer.receiver import Staging
-from crdtmesh.replication.transfer.sender import Handover
+from crdtmesh.replication.transfer.sender import OutgoingTransfer
 from simulations.handovers.histories import history
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
@@ -23,7 +23,7 @@ def keep_buckets_of_which_a_chunk_was_dropped(patch: Patch) -> None:
         kept = {bucket for chunk in self._chunks for bucket in chunk.stage.buckets}
         self._done = {bucket: each for bucket, each in done.items() if bucket in kept}
 
-    def collect(self: Handover) -> tuple[list[int], list[int], list[int]]:
+    def collect(self: OutgoingTransfer) -> tuple[list[int], list[int], list[int]]:
         numbers: list[int] = []
         buckets: list[int] = []
         done: list[int] = []
@@ -39,7 +39,7 @@ def keep_buckets_of_which_a_chunk_was_dropped(patch: Patch) -> None:
         return numbers, buckets, done
 
     patch.setattr(Staging, "resume", resume)
-    patch.setattr(Handover, "_collect", collect)
+    patch.setattr(OutgoingTransfer, "_collect", collect)
 
 
 def take_what_was_lost_for_removed(patch: Patch) -> None:

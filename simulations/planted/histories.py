@@ -1,4 +1,4 @@
-"""Planted bugs of the histories of actors; one for each rule of `crdtmesh.runtime.history.moving`."""
+"""Planted bugs of the histories of actors; one for each rule of `crdtmesh.runtime.history.archiving`."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -6,10 +6,10 @@ from typing import Any
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.update import Part
-from crdtmesh.runtime.history.moving import Moving
+from crdtmesh.runtime.history.archiving import ArchiveProgress
 from crdtmesh.runtime.history.recording import recorded
 from crdtmesh.runtime.history.tail import Tail
-from crdtmesh.runtime.state_history import History
+from crdtmesh.runtime.state_lineage import Lineage
 from crdtmesh.runtime.turns import results
 from simulations.blackbox.bare_events import ledger_history
 from simulations.planted.patching import Patch
@@ -20,7 +20,7 @@ def write_events_behind_their_state(patch: Patch) -> None:
     """An event is part of the value that its turn writes."""
     waiting: dict[int, tuple[Any, Any]] = {}
 
-    def late_recorded(history: History, call: Any, emitted: Any, *, ballot: Any, **rest: Any) -> History:
+    def late_recorded(history: Lineage, call: Any, emitted: Any, *, ballot: Any, **rest: Any) -> Lineage:
         late = waiting.get(history.events.life)
         after = original(history, call, emitted, ballot=ballot, **rest)
         waiting[after.events.life] = call, emitted
@@ -33,25 +33,25 @@ def write_events_behind_their_state(patch: Patch) -> None:
 def copy_events_before_they_count(patch: Patch) -> None:
     """Only what a majority has confirmed is moved out."""
 
-    def step(self: Moving, replica: Replica, state: EntryKey, tail: Tail) -> tuple[Tail, list[Part]]:
+    def step(self: ArchiveProgress, replica: Replica, state: EntryKey, tail: Tail) -> tuple[Tail, list[Part]]:
         self.confirmed = tail.last
         return original(self, replica, state, tail)
 
-    original = Moving.step
-    patch.setattr(Moving, "step", step)
+    original = ArchiveProgress.step
+    patch.setattr(ArchiveProgress, "step", step)
 
 
 def put_events_beside_after_they_left(patch: Patch) -> None:
     """What is moved out leaves the value in the same event."""
 
-    def step(self: Moving, replica: Replica, state: EntryKey, tail: Tail) -> tuple[Tail, list[Part]]:
+    def step(self: ArchiveProgress, replica: Replica, state: EntryKey, tail: Tail) -> tuple[Tail, list[Part]]:
         after, beside = original(self, replica, state, tail)
         late, waiting[self] = waiting.get(self, []), beside
         return after, late
 
-    waiting: dict[Moving, list[Part]] = {}
-    original = Moving.step
-    patch.setattr(Moving, "step", step)
+    waiting: dict[ArchiveProgress, list[Part]] = {}
+    original = ArchiveProgress.step
+    patch.setattr(ArchiveProgress, "step", step)
 
 
 PLANTED: Sequence[Planted] = (

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from crdtmesh.runtime.jobs.jobs import Jobs
 from crdtmesh.runtime.jobs.records import Job
-from crdtmesh.runtime.schedule.scheduled_calls import Schedule
+from crdtmesh.runtime.schedule.scheduled_calls import ScheduledCall
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
 from simulations.runs.plan import JobPlan, RunPlan
@@ -25,7 +25,7 @@ def follow_a_keeper_that_lives(patch: Patch) -> None:
 def clear_a_job_before_it_has_run(patch: Patch) -> None:
     """The call of a job is kept until its answer is."""
 
-    def begin(self: Jobs, job: str, call: Schedule, host: object) -> None:
+    def begin(self: Jobs, job: str, call: ScheduledCall, host: object) -> None:
         original(self, job, call, host)  # type: ignore[arg-type]
         self._schedules.clear(call.key, wall_ms=self._kernel.wall_ms)
 

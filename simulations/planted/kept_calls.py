@@ -1,4 +1,4 @@
-"""Planted bugs of calls that turns leave (`crdtmesh.runtime.kept_calls`): each is one of their rules left out."""
+"""Planted bugs of calls that turns leave (`crdtmesh.runtime.durable_calls`): each is one of their rules left out."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
@@ -9,19 +9,19 @@ from crdtmesh.levels import OPERATION_METADATA
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime import opaque_state as opaque
-from crdtmesh.runtime.kept_calls import KeptCall, plain
+from crdtmesh.runtime.durable_calls import DurableCall, plain
 from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
 from crdtmesh.runtime.opaque_state import OpaqueState
 from crdtmesh.runtime.registry.records import Activation, Turn
-from crdtmesh.runtime.schedule import moving_out
+from crdtmesh.runtime.schedule import outbox_relay
 from crdtmesh.runtime.schedule.cron_schedules import CronSchedules
-from crdtmesh.runtime.schedule.moving_out import MovingOut
-from crdtmesh.runtime.schedule.scheduled_calls import Schedule, schedule_in
+from crdtmesh.runtime.schedule.outbox_relay import OutboxRelay
+from crdtmesh.runtime.schedule.scheduled_calls import ScheduledCall, schedule_in
 from crdtmesh.runtime.schedule.scheduler import Scheduler, _Lane
-from crdtmesh.runtime.state_history import History
+from crdtmesh.runtime.state_lineage import Lineage
 from crdtmesh.runtime.turns import results
-from crdtmesh.runtime.turns.agreed_writes import write_state
-from crdtmesh.runtime.turns.left_calls import LeftCalls
+from crdtmesh.runtime.turns.ballot_writes import write_state
+from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.workflow import Workflow
 from simulations.planted.actors import busy
@@ -34,17 +34,17 @@ from simulations.world.scheduler import SECOND_NS
 def keep_calls_by_commits_of_their_own(patch: Patch) -> None:
     """What a turn leaves is part of the value that it writes."""
 
-    def take(self: LeftCalls, turn: Turn, workflow: Workflow, state: EntryKey) -> Workflow | None:
+    def take(self: OutboxCalls, turn: Turn, workflow: Workflow, state: EntryKey) -> Workflow | None:
         del self, turn, state
         return workflow
 
-    patch.setattr(LeftCalls, "take", take)
+    patch.setattr(OutboxCalls, "take", take)
 
 
 def keep_calls_before_their_turn_counts(patch: Patch) -> None:
     """Only what a majority has confirmed is moved out."""
 
-    def write(replica: Replica, activation: Activation, state: OpaqueState, history: History, **given: Any) -> Any:
+    def write(replica: Replica, activation: Activation, state: OpaqueState, history: Lineage, **given: Any) -> Any:
         return write_state(replica, activation, state, history, **given, moved=history.calls)
 
     patch.setattr(results, "write_state", write)
@@ -52,13 +52,13 @@ def keep_calls_before_their_turn_counts(patch: Patch) -> None:
 
 def keep_calls_after_they_left_their_state(patch: Patch) -> None:
     """What is moved out leaves the value in the same event."""
-    memory: dict[Activation, list[KeptCall]] = {}
+    memory: dict[Activation, list[DurableCall]] = {}
 
-    def write(replica: Replica, activation: Activation, calls: Sequence[KeptCall], *, wall_ms: int) -> None:
+    def write(replica: Replica, activation: Activation, calls: Sequence[DurableCall], *, wall_ms: int) -> None:
         assert activation.key is not None
         entry = replica.written(activation.key)
         assert entry is not None
-        state, history = opaque.from_plain(opaque.current(entry.store)), opaque.history_in(entry.store)
+        state, history = opaque.from_plain(opaque.current(entry.store)), opaque.lineage_in(entry.store)
         rest = tuple(call for call in history.calls if call not in calls)
         written = write_state(replica, activation, state, history._replace(calls=rest), wall_ms=wall_ms)
         activation.unconfirmed = written
@@ -73,7 +73,7 @@ def keep_calls_after_they_left_their_state(patch: Patch) -> None:
         original(self, turn)
 
     original = Replies.end_held
-    patch.setattr(moving_out, "write_calls_out", write)
+    patch.setattr(outbox_relay, "write_calls_out", write)
     patch.setattr(Replies, "end_held", end)
 
 
@@ -81,7 +81,7 @@ def answer_before_calls_are_moved_out(patch: Patch) -> None:
     """A caller is told that its call is done when a majority has the event that moves out what it left."""
     confirmed: dict[Activation, set[str]] = {}
 
-    def run(self: MovingOut, *, now_ns: int) -> None:
+    def run(self: OutboxRelay, *, now_ns: int) -> None:
         del now_ns
         turns, self._replies.carrying = self._replies.carrying, []
         for turn in turns:  # the next turn of the actor takes along what this one has left
@@ -91,13 +91,13 @@ def answer_before_calls_are_moved_out(patch: Patch) -> None:
             turn.carried = ()
             self._replies.end_held(turn)
 
-    patch.setattr(MovingOut, "run", run)
+    patch.setattr(OutboxRelay, "run", run)
 
 
 def forget_what_a_kept_call_is(patch: Patch) -> None:
     """A kept call that is made twice is done once."""
 
-    def make(self: Scheduler, schedule: Schedule, lane: _Lane) -> None:
+    def make(self: Scheduler, schedule: ScheduledCall, lane: _Lane) -> None:
         schedule.metadata.pop(OPERATION_METADATA, None)
         original(self, schedule, lane)
 
@@ -130,7 +130,7 @@ def keep_the_call_of_a_tick_by_a_commit_of_its_own(patch: Patch) -> None:
         key: EntryKey,
         before: bytes | None,
         after: bytes | None,
-        left: Sequence[KeptCall] = (),
+        left: Sequence[DurableCall] = (),
         *,
         done: Callable[[CallFailure | str], None],
     ) -> None:
@@ -148,7 +148,7 @@ def keep_the_call_of_a_tick_by_a_commit_of_its_own(patch: Patch) -> None:
             self._kernel.replica.update(kept, operations, ticket=None, wall_ms=self._kernel.wall_ms)
         original_due(self, key)
 
-    memory: dict[tuple[CronSchedules, EntryKey], Sequence[KeptCall]] = {}
+    memory: dict[tuple[CronSchedules, EntryKey], Sequence[DurableCall]] = {}
     original_due = CronSchedules.due
     patch.setattr(CronSchedules, "due", due)
     original = CronSchedules.write

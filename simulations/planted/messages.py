@@ -7,10 +7,10 @@ from crdtmesh.crdts.operations import Operation
 from crdtmesh.crdts.values import decode
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
-from crdtmesh.runtime.kept_calls import CallKind
+from crdtmesh.runtime.durable_calls import CallKind
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.messaging.message_blocks import block_of, head_of, message_in
-from crdtmesh.runtime.schedule.scheduled_calls import Schedule
+from crdtmesh.runtime.schedule.scheduled_calls import ScheduledCall
 from crdtmesh.runtime.schedule.scheduler import Scheduler
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
@@ -21,7 +21,7 @@ from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 def note_each_try_in_the_message(patch: Patch) -> None:
     """A message is written once, and then only removed: a write that is concurrent with its removal survives it."""
 
-    def made(self: Scheduler, schedule: Schedule, answer: CallFailure | str, payload: bytes) -> bool:
+    def made(self: Scheduler, schedule: ScheduledCall, answer: CallFailure | str, payload: bytes) -> bool:
         is_made = original(self, schedule, answer, payload)
         if schedule.about.kind is not CallKind.MESSAGE or not isinstance(answer, CallFailure):
             return is_made
@@ -40,7 +40,7 @@ def note_each_try_in_the_message(patch: Patch) -> None:
 def take_a_message_from_all_groups(patch: Patch) -> None:
     """Each group removes a message of its own."""
 
-    def made(self: Scheduler, schedule: Schedule, answer: CallFailure | str, payload: bytes) -> bool:
+    def made(self: Scheduler, schedule: ScheduledCall, answer: CallFailure | str, payload: bytes) -> bool:
         is_made = original(self, schedule, answer, payload)
         if schedule.about.kind is CallKind.MESSAGE and not isinstance(answer, CallFailure):
             for block in list(self._kernel.replica.message_blocks()):

@@ -14,12 +14,12 @@ from crdtmesh.persistence.base import Record
 from crdtmesh.replication.agreement import registers
 from crdtmesh.replication.anti_entropy.repair import Repairer
 from crdtmesh.replication.anti_entropy.repair_session import RepairSession
+from crdtmesh.replication.event_writer import EventWriter
 from crdtmesh.replication.exchange import Exchange
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.log.checkpoint import Checkpoints
 from crdtmesh.replication.messages import Repair
 from crdtmesh.replication.options import ReplicationOptions
-from crdtmesh.replication.outlet import Outlet
 from crdtmesh.replication.quorum import coordinator
 from crdtmesh.replication.replay import Replay
 from crdtmesh.replication.state.entry import Entry
@@ -271,15 +271,15 @@ def expire_by_the_first_word(patch: Patch) -> None:
 
 def forget_to_log_what_may_wait(patch: Patch) -> None:
     """An update that does not wait for the disk is on it after the interval of its mode."""
-    log_later = Outlet._log_later
+    log_later = EventWriter._log_later
 
-    def forget(self: Outlet, message: bytes, events: int, put: Callable[[Record], None]) -> None:
+    def forget(self: EventWriter, message: bytes, events: int, put: Callable[[Record], None]) -> None:
         if put == self._kernel.barrier.postpone:
             self._logged(message, events)
         else:
             log_later(self, message, events, put)
 
-    patch.setattr(Outlet, "_log_later", forget)
+    patch.setattr(EventWriter, "_log_later", forget)
 
 
 def as_drawn(plan: RunPlan) -> RunPlan:

@@ -9,7 +9,7 @@ from typing import Any
 
 from crdtmesh.crdts.operations import Operation
 from crdtmesh.edge.grpc_api import state as edge_state
-from crdtmesh.engine.questions import Questions
+from crdtmesh.engine.replica_requests import ReplicaRequests
 from crdtmesh.levels import LOCAL
 from crdtmesh.replication import updates as updating
 from crdtmesh.replication.log.checkpoint import SHARD_KIND, RowLoader
@@ -17,9 +17,9 @@ from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.quorum.coordinator import Coordinator
 from crdtmesh.replication.quorum.quorum import Quorum
 from crdtmesh.replication.quorum.recovery import Recovery
-from crdtmesh.replication.quorum.seats import Seats
 from crdtmesh.replication.quorum.session_tokens import Tokens
 from crdtmesh.replication.quorum.voter_lists import VoterLists
+from crdtmesh.replication.quorum.voter_registrations import VoterRegistrations
 from crdtmesh.replication.state import operation_ids
 from crdtmesh.replication.state.expiry import Expiry
 from crdtmesh.replication.state.shard import Shard
@@ -48,10 +48,10 @@ def answer_reads_from_this_node(patch: Patch) -> None:
 def list_what_this_node_has(patch: Patch) -> None:
     """A list at a level is joined from as many voters as it says, as a read of one entry is."""
 
-    async def read_range_at(self: Questions, *_: Any, **__: Any) -> None:
+    async def read_range_at(self: ReplicaRequests, *_: Any, **__: Any) -> None:
         """Asks nobody."""
 
-    patch.setattr(Questions, "read_range_at", read_range_at)
+    patch.setattr(ReplicaRequests, "read_range_at", read_range_at)
 
 
 def read_actions_from_this_node(patch: Patch) -> None:
@@ -87,7 +87,7 @@ def vote_for_the_disk_that_was_lost(patch: Patch) -> None:
 
     original = Recovery.loaded
     patch.setattr(Recovery, "loaded", loaded)
-    patch.setattr(Seats, "is_foreign", property(lambda self: False, lambda self, value: None))
+    patch.setattr(VoterRegistrations, "is_foreign", property(lambda self: False, lambda self, value: None))
 
 
 def take_tokens_for_reached(patch: Patch) -> None:

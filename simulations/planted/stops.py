@@ -7,7 +7,7 @@ from crdtmesh.edge.deletion import Removal
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.node_commands import Commands
-from crdtmesh.runtime.registry.phases import Happening, Phase
+from crdtmesh.runtime.registry.phases import LifecycleEvent, Phase
 from crdtmesh.runtime.registry.records import Turn
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
 from simulations.planted.patching import Patch
@@ -23,8 +23,8 @@ def stop_in_the_middle_of_a_turn(patch: Patch) -> None:
         activation = self._lifecycle.activations.get(address)
         if activation is not None and activation.phase is Phase.ACTIVE:
             activation.host.turn_count -= len(activation.in_flight)
-            activation.happen(Happening.REDEFINED)
-            activation.happen(Happening.DRAINED)
+            activation.happen(LifecycleEvent.REDEFINED)
+            activation.happen(LifecycleEvent.DRAINED)
             self._lifecycle._put_out(activation)
         original(self, turn, address, now_ns)
 

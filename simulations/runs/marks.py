@@ -17,21 +17,21 @@ from crdtmesh.links.session import LinkSession
 from crdtmesh.replication.anti_entropy.repair import Repairer
 from crdtmesh.replication.anti_entropy.repair_session import RepairSession
 from crdtmesh.replication.log.checkpoint import Checkpoints
-from crdtmesh.replication.long_joins import LongJoin
+from crdtmesh.replication.offloaded_joins import OffloadedJoin
 from crdtmesh.replication.push.tree import Relay
 from crdtmesh.replication.quorum.coordinator import Coordinator
-from crdtmesh.replication.quorum.questions import Questions
+from crdtmesh.replication.quorum.request_sender import RequestSender
 from crdtmesh.replication.quorum.session_tokens import Tokens
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.transfer.audit import Auditor
-from crdtmesh.replication.transfer.sender import Handovers
+from crdtmesh.replication.transfer.sender import OutgoingTransfers
 from crdtmesh.replication.transfer.transfer import Transfer
 from crdtmesh.replication.updates import Updates
 from crdtmesh.replication.watch.subscription import Watch
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
-from crdtmesh.runtime.routing.peers import Routes
+from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import Results
 from gossip.refutation import Refuter
@@ -67,7 +67,7 @@ MARKS: Final[dict[str, Mark]] = {
     "entry copied for an open snapshot": Mark(
         Entry, Entry.detach, lambda self, arguments, result: self.open_snapshot is not None
     ),
-    "handover of a whole shard begun": Mark(Handovers, Handovers.begin),
+    "handover of a whole shard begun": Mark(OutgoingTransfers, OutgoingTransfers.begin),
     "entry removed because it had expired": Mark(
         Updates, Updates.remove_expired, lambda self, arguments, result: bool(result)
     ),
@@ -79,12 +79,12 @@ MARKS: Final[dict[str, Mark]] = {
         LinkSession, LinkSession.close, lambda self, arguments, result: self.state.value == "draining"
     ),
     "link forgot a peer": Mark(LinkManager, LinkManager._forget),
-    "long message joined in a thread": Mark(LongJoin, LongJoin.work),
+    "long message joined in a thread": Mark(OffloadedJoin, OffloadedJoin.work),
     "member refuted": Mark(Refuter, Refuter.refute),
     "push passed on to neighbours": Mark(Relay, Relay.take, lambda self, arguments, result: bool(result)),
     "repair of a long entry written in a thread": Mark(Repairer, Repairer._on_written),
     "repair refreshed its base": Mark(RepairSession, RepairSession._refresh, _again),
-    "runtime called a peer's host": Mark(Routes, Routes.route),
+    "runtime called a peer's host": Mark(PeerCalls, PeerCalls.route),
     "runtime ended what was too late": Mark(
         Replies, Replies.fail, lambda self, arguments, result: arguments[1] is ErrorCode.TIMEOUT
     ),
@@ -94,14 +94,16 @@ MARKS: Final[dict[str, Mark]] = {
         Replies, Replies.fail, lambda self, arguments, result: arguments[1] is ErrorCode.MAILBOX_FULL
     ),
     "runtime refused a turn": Mark(Results, Results.refuse),
-    "runtime tried another peer": Mark(Routes, Routes.route, lambda self, arguments, result: bool(arguments[0].tried)),
+    "runtime tried another peer": Mark(
+        PeerCalls, PeerCalls.route, lambda self, arguments, result: bool(arguments[0].tried)
+    ),
     "operation id found again": Mark(
         Updates,
         Updates._apply_all,
         lambda self, arguments, result: result.event is None and bool(arguments[0].operation_id),
     ),
-    "read at a level repaired a voter": Mark(Questions, Questions.send_entries),
-    "rows of a whole shard written in a thread": Mark(Handovers, Handovers._on_written),
+    "read at a level repaired a voter": Mark(RequestSender, RequestSender.send_entries),
+    "rows of a whole shard written in a thread": Mark(OutgoingTransfers, OutgoingTransfers._on_written),
     "shard taken over": Mark(Transfer, Transfer._take_over),
     "suspicion ended in death": Mark(Rules, Rules.on_suspicion_over),
     "token waited for": Mark(Tokens, Tokens.await_token, lambda self, arguments, result: bool(self._waiting)),

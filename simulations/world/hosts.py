@@ -19,7 +19,7 @@ from crdtmesh.crdts.operations import Operation
 from crdtmesh.edge.grpc_api.host_stream import HostStream
 from crdtmesh.runtime.messages import TurnColumns
 from crdtmesh.sdk.actors.context import Context
-from crdtmesh.sdk.actors.marks import action
+from crdtmesh.sdk.actors.decorators import action
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.sdk.host.calls import HostCalls
 from crdtmesh.sdk.host.host_session import HostSession

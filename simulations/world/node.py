@@ -21,7 +21,7 @@ from crdtmesh.links.options import LinkIdentity, LinkOptions, PeerAddress
 from crdtmesh.node.actors.announcer import Announcer
 from crdtmesh.node.departure import leave
 from crdtmesh.node.mesh_tag import MeshTag, cluster_hash
-from crdtmesh.node.voting.founder import Founder
+from crdtmesh.node.voting.bootstrapper import Bootstrapper
 from crdtmesh.node.voting.invitation import Invitation
 from crdtmesh.node.voting.removals import Removals
 from crdtmesh.node.voting.voters import Voters
@@ -249,7 +249,7 @@ class SimulatedNode:
         self._voters = Voters(self.name, self.replica, wall_ms=clock.wall_ms)
         invitation = Invitation()
         invitation.by = world.inviters.get(self.name, "")
-        self._founder = Founder(
+        self._founder = Bootstrapper(
             self.engine,
             self.name,
             relink=self._relink,

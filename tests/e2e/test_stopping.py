@@ -13,7 +13,7 @@ import pytest
 from crdtmesh.crdts.operations import Operation
 from crdtmesh.demo.local_node import LocalNode
 from crdtmesh.errors import StartError
-from crdtmesh.node.data.data_place import goes_with_node
+from crdtmesh.node.data.location import goes_with_node
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.errors import CallError, LimitReached
 from tests.e2e.cli import crdtmesh, ended, eventually, start_python

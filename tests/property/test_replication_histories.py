@@ -9,14 +9,14 @@ from typing import Any
 import pytest
 
 from crdtmesh.crdts.context import CausalContext
-from crdtmesh.replication.anti_entropy import lacking
+from crdtmesh.replication.anti_entropy import missing_parts
 from crdtmesh.replication.anti_entropy.repair_session import RepairSession
 from crdtmesh.replication.exchange import Exchange
 from crdtmesh.replication.log.checkpoint import Checkpoints
 from crdtmesh.replication.messages import Repair
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.transfer.receiver import Staging, Stagings
-from crdtmesh.replication.transfer.sender import Handover
+from crdtmesh.replication.transfer.sender import OutgoingTransfer
 from tests.property.histories import History
 from tests.unit.crdtmesh.replication import mesh
 
@@ -56,8 +56,8 @@ def repair_as_if_nothing_was_kept(patch: pytest.MonkeyPatch) -> None:
     def without_kept(state: Any, theirs: CausalContext, kept: list[int]) -> Any:
         return original(state, theirs, [])
 
-    original = lacking._lacking
-    patch.setattr(lacking, "_lacking", without_kept)
+    original = missing_parts._lacking
+    patch.setattr(missing_parts, "_lacking", without_kept)
 
 
 def repair_below_the_trim_mark(patch: pytest.MonkeyPatch) -> None:
@@ -80,12 +80,12 @@ def repair_below_the_trim_mark(patch: pytest.MonkeyPatch) -> None:
 def take_over_with_the_first_chunk(patch: pytest.MonkeyPatch) -> None:
     """Rule D: contexts count only when the shard is covered."""
 
-    def stage(self: Handover, *arguments: Any) -> Any:
+    def stage(self: OutgoingTransfer, *arguments: Any) -> Any:
         self.is_done = True
         return original(self, *arguments)
 
-    original = Handover._draft_stage
-    patch.setattr(Handover, "_draft_stage", stage)
+    original = OutgoingTransfer._draft_stage
+    patch.setattr(OutgoingTransfer, "_draft_stage", stage)
 
 
 def take_over_without_the_known(patch: pytest.MonkeyPatch) -> None:
@@ -111,7 +111,7 @@ def keep_what_the_sender_lacks(patch: pytest.MonkeyPatch) -> None:
 
 def forget_what_changed_meanwhile(patch: pytest.MonkeyPatch) -> None:
     """What changed since the offer goes with the last chunk, whose E speaks for it."""
-    patch.setattr(Handover, "_changed", lambda self: [])
+    patch.setattr(OutgoingTransfer, "_changed", lambda self: [])
 
 
 def trim_above_what_was_applied(patch: pytest.MonkeyPatch) -> None:

@@ -20,7 +20,7 @@ from google.protobuf.message import DecodeError
 
 from crdtmesh.errors import ConfigError
 from crdtmesh.observability import logs
-from crdtmesh.saved_text import UnreadableText, decode, has_mark
+from crdtmesh.text_files import UnreadableText, decode, has_mark
 
 _LOG: Final = logging.getLogger(__name__)
 

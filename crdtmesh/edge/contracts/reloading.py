@@ -24,7 +24,7 @@ SETTLED_S: Final = 0.2
 FilesState = tuple[tuple[str, int, int, int], ...]
 
 
-class Followers(Protocol):
+class Reloadable(Protocol):
     """Contracts, as far as they follow their files."""
 
     fault: str
@@ -44,7 +44,7 @@ def state_of(path: Path) -> FilesState:
     return tuple(found)
 
 
-async def watch(contracts: Followers, path: Path, seen: FilesState, changed: Callable[[], Awaitable[None]]) -> None:
+async def watch(contracts: Reloadable, path: Path, seen: FilesState, changed: Callable[[], Awaitable[None]]) -> None:
     """Has contracts follow their files until it is cancelled.
 
     Args:

@@ -24,7 +24,7 @@ from crdtmesh.edge.contracts.reloading import FilesState, state_of, watch
 from crdtmesh.edge.contracts.streams import answers, last_of
 from crdtmesh.edge.contracts.transcoding import Transcoding, Unreadable
 from crdtmesh.edge.grpc_api.action_schemas import ActionSchemas
-from crdtmesh.edge.grpc_api.intake import GuardedServer
+from crdtmesh.edge.grpc_api.call_guard import GuardedServer
 from crdtmesh.edge.spawn_api import TIMEOUT_MS_MAX, SpawnApi
 from crdtmesh.engine.engine import Engine
 from crdtmesh.observability import logs

@@ -22,7 +22,7 @@ from google.protobuf.message_factory import GetMessageClass
 
 from crdtmesh.edge.contracts.contract_call import ERROR_INFO
 from crdtmesh.edge.contracts.fields import GOOGLES, put_text
-from crdtmesh.edge.contracts.templates import Template, normalized, read_template
+from crdtmesh.edge.contracts.path_templates import Template, normalized, read_template
 from crdtmesh.errors import ConfigError
 from crdtmesh.runtime.definition import Kind
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
@@ -102,14 +102,14 @@ class Binding:
         return bool(self.body) and kind is not None and kind.full_name == _HTTP_BODY
 
 
-class Wanted(NamedTuple):
+class RouteMatch(NamedTuple):
     """The binding that fits a request, and the texts of the fields in its path."""
 
     binding: Binding
     values: tuple[str, ...]
 
 
-class Written(NamedTuple):
+class HttpBody(NamedTuple):
     """An answer for HTTP: a body and its type."""
 
     content_type: str
@@ -157,7 +157,7 @@ class Transcoding:
         self.bindings = sorted(others, key=lambda each: (each.template.generality, _ORDER.get(each.verb, 1)))
         _check_paths(self.bindings)
 
-    def find(self, verb: str, path: str) -> Wanted | None:
+    def find(self, verb: str, path: str) -> RouteMatch | None:
         """The most precise binding that fits. O(bindings).
 
         Args:
@@ -169,7 +169,7 @@ class Transcoding:
         verbs = (verb, _ANY_VERB, "GET") if verb == "HEAD" else (verb, _ANY_VERB)
         for binding in self.bindings:
             if binding.verb in verbs and (values := binding.template.match(path)) is not None:
-                return Wanted(binding, values)
+                return RouteMatch(binding, values)
         return None
 
     def verbs(self, path: str) -> set[str]:
@@ -225,7 +225,9 @@ class Transcoding:
                 return {"@type": ERROR_INFO, **MessageToDict(info)}
             return {"@type": message.type_url, "value": base64.b64encode(message.value).decode()}
 
-    def read(self, wanted: Wanted, query: Iterable[tuple[str, str]], body: bytes, *, content_type: str = "") -> Message:
+    def read(
+        self, wanted: RouteMatch, query: Iterable[tuple[str, str]], body: bytes, *, content_type: str = ""
+    ) -> Message:
         """The message that a request carries. As in Spawn, unknown fields are ignored.
 
         Args:
@@ -260,7 +262,7 @@ class Transcoding:
             raise Unreadable(f"a {kind.full_name} expected: {error}") from None
         return message
 
-    def write(self, binding: Binding, type_url: str, value: bytes) -> Written:
+    def write(self, binding: Binding, type_url: str, value: bytes) -> HttpBody:
         """An answer: the content of an `HttpBody` as it is, everything else as JSON.
 
         Raises:
@@ -275,11 +277,11 @@ class Transcoding:
             )
         try:
             text = json.dumps(self._plain(binding, type_url, value), ensure_ascii=False)
-            return Written(JSON_TYPE, text.encode())
+            return HttpBody(JSON_TYPE, text.encode())
         except _REFUSALS as error:
             raise Unreadable(f"the actor answered with no {type_url[:128]}: {error}") from None
 
-    def _body(self, binding: Binding, type_url: str, value: bytes) -> Written | None:
+    def _body(self, binding: Binding, type_url: str, value: bytes) -> HttpBody | None:
         """The content of an answer that is an `HttpBody`, or whose `response_body` is one; None for other answers."""
         kind, field = binding.method.output_type, binding.method.output_type.fields_by_name.get(binding.response_body)
         named = field.message_type if field is not None else kind
@@ -294,7 +296,7 @@ class Transcoding:
             raise Unreadable(
                 f"the actor answered with the content type {content.content_type[:64]!r}, such as text/html expected"
             )
-        return Written(content.content_type or _OCTETS_TYPE, content.data)
+        return HttpBody(content.content_type or _OCTETS_TYPE, content.data)
 
     def _plain(self, binding: Binding, type_url: str, value: bytes) -> Any:
         if is_json(type_url):

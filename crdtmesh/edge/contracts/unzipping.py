@@ -12,7 +12,7 @@ from typing import Final
 import grpc
 
 from crdtmesh.edge.contracts.transcoding import Unreadable
-from crdtmesh.edge.contracts.web_forms import Misframed
+from crdtmesh.edge.contracts.web_protocols import Misframed
 
 GZIP: Final = "gzip"
 

@@ -30,10 +30,10 @@ _BUSY_MAX: Final = 16
 
 # A connection that is cut is found out within two of these, so that its editor is gone everywhere within 30 s.
 # Providers take a node that has said nothing for 30 s for lost, and don't see the pings of WebSocket itself.
-LOOK_INTERVAL_S: Final = 12.0
+KEEPALIVE_INTERVAL_S: Final = 12.0
 
 # A client that is told to go has so long to take the remaining messages.
-FAREWELL_S: Final = 5.0
+CLOSE_TIMEOUT_S: Final = 5.0
 
 _NO_TEXT: Final = 1003
 INTERNAL_ERROR: Final = 1011
@@ -77,7 +77,7 @@ class Connection(asyncio.Protocol):
         self._is_quiet = False
         self._was_unsent = 0
         self._ended = asyncio.Event()
-        self._timer = self._loop.call_later(LOOK_INTERVAL_S, self._look)
+        self._timer = self._loop.call_later(KEEPALIVE_INTERVAL_S, self._look)
         transport.set_protocol(self)
 
     # --- methods that the door calls
@@ -220,7 +220,7 @@ class Connection(asyncio.Protocol):
         """Nothing more is said; a client that does not go by itself is cut off."""
         self._is_closing = True
         self._timer.cancel()
-        self._loop.call_later(FAREWELL_S, self._transport.abort)
+        self._loop.call_later(CLOSE_TIMEOUT_S, self._transport.abort)
         self._resume()
         self._look_for_farewell()
 
@@ -241,7 +241,7 @@ class Connection(asyncio.Protocol):
             self.write(self._still_here)
         self.write(_PING)
         self._is_quiet = True
-        self._timer = self._loop.call_later(LOOK_INTERVAL_S, self._look)
+        self._timer = self._loop.call_later(KEEPALIVE_INTERVAL_S, self._look)
 
 
 def _take_nothing(_: bytes) -> None:

@@ -9,10 +9,10 @@ from typing import Final
 
 from crdtmesh.edge.documents.awareness import read_states
 from crdtmesh.edge.documents.encoding import Malformed
-from crdtmesh.edge.documents.exchange import TOPIC, Name, News, pack_news, read_news
-from crdtmesh.edge.documents.gathering import Gathering
 from crdtmesh.edge.documents.open_document import DOCUMENT_TYPE, GOING_AWAY, OpenDocument
 from crdtmesh.edge.documents.participant import Participant
+from crdtmesh.edge.documents.presence_exchange import TOPIC, Name, PresenceUpdate, pack_news, read_news
+from crdtmesh.edge.documents.write_batcher import WriteBatcher
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.watch_streams import WatchEnded
@@ -51,9 +51,9 @@ class Documents:
         self._pending = pending
         self._level = level
         self._keeps_deleted = keeps_deleted
-        self._gathering = Gathering(engine)
+        self._gathering = WriteBatcher(engine)
         self._open: dict[Name, OpenDocument] = {}
-        self._untold: dict[Name, News] = {}
+        self._untold: dict[Name, PresenceUpdate] = {}
         self._asks: dict[Name, None] = {}
         self._listening: CallerId | None = None
         self._telling: asyncio.TimerHandle | None = None
@@ -183,7 +183,7 @@ class Documents:
             self._gather(name, document)
             document.tell_presence()
         for name in self._asks:
-            self._add(name, News([], asks=True))
+            self._add(name, PresenceUpdate([], asks=True))
         self._asks.clear()
         news, self._untold = self._untold, {}
         for each in pack_news(self._node, news):
@@ -192,11 +192,11 @@ class Documents:
     def _gather(self, name: Name, document: OpenDocument) -> None:
         states = document.presence.take_untold_elsewhere()
         if states:
-            self._add(name, News(states))
+            self._add(name, PresenceUpdate(states))
 
-    def _add(self, name: Name, news: News) -> None:
-        known = self._untold.get(name, News([]))
-        self._untold[name] = News([*known.states, *news.states], known.asks or news.asks)
+    def _add(self, name: Name, news: PresenceUpdate) -> None:
+        known = self._untold.get(name, PresenceUpdate([]))
+        self._untold[name] = PresenceUpdate([*known.states, *news.states], known.asks or news.asks)
 
     def _sweep(self) -> None:
         for document in self._open.values():

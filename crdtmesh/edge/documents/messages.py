@@ -34,7 +34,7 @@ _PINGS: Final = (b"\x09", b"\x0a")
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class SyncRequest:
     """A provider wants the changes that a document of this state vector lacks."""
 
     state_vector: bytes
@@ -55,7 +55,7 @@ class Presence:
 
 
 @dataclass(frozen=True, slots=True)
-class PresenceAsked:
+class PresenceRequest:
     """A provider asks for the states of all clients."""
 
 
@@ -76,7 +76,7 @@ class Closed:
     """A provider leaves the document, and not the connection."""
 
 
-Message: TypeAlias = Asked | Update | Presence | PresenceAsked | Token | Stateless | Closed
+Message: TypeAlias = SyncRequest | Update | Presence | PresenceRequest | Token | Stateless | Closed
 
 
 def read_all(data: bytes) -> list[Message]:
@@ -111,7 +111,7 @@ def _read(reader: Reader) -> Message:
         step = reader.number()
         if step > 2:
             raise Malformed(f"sync step 0 to 2 expected, got {step}")
-        return Update(reader.binary()) if step else Asked(_checked(reader.binary()))
+        return Update(reader.binary()) if step else SyncRequest(_checked(reader.binary()))
     if kind == _PRESENCE:
         return Presence(reader.binary())
     if kind == _AUTH:
@@ -122,7 +122,7 @@ def _read(reader: Reader) -> Message:
             reader.text()  # the provider's version
         return Token(text)
     if kind == _QUERY:
-        return PresenceAsked()
+        return PresenceRequest()
     if kind == _STATELESS:
         reader.text()
         return Stateless()

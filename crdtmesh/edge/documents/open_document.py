@@ -19,14 +19,14 @@ from crdtmesh.crdts.yjs_merging import split
 from crdtmesh.edge.documents import messages
 from crdtmesh.edge.documents.awareness import pack_state, pack_states
 from crdtmesh.edge.documents.connection import Wait
+from crdtmesh.edge.documents.echo_filter import EchoFilter
 from crdtmesh.edge.documents.encoding import pack_number
 from crdtmesh.edge.documents.frames import TOO_BIG
-from crdtmesh.edge.documents.gathering import Gathering
 from crdtmesh.edge.documents.participant import FORBIDDEN, RESET, Participant, send_all
 from crdtmesh.edge.documents.parts import PART_BYTES_MAX, Parts
 from crdtmesh.edge.documents.presence import Presence
 from crdtmesh.edge.documents.saving import Change, Saving
-from crdtmesh.edge.documents.told import Told
+from crdtmesh.edge.documents.write_batcher import WriteBatcher
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.watch_streams import WatchEnded, WatchStream
@@ -81,7 +81,7 @@ class OpenDocument:
         *,
         engine: Engine,
         pending: PendingCalls,
-        gathering: Gathering,
+        gathering: WriteBatcher,
         level: Level = LOCAL,
         is_reached: Callable[[str], bool],
         on_idle: Callable[[OpenDocument], None],
@@ -95,7 +95,7 @@ class OpenDocument:
         self._pending = pending
         self._gathering = gathering
         self._on_idle = on_idle
-        self._told = Told()
+        self._told = EchoFilter()
         self._parts = Parts()
         self._saving = Saving(key, pending, level=level, is_here=lambda each: each.number in self.participants)
         self._unsaved: deque[Change] = deque()

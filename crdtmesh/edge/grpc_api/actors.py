@@ -19,7 +19,7 @@ from crdtmesh.edge.grpc_api.history import history
 from crdtmesh.edge.grpc_api.host_stream import HostStream
 from crdtmesh.edge.grpc_api.jobs import job_state
 from crdtmesh.edge.grpc_api.kept_calls import KeptCallsServicer
-from crdtmesh.edge.grpc_api.messages import Messages
+from crdtmesh.edge.grpc_api.pubsub import Messages
 from crdtmesh.edge.grpc_api.subscription import subscribe
 from crdtmesh.edge.spawn_api import SpawnApi
 from crdtmesh.edge.unary_calls import PendingCalls

@@ -22,8 +22,8 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import (
     NO_PAYLOAD,
+    ONE_WAY_TIMEOUT_MS,
     STATE_REPEATED,
-    UNHEARD_TIMEOUT_MS,
     CallerId,
     CallExtra,
     CallFailure,
@@ -125,8 +125,8 @@ class CallStream:
         ids = list(batch.id)
         count = len(ids)
         timeouts_ms: Sequence[int] = batch.timeout_ms
-        if UNHEARD_TIMEOUT_MS in timeouts_ms:  # "for ever" to a client; further in, that nobody waits
-            timeouts_ms = [min(timeout_ms, UNHEARD_TIMEOUT_MS - 1) for timeout_ms in timeouts_ms]
+        if ONE_WAY_TIMEOUT_MS in timeouts_ms:  # "for ever" to a client; further in, that nobody waits
+            timeouts_ms = [min(timeout_ms, ONE_WAY_TIMEOUT_MS - 1) for timeout_ms in timeouts_ms]
         return zip(
             ids,
             column(bound(self._names.actors, batch.actor, "actor"), count, ActorAddress("", ""), "actor"),

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from crdtmesh.edge.grpc_api.agreed import written_again
 from crdtmesh.edge.grpc_api.context import Context, timeout_ms_of
 from crdtmesh.edge.grpc_api.failures import Failed
+from crdtmesh.edge.grpc_api.linearizable_registers import written_again
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import LevelUnreached
@@ -15,11 +15,11 @@ from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.watch.subscription import Selection
 from crdtmesh.runtime.address import ActorAddress, state_key
-from crdtmesh.runtime.agreed_values import current
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.history.blocks import BLOCK
 from crdtmesh.runtime.history.reading import Page, beginning_of, events_after
+from crdtmesh.runtime.linearizable_registers import current
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
 EVENTS_MAX: Final = 4_096

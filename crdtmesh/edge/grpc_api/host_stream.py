@@ -21,10 +21,10 @@ from crdtmesh.edge.grpc_api.tasks import companion
 from crdtmesh.engine.action_times import Answers
 from crdtmesh.engine.engine import Engine, wall_clock_ms
 from crdtmesh.observability import tracing
-from crdtmesh.replication.options import LONG_BYTES_MIN
+from crdtmesh.replication.options import OFFLOAD_BYTES_MIN
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, RegistrationRefused
-from crdtmesh.runtime.history.recording import Beginning, Emitted
+from crdtmesh.runtime.history.recording import BaseSnapshot, Emitted
 from crdtmesh.runtime.messages import CallExtra, HostId, Operations, StateUpdate, TurnColumns, TurnEffects, TurnFailure
 from crdtmesh.runtime.opaque_state import OpaqueState
 from crdtmesh.runtime.refusals import with_refusal
@@ -170,7 +170,7 @@ class HostStream:
         )
         failures = list(map(_failure, batch.failures))
         if batch.mutations:
-            is_much = max(map(len, batch.mutations)) > LONG_BYTES_MIN
+            is_much = max(map(len, batch.mutations)) > OFFLOAD_BYTES_MIN
             found = answers if is_much else [*answers]
             if is_much or any(self._engine.runtime.long_update(answer) is not None for answer in found):
                 return self._take_long(host, found, failures, is_leaving=batch.leaving)
@@ -315,8 +315,8 @@ def _with_effects(operations: Sequence[Operation] | InvalidOperation, effects: a
     )
 
 
-def _beginning(told: actors_pb2.HistoryBeginning) -> Beginning:
-    return Beginning(told.place, told.state.type_url, told.state.value)
+def _beginning(told: actors_pb2.HistoryBeginning) -> BaseSnapshot:
+    return BaseSnapshot(told.place, told.state.type_url, told.state.value)
 
 
 def _failure(failed: actors_pb2.TurnFailure) -> TurnFailure:

@@ -19,7 +19,7 @@ from crdtmesh.wire.gen.spawn.actors import actor_pb2
 WAIT_MS_MAX: Final = 60_000
 
 # A job may have been submitted at another node a moment ago.
-HEARD_OF_MS: Final = 1_000
+REPLICATION_WAIT_MS: Final = 1_000
 
 
 async def job_state(
@@ -28,7 +28,7 @@ async def job_state(
     """A job as it is, or as soon as it is another than the caller knows."""
     jobs = engine.runtime.jobs
     if jobs.find(request.id) is None:
-        await pending.job_changed(request.id, "", timeout_ms=HEARD_OF_MS)
+        await pending.job_changed(request.id, "", timeout_ms=REPLICATION_WAIT_MS)
     job = _known(jobs.find(request.id), request.id)
     forbidden = access.check_call(job.actor, job.action, None, engine.runtime.instances.template_of)
     if forbidden is not None:

@@ -15,8 +15,8 @@ from crdtmesh.edge.grpc_api.failures import Failed, answering, done
 from crdtmesh.edge.spawn_api import SpawnApi
 from crdtmesh.edge.unary_calls import PendingCalls, Reply
 from crdtmesh.engine.engine import Engine
+from crdtmesh.runtime.durable_calls import CallKind
 from crdtmesh.runtime.errors import ErrorCode
-from crdtmesh.runtime.kept_calls import CallKind
 from crdtmesh.runtime.messages import STATE_CHANGED, CallerId
 from crdtmesh.runtime.schedule.call_commands import CallCommands
 from crdtmesh.runtime.schedule.call_list import ListedCall

@@ -1,7 +1,7 @@
 """One `Multiplex.Unary`: unary calls that come by a stream, each served by the method that it names.
 
 A method sees no difference, and its guard judges each call: the caller's rights are checked there. Calls in columns may
-go past both, if they ask for a state and can be answered without a task (`quick_states`).
+go past both, if they ask for a state and can be answered without a task (`state_fast_path`).
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ import grpc.aio
 
 from crdtmesh.edge.grpc_api.context import CallerContext
 from crdtmesh.edge.grpc_api.pump import Pump
-from crdtmesh.edge.grpc_api.quick_states import Answers, QuickStates, Take
 from crdtmesh.edge.grpc_api.shortcuts import each, passed
+from crdtmesh.edge.grpc_api.state_fast_path import Answers, StateFastPath, Take
 from crdtmesh.edge.grpc_api.tasks import companion
 from crdtmesh.wire.columns import MalformedBatch, bound, check_handle, check_names, column, cuts, cuts_by_size
 from crdtmesh.wire.gen.crdtmesh.v1 import shortcuts_pb2 as pb
@@ -37,7 +37,7 @@ PIECE_BYTES_MAX: Final = 1024 * 1024
 Find = Callable[[str], Any]
 """Finds the handler of a method by its path; None if there is none."""
 
-OpenStates = Callable[[Callable[[Answers], None]], QuickStates]
+OpenStates = Callable[[Callable[[Answers], None]], StateFastPath]
 """Opens the quick way to states for a caller."""
 
 

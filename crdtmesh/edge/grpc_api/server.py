@@ -23,7 +23,7 @@ from grpc_reflection.v1alpha import reflection, reflection_pb2, reflection_pb2_g
 
 from crdtmesh.edge.access import Access
 from crdtmesh.edge.grpc_api import spawn_health
-from crdtmesh.edge.grpc_api.intake import GuardedServer, OnRejected, ServerByPath
+from crdtmesh.edge.grpc_api.call_guard import GuardedServer, OnRejected, ServerByPath
 from crdtmesh.edge.grpc_api.multiplex import MultiplexServicer, OpenStates
 from crdtmesh.edge.grpc_api.shared_port import SharedPort
 from crdtmesh.edge.grpc_api.shortcuts import Shortcuts
@@ -63,13 +63,13 @@ _OPTIONS: Final = (
 
 
 # When gRPC stops it cancels calls that have come and were not taken yet, and callers can't know that nothing was done.
-# So it stops when none came in so many looks, with so much between two, or after LOOKS_MAX, as some ask for ever. These
+# So it stops when none came in so many looks, with so much between two, or after POLLS_MAX, as some ask for ever. These
 # are looks, and not seconds, since a busy machine lets the node run once in a while.
-QUIET_LOOKS: Final = 5
-LOOKS_MAX: Final = 40
-LOOK_S: Final = 0.05
+QUIET_POLLS: Final = 5
+POLLS_MAX: Final = 40
+POLL_S: Final = 0.05
 # Then clients end their streams. Those that know no other node keep theirs.
-STREAM_LOOKS: Final = 20
+STREAM_POLLS: Final = 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -305,14 +305,14 @@ class GrpcServer:
         await self._health.enter_graceful_shutdown()
         self.dismiss()
         quiet = looks = 0
-        while quiet < QUIET_LOOKS and looks < LOOKS_MAX:
+        while quiet < QUIET_POLLS and looks < POLLS_MAX:
             begun = self._guarded.begun
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
             quiet, looks = quiet + 1 if begun == self._guarded.begun else 0, looks + 1
         stopped = asyncio.create_task(self._server.stop(grace_s))
         looks = 0
-        while not stopped.done() and (looks < STREAM_LOOKS or self._guarded.under_way):
-            await asyncio.wait({stopped}, timeout=LOOK_S)
+        while not stopped.done() and (looks < STREAM_POLLS or self._guarded.under_way):
+            await asyncio.wait({stopped}, timeout=POLL_S)
             looks += 1
         await self._server.stop(None)
         await stopped

@@ -14,10 +14,10 @@ from typing import Final, NoReturn
 from crdtmesh.crdts import registry
 from crdtmesh.crdts.operations import Operation
 from crdtmesh.crdts.removals import removal_of
-from crdtmesh.edge.grpc_api.agreed import SwapRequest, confirmed_page, read_confirmed, swap_of, swapped
 from crdtmesh.edge.grpc_api.context import Context, timeout_ms_of
 from crdtmesh.edge.grpc_api.failures import Failed, answering
-from crdtmesh.edge.grpc_api.long_values import add_entries, is_long, read_into
+from crdtmesh.edge.grpc_api.linearizable_registers import SwapRequest, confirmed_page, read_confirmed, swap_of, swapped
+from crdtmesh.edge.grpc_api.offloaded_values import add_entries, is_long, read_into
 from crdtmesh.edge.grpc_api.watch import watch
 from crdtmesh.edge.private_entries import is_private, refuse_private
 from crdtmesh.edge.unary_calls import PendingCalls
@@ -26,7 +26,7 @@ from crdtmesh.engine.ports import LevelUnreached
 from crdtmesh.entry_keys import page_token
 from crdtmesh.replication.errors import TokenInvalid
 from crdtmesh.replication.levels import MESH_SYSTEM, Level
-from crdtmesh.replication.options import KEY_BYTES_MAX, LONG_BYTES_MIN
+from crdtmesh.replication.options import KEY_BYTES_MAX, OFFLOAD_BYTES_MIN
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.quorum.session_tokens import token_of
 from crdtmesh.replication.state.entry import EntryView
@@ -155,7 +155,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
         """Operations on one entry, or on several of a shard: all of them, or none."""
         level = level_from_proto(request.level, request.level_options)
         # To add this up takes a long request some 10 ms.
-        is_much = request.ByteSize() > LONG_BYTES_MIN
+        is_much = request.ByteSize() > OFFLOAD_BYTES_MIN
         named = [(request.key, request.mutations), *((other.key, other.mutations) for other in request.others)]
         updates = [await self._entry_update(name, did, is_long=is_much) for name, did in named]
         (key, operations), *others = updates

@@ -10,7 +10,7 @@ from crdtmesh.edge.grpc_api.context import Context
 from crdtmesh.edge.private_entries import is_private
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.watch_streams import WatchStream
-from crdtmesh.replication.options import LONG_BYTES_MIN
+from crdtmesh.replication.options import OFFLOAD_BYTES_MIN
 from crdtmesh.replication.watch.differences import DocumentDifference, MapDifference, SetDifference
 from crdtmesh.replication.watch.subscription import Selection, WatchBatch, WatchEvent, WatchKind
 from crdtmesh.wire import values
@@ -42,7 +42,7 @@ async def _serve(stream: WatchStream, context: Context) -> None:
     while True:
         batch, token = await stream.next()
         # Returns when flow control has room for it: a slow reader holds up its own watch only.
-        is_long = batch.size_bytes > LONG_BYTES_MIN and not any(
+        is_long = batch.size_bytes > OFFLOAD_BYTES_MIN and not any(
             isinstance(event.difference, DocumentDifference)
             for event in batch.events  # it looks at the entry itself
         )

@@ -17,8 +17,9 @@ from crdtmesh.edge.access import Access
 from crdtmesh.edge.access import Forbidden as Refused
 from crdtmesh.edge.contracts.services import Contracts
 from crdtmesh.edge.contracts.transcoding import OWN_PATHS, OWN_PREFIX
-from crdtmesh.edge.grpc_api.intake import MALFORMED, OnRejected
+from crdtmesh.edge.grpc_api.call_guard import MALFORMED, OnRejected
 from crdtmesh.edge.http_api.contract_routes import contract_route
+from crdtmesh.edge.http_api.cors import PREFLIGHT, CorsPolicy, is_preflight
 from crdtmesh.edge.http_api.guard import (
     Forbidden,
     check_origin,
@@ -28,7 +29,6 @@ from crdtmesh.edge.http_api.guard import (
     is_remote,
     proxy_field,
 )
-from crdtmesh.edge.http_api.pages import PREFLIGHT, Pages, is_preflight
 from crdtmesh.edge.http_api.request import Reply, Request, accepts_coding, parse_accepted
 from crdtmesh.edge.http_api.routes import NoRoutes, Route, Routes, Unusable, only, text
 from crdtmesh.edge.http_api.streams import while_let_in
@@ -103,7 +103,7 @@ class HttpApi:
         self._access = access
         self._contracts = contracts
         self._page: Routes = NoRoutes() if page is None else page
-        self._other_pages = Pages(() if contracts is None else contracts.origins)
+        self._other_pages = CorsPolicy(() if contracts is None else contracts.origins)
         self._register = Route("/system", self._serve_register, registration.refused, "http/system")
         self._spawn = Route("/system/{system}/actors/spawn", self._serve_spawn, spawn_refused, "http/spawn")
         self._invoke = Route(

@@ -31,7 +31,7 @@ _LOOKS: Final = 4
 _FAILED: Final = Reply(500, (("Content-Type", "text/plain; charset=utf-8"),), b"the node failed; its log says how")
 
 
-class Keeper(Protocol):
+class ConnectionOwner(Protocol):
     """The server that a connection belongs to."""
 
     def answer(self, request: Request, /) -> Awaitable[Reply]:
@@ -63,7 +63,7 @@ class Connection(asyncio.Protocol):
         waits_since_s: when it began to wait for the next one, on the loop's clock.
     """
 
-    def __init__(self, keeper: Keeper, *, body_size_bytes_max: int) -> None:
+    def __init__(self, keeper: ConnectionOwner, *, body_size_bytes_max: int) -> None:
         self._keeper = keeper
         self._body_size_bytes_max = body_size_bytes_max
         self._loop = asyncio.get_running_loop()

@@ -8,7 +8,7 @@ from collections.abc import Collection
 from crdtmesh.edge.contracts.services import Contracts
 from crdtmesh.edge.http_api import contracts as http_contracts
 from crdtmesh.edge.http_api import web_calls
-from crdtmesh.edge.http_api.pages import PREFLIGHT, is_preflight
+from crdtmesh.edge.http_api.cors import PREFLIGHT, is_preflight
 from crdtmesh.edge.http_api.request import Request
 from crdtmesh.edge.http_api.routes import Route, only, text
 

@@ -19,12 +19,12 @@ from crdtmesh.edge.contracts.transcoding import (
     JSON_TYPE,
     SIZE_BYTES_MAX,
     Binding,
+    HttpBody,
+    RouteMatch,
     Transcoding,
     Unreadable,
-    Wanted,
-    Written,
 )
-from crdtmesh.edge.contracts.web_forms import timeout_ms
+from crdtmesh.edge.contracts.web_protocols import timeout_ms
 from crdtmesh.edge.grpc_api.errors import STATUS, trailers
 from crdtmesh.edge.http_api.request import Fields, Reply, Request, parse_accepted
 from crdtmesh.runtime.errors import ErrorCode, Outcome
@@ -68,7 +68,7 @@ REFUSED: Final[Mapping[int, grpc.StatusCode]] = {
 }
 
 
-async def serve(contracts: Contracts, wanted: Wanted, request: Request) -> Reply:
+async def serve(contracts: Contracts, wanted: RouteMatch, request: Request) -> Reply:
     """The answer of the actor; JSON is read and written in a thread, since it may take a second."""
     transcoding, binding = contracts.transcoding, wanted.binding
     if not binding.takes_bytes and (request.content_length or 0) > SIZE_BYTES_MAX:
@@ -99,7 +99,7 @@ async def serve(contracts: Contracts, wanted: Wanted, request: Request) -> Reply
     return Reply(200, (*_fields(content_type), *call.headers.items(), *trailing(call)), text)
 
 
-async def _written(transcoding: Transcoding, binding: Binding, answer: Answer) -> Written:
+async def _written(transcoding: Transcoding, binding: Binding, answer: Answer) -> HttpBody:
     """An answer for HTTP.
 
     Raises:
@@ -193,7 +193,7 @@ async def _pieces(
     transcoding: Transcoding,
     binding: Binding,
     form: str,
-    start: Written | None,
+    start: HttpBody | None,
     found: AsyncGenerator[Answer, None],
     call: ContractCall,
 ) -> AsyncGenerator[bytes, None]:

@@ -86,7 +86,7 @@ def enter(access: Access, method: str, request: Request, *, is_page: bool = Fals
 
     Args:
         method: as in `crdtmesh.edge.access.METHODS`.
-        request: that `check_origin` has let pass, or `Pages`.
+        request: that `check_origin` has let pass, or `CorsPolicy`.
         is_page: whether a page of another origin sent it.
 
     Raises:

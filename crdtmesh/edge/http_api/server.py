@@ -17,7 +17,7 @@ from aiohttp import HttpVersion11, web
 from aiohttp.http_exceptions import HttpProcessingError
 from aiohttp.web_request import BaseRequest
 
-from crdtmesh.edge.grpc_api.intake import MALFORMED, OnRejected
+from crdtmesh.edge.grpc_api.call_guard import MALFORMED, OnRejected
 from crdtmesh.edge.grpc_api.server import prepare_socket
 from crdtmesh.edge.http_api.api import HttpApi
 from crdtmesh.edge.http_api.connection import Connection
@@ -27,7 +27,7 @@ from crdtmesh.errors import StartError
 from crdtmesh.networks import address_failure, listening
 
 # The longest body that is read before its client is identified, where not everyone may enter: an ordinary call.
-STRANGERS_BODY_SIZE_BYTES_MAX: Final = 64 * 1024
+UNAUTHENTICATED_BODY_BYTES_MAX: Final = 64 * 1024
 # An SDK keeps a pool, the largest of 256. An idle connection costs some 10 kB, a busy one a body.
 CONNECTIONS_MAX: Final = 1_024
 # Pools of SDKs keep idle connections for up to 100 s; one that is closed under a request costs them a retry.
@@ -111,7 +111,7 @@ class Connections(web.Server):
         super().__init__(**general)
         self.answer = api.answer
         # A longer body is read by aiohttp, which has its client checked first.
-        self._body_size_bytes_max = BODY_SIZE_BYTES_MAX if api.is_open else STRANGERS_BODY_SIZE_BYTES_MAX
+        self._body_size_bytes_max = BODY_SIZE_BYTES_MAX if api.is_open else UNAUTHENTICATED_BODY_BYTES_MAX
         self.successor = super().__call__
         self._on_rejected = on_rejected
         self._usual: set[Connection] = set()

@@ -24,7 +24,7 @@ from crdtmesh.edge.contracts.services import Contracts
 from crdtmesh.edge.contracts.streams import each_of, until
 from crdtmesh.edge.contracts.transcoding import JSON_TYPE, SIZE_BYTES_MAX, Unreadable
 from crdtmesh.edge.contracts.unzipping import GZIP, Unzipping
-from crdtmesh.edge.contracts.web_forms import FORMS, Error, Form, Misframed, timeout_ms
+from crdtmesh.edge.contracts.web_protocols import FORMS, Error, Misframed, WireFormat, timeout_ms
 from crdtmesh.edge.grpc_api.errors import trailers
 from crdtmesh.edge.http_api.contracts import HTTP_STATUS, REFUSED, trailing
 from crdtmesh.edge.http_api.request import BODY_SIZE_BYTES_MAX, Reply, Request
@@ -39,7 +39,7 @@ _ZIPPED_AT_ONCE_BYTES_MAX: Final = 1024
 _UNCOMPRESSED: Final = ("", "identity")
 
 
-def form_of(method: MethodDescriptor, request: Request) -> Form | None:
+def form_of(method: MethodDescriptor, request: Request) -> WireFormat | None:
     """The protocol of a request for a method; None for one that is not served.
 
     A POST names it by its content type. Connect has a GET too, for methods that declare to have no side effects.
@@ -52,7 +52,7 @@ def form_of(method: MethodDescriptor, request: Request) -> Form | None:
     return None
 
 
-def tell(form: Form, status: int, message: str) -> Reply:
+def tell(form: WireFormat, status: int, message: str) -> Reply:
     """The answer to a request that is refused."""
     reply = _refused(form, Error(REFUSED.get(status, grpc.StatusCode.INVALID_ARGUMENT), message))
     return reply if form.is_framed else reply._replace(status=status)
@@ -67,7 +67,7 @@ async def refuse_type(method: MethodDescriptor, request: Request) -> Reply:
     return text(415, f"Content-Type: {known} {why}expected, or one of gRPC-Web, got {got!r}")
 
 
-async def serve(contracts: Contracts, method: MethodDescriptor, form: Form, request: Request) -> Reply:
+async def serve(contracts: Contracts, method: MethodDescriptor, form: WireFormat, request: Request) -> Reply:
     """The answer to a call."""
     is_streaming = method.client_streaming or method.server_streaming
     if not form.is_grpc and form.is_framed != is_streaming:
@@ -103,7 +103,7 @@ async def serve(contracts: Contracts, method: MethodDescriptor, form: Form, requ
     return Reply(200, (*fields, *trailing(call)), written)
 
 
-def _encoding(form: Form, request: Request) -> str:
+def _encoding(form: WireFormat, request: Request) -> str:
     """How the messages of a request are compressed."""
     if request.method == "GET":
         return request.query.get("compression", "")
@@ -128,7 +128,7 @@ def _body(request: Request) -> bytes:
 
 
 async def _messages(
-    contracts: Contracts, method: MethodDescriptor, form: Form, body: bytes, unzipping: Unzipping | None
+    contracts: Contracts, method: MethodDescriptor, form: WireFormat, body: bytes, unzipping: Unzipping | None
 ) -> list[Message]:
     """The messages of a request.
 
@@ -153,7 +153,7 @@ async def _messages(
     return messages
 
 
-def _message(contracts: Contracts, method: MethodDescriptor, form: Form, data: bytes) -> Message:
+def _message(contracts: Contracts, method: MethodDescriptor, form: WireFormat, data: bytes) -> Message:
     kind = method.input_type
     try:
         if form.is_json:
@@ -177,7 +177,9 @@ async def _answers(
             yield answer
 
 
-async def _written(contracts: Contracts, method: MethodDescriptor, form: Form, answer: Answer) -> bytes | CallFailure:
+async def _written(
+    contracts: Contracts, method: MethodDescriptor, form: WireFormat, answer: Answer
+) -> bytes | CallFailure:
     """An answer in the caller's form, or the failure of the call."""
     found = contracts.output(method, answer)
     if isinstance(found, CallFailure) or not form.is_json:
@@ -194,7 +196,7 @@ async def _written(contracts: Contracts, method: MethodDescriptor, form: Form, a
 async def _frames(
     contracts: Contracts,
     method: MethodDescriptor,
-    form: Form,
+    form: WireFormat,
     call: ContractCall,
     first: Answer | None,
     answers: AsyncGenerator[Answer, None],
@@ -218,7 +220,7 @@ def _error(failure: CallFailure, call: ContractCall) -> Error:
     return Error(status, failure.message, trailers(failure.code, failure.outcome, failure.refusal), details)
 
 
-def _refused(form: Form, error: Error, call: ContractCall | None = None) -> Reply:
+def _refused(form: WireFormat, error: Error, call: ContractCall | None = None) -> Reply:
     """The reply for a call that failed without an answer."""
     if form.is_framed:
         return Reply(200, (("Content-Type", form.content_type),), form.end(error))

@@ -23,7 +23,7 @@ from crdtmesh.edge.user_functions.client import PATH, NoAnswer, Unreachable, Use
 from crdtmesh.edge.user_functions.response import Answer, MalformedAnswer
 from crdtmesh.engine.engine import Engine
 from crdtmesh.observability import logs
-from crdtmesh.replication.options import LONG_BYTES_MIN
+from crdtmesh.replication.options import OFFLOAD_BYTES_MIN
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import ActorDefinition
 from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, RegistrationRefused
@@ -229,7 +229,7 @@ class HttpHost:
             self._is_away = False
             decode = functools.partial(decode_answer, answer, actor=turn.actor, state=turn.state)
             wall_ms = time.time_ns() // 1_000_000
-            read = await turn.work(lambda: decode(wall_ms=wall_ms), takes_long=len(answer) > LONG_BYTES_MIN)
+            read = await turn.work(lambda: decode(wall_ms=wall_ms), takes_long=len(answer) > OFFLOAD_BYTES_MIN)
             await self._engine.take_long(host, (turn.number, *read))
         except BadAnswer as error:
             outcome = self._fail(host, turn, ErrorCode.HANDLER_ERROR, str(error))

@@ -20,7 +20,7 @@ import gossip
 from crdtmesh.config import NodeConfig, how_to_set, split_address
 from crdtmesh.errors import ConfigError, StartError
 from crdtmesh.links import CloseReason, PeerAddress
-from crdtmesh.node.members.cuts import Cuts
+from crdtmesh.node.members.injected_partitions import InjectedPartitions
 from crdtmesh.node.members.lags import QUERY, Lags
 from crdtmesh.node.members.own_address import addresses, guess_address, successor
 from crdtmesh.node.members.remembered_peers import RememberedPeers
@@ -60,7 +60,7 @@ class Membership:
         *,
         on_change: Callable[[], None],
         replica: Replica | None = None,
-        cuts: Cuts | None = None,
+        cuts: InjectedPartitions | None = None,
     ) -> None:
         self._config = config
         self._security = security

@@ -23,7 +23,7 @@ from crdtmesh.replication.replica import Replica
 
 _LOG = logging.getLogger(__name__)
 
-HAND_ON_TIMEOUT_S: Final = 5.0
+TRANSFER_TIMEOUT_S: Final = 5.0
 """A peer has all of it within two round trips and a commit, unless there are tens of thousands."""
 
 _ASK_TIMEOUT_NS: Final = 1_000_000_000
@@ -42,7 +42,7 @@ async def hand_on(engine: Engine, peers: Iterable[str], *, wall_ms: int) -> int:
     if not rights:
         return 0
     try:
-        async with asyncio.timeout(HAND_ON_TIMEOUT_S):
+        async with asyncio.timeout(TRANSFER_TIMEOUT_S):
             if peer := await _hand_on(engine, peers, rights, wall_ms):
                 logs.event(_LOG, logging.INFO, "rights.handed_on", counters=len(rights), peer=peer)
                 return len(rights)

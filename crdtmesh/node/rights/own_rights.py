@@ -2,7 +2,8 @@
 
 A run that crashed, or that had no peer to hand its rights to, leaves them at its replica id. The next run takes them
 back by itself. Of two copies of a directory only one may: both would spend the same stock. So a run first writes its
-own id under the gone one, as a value that all voters agree on (`runtime.agreed_values`), and only if there is none yet.
+own id under the gone one, as a value that all voters agree on (`runtime.linearizable_registers`), and only if there is
+none yet.
 
 Claims chain: run 3 may take over the rights that run 2 had claimed of run 1, once it has won the id of run 2.
 
@@ -48,7 +49,7 @@ RUNS_MAX: Final = 64
 _TIMEOUT_MS: Final = 5_000
 _RETRY_S: Final = 0.5
 
-PATIENCE_S: Final = 5.0
+STARTUP_WAIT_S: Final = 5.0
 """How long after its start a node has updates wait for the rights. By then a majority has answered, or is away."""
 
 _PREFIX: Final = "rights\x1f"
@@ -120,9 +121,9 @@ class OwnRights:
         self._wanted.set()
 
     def started(self) -> None:
-        """The node has joined, and serves: begins the recovery; updates wait for it for PATIENCE_S at most."""
+        """The node has joined, and serves: begins the recovery; updates wait for it for STARTUP_WAIT_S at most."""
         self.want()
-        asyncio.get_running_loop().call_later(PATIENCE_S, self._nothing_awaited)
+        asyncio.get_running_loop().call_later(STARTUP_WAIT_S, self._nothing_awaited)
 
     def close(self) -> None:
         """Ends the recovery."""

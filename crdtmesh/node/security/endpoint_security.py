@@ -17,8 +17,8 @@ from crdtmesh.identity.tokens import TokenEntry, read_tokens
 from crdtmesh.links.security import is_loopback
 from crdtmesh.node.warnings.table import Condition
 from crdtmesh.observability import logs
-from crdtmesh.saved_pem import load_files, pem
-from crdtmesh.saved_text import UnreadableText
+from crdtmesh.pem_files import load_files, pem
+from crdtmesh.text_files import UnreadableText
 
 _LOG: Final = logging.getLogger(__name__)
 

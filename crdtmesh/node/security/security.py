@@ -27,13 +27,13 @@ from crdtmesh.identity.names import Name
 from crdtmesh.links.security import is_loopback
 from crdtmesh.links.tls import TlsLinks
 from crdtmesh.networks import address_failure
-from crdtmesh.node.data.data_place import data_elsewhere
+from crdtmesh.node.data.location import data_elsewhere
 from crdtmesh.node.mesh_tag import cluster_hash
 from crdtmesh.node.security.endpoint_security import EndpointSecurity
 from crdtmesh.node.security.ticket_keys import TicketKeys
 from crdtmesh.node.warnings.table import Condition
 from crdtmesh.observability import logs
-from crdtmesh.saved_text import decode
+from crdtmesh.text_files import decode
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import SecurityStatus
 
 if TYPE_CHECKING:

@@ -32,7 +32,7 @@ from crdtmesh.observability import logs
 from crdtmesh.replication.agreement.ballots import Ballot
 from crdtmesh.replication.agreement.registers import STAMPS_TAG, current
 from crdtmesh.replication.levels import MAJORITY, MESH_SYSTEM, REMOVAL_KEY, voters_key
-from crdtmesh.replication.quorum.seats import LABEL_BYTES, VoterList
+from crdtmesh.replication.quorum.voter_registrations import LABEL_BYTES, VoterList
 from crdtmesh.replication.update import Update
 
 _LOG: Final = logging.getLogger(__name__)

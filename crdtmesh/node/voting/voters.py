@@ -1,7 +1,7 @@
 """Voter lists: a node adds itself to them once it has caught up; `removals` takes it off when it leaves.
 
-The first name is that of the node that founds the mesh (`founder`). A node that knows of no voters adds itself to no
-list: the nodes that it has caught up with are as new as it is.
+The first name is that of the node that founds the mesh (`bootstrapper`). A node that knows of no voters adds itself to
+no list: the nodes that it has caught up with are as new as it is.
 
 The list is replicated state (`crdtmesh.replication.levels.voters_key`). An operator may have a node taken off it that
 will not come back; if it does, it counts again. The list never changes because a member is believed dead. A plain stop

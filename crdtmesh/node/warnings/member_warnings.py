@@ -11,8 +11,8 @@ from typing import Final
 import gossip
 from crdtmesh.links.security import is_loopback
 from crdtmesh.node.mesh_tag import TAG, decode
-from crdtmesh.node.warnings.contacts import Contacts
-from crdtmesh.node.warnings.noted import Noted
+from crdtmesh.node.warnings.active import ActiveWarnings
+from crdtmesh.node.warnings.failed_joins import FailedJoins
 from crdtmesh.node.warnings.table import Condition
 from crdtmesh.node.warnings.voter_warnings import voter_warnings
 
@@ -32,8 +32,8 @@ class MemberWarnings:
         self._cluster = cluster
         self._tagged = tagged
         self._agent = agent
-        self._noted = Noted()
-        self._contacts = Contacts()
+        self._noted = ActiveWarnings()
+        self._contacts = FailedJoins()
 
     def take(self, event: gossip.Event) -> None:
         """Takes an event."""

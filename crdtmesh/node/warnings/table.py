@@ -9,10 +9,10 @@ from __future__ import annotations
 from enum import Enum
 from typing import Final, NamedTuple
 
-WHILE_SO: Final = 0.0
+SHOWN_WHILE_TRUE: Final = 0.0
 """Looked up whenever somebody asks for the status."""
 
-LATELY: Final = 60.0
+SHOWN_FOR_A_MINUTE: Final = 60.0
 """Seconds since the last report. A condition that lasts is reported more often: in a mesh of some dozen nodes, each
 pair has exchanged a packet by then."""
 
@@ -24,7 +24,7 @@ _UPGRADE: Final = "{name!r} runs an older version: until it is upgraded, or remo
 
 class _Row(NamedTuple):
     words: str
-    shown_s: float = WHILE_SO
+    shown_s: float = SHOWN_WHILE_TRUE
     event: str = ""
 
 
@@ -99,19 +99,19 @@ class Condition(Enum):
     NAME_TAKEN = _Row(
         "the name {name!r} is used by {other} too; start one of the two with another --name, unless that is where the "
         "node was a moment ago",
-        LATELY,
+        SHOWN_FOR_A_MINUTE,
         "member.name_conflict",
     )
     OTHER_KEYS = _Row(
         "{host} and this node have different gossip keys, so they are no members of one cluster; a machine gets its "
         "keys by the command that crdtmesh invite prints on the first one, and crdtmesh keys list compares them",
-        LATELY,
+        SHOWN_FOR_A_MINUTE,
         "member.other_keys",
     )
     HIDDEN = _Row(
         "{announcement}, which leads nowhere from this machine (heard from {host}); start that node with --bind and "
         "its own address in this network",
-        LATELY,
+        SHOWN_FOR_A_MINUTE,
         "member.apart",
     )
     APART = _Row(
@@ -127,7 +127,7 @@ class Condition(Enum):
     ALONE = _Row(
         "this node is alone, and nobody lets it in at {addresses}; see that a node runs there, and that its gossip "
         "port is open from here by TCP and UDP",
-        LATELY,
+        SHOWN_FOR_A_MINUTE,
         "discovery.unanswered",
     )
     NO_LINK = _Row(

@@ -33,7 +33,6 @@ from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.anti_entropy.catch_up import CatchUp
 from crdtmesh.replication.anti_entropy.grace import AppliedHistory, Grace
-from crdtmesh.replication.anti_entropy.lacking import encode_lacking
 from crdtmesh.replication.anti_entropy.messages import (
     SHORT_BYTES,
     WHOLE_BYTES,
@@ -43,25 +42,26 @@ from crdtmesh.replication.anti_entropy.messages import (
     encode_digests,
     encode_vectors,
 )
+from crdtmesh.replication.anti_entropy.missing_parts import encode_lacking
 from crdtmesh.replication.anti_entropy.repair_session import RepairSession
 from crdtmesh.replication.anti_entropy.streams import ShardName, Stream
 from crdtmesh.replication.anti_entropy.vectors import Remembered, VectorMemory, apply_changes, changes_between
-from crdtmesh.replication.aside import Draft
-from crdtmesh.replication.chores import Chore
 from crdtmesh.replication.kernel import Kernel
+from crdtmesh.replication.offload import DeferredMessage
 from crdtmesh.replication.options import DIGEST_BYTES, SYSTEMS_MAX
 from crdtmesh.replication.push.tree import Relay
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.systems import Systems
+from crdtmesh.replication.task_kinds import MaintenanceTask
 
 # Rounds in which a peer that may have missed pushes gets newer events too; one may wait for the disk.
 _ROUNDS_IN_FULL: Final = 2
 
 # Where updates are passed on, so many rounds are the longest pause between two that are held; it doubles up to there.
-_CALM_ROUNDS_MAX: Final = 32
+_SKIPPED_ROUNDS_MAX: Final = 32
 
 
-class _Lack(NamedTuple):
+class _MissingEvents(NamedTuple):
     """Events of a shard that a peer had and this replica lacked, and when to ask for those that are still missing."""
 
     shard: Shard
@@ -97,7 +97,7 @@ class Repairer:
         self.history: Final = AppliedHistory(self._grace)
         # Peers that are to get all that differs, with when that began.
         self._in_full: dict[str, int] = {}
-        self._lacks: dict[ShardName, _Lack] = {}
+        self._lacks: dict[ShardName, _MissingEvents] = {}
         # The vectors that this replica has told peers last, and those that it was told.
         self._sent = VectorMemory()
         self._told = VectorMemory()
@@ -139,7 +139,7 @@ class Repairer:
         calm = self._rounds - len(neighbours) - self._grace.ns // self._options.repair_interval_ns
         if calm <= 0:
             return neighbours[self._rounds % len(neighbours)]
-        is_held = calm % _CALM_ROUNDS_MAX == 0 or calm.bit_count() == 1
+        is_held = calm % _SKIPPED_ROUNDS_MAX == 0 or calm.bit_count() == 1
         return self._rng.choice(peers) if is_held else None
 
     def troubled(self) -> None:
@@ -169,7 +169,7 @@ class Repairer:
             if not events.issubset(shard.applied):
                 self._kernel.tell(peer, wire.Kind.REPAIR, self._request(shard), shard.system)
         if self._lacks:
-            self._kernel.chores.arm(Chore.LACK, min(lack.due_ns for lack in self._lacks.values()))
+            self._kernel.chores.arm(MaintenanceTask.LACK, min(lack.due_ns for lack in self._lacks.values()))
 
     def _request(self, shard: Shard) -> bytes:
         """The body of a REPAIR that only tells the applied events, for the peer to send the others."""
@@ -331,8 +331,8 @@ class Repairer:
         for shard, theirs in vectors:
             events = theirs.difference(shard.applied)
             if events:
-                self._lacks.setdefault((shard.system, shard.number), _Lack(shard, peer, events, due_ns))
-                self._kernel.chores.arm_by(Chore.LACK, due_ns)
+                self._lacks.setdefault((shard.system, shard.number), _MissingEvents(shard, peer, events, due_ns))
+                self._kernel.chores.arm_by(MaintenanceTask.LACK, due_ns)
 
     def _session_for(
         self, shard: Shard, theirs: CausalContext, *, in_full: bool, is_back: bool, now_ns: int
@@ -378,7 +378,7 @@ class Repairer:
             session, repair, body = stream.begin(self._kernel.systems.clock.time, bytes_max)
             if body is None:
                 encode = partial(encode_lacking, repair, session.theirs)
-                self._kernel.emit(Draft(encode, partial(self._on_written, peer, repair)))
+                self._kernel.emit(DeferredMessage(encode, partial(self._on_written, peer, repair)))
                 return
             self._send(peer, stream, body)
         if not stream.sessions:
@@ -412,7 +412,7 @@ class Repairer:
 
     def _arm(self) -> None:
         jitter = self._rng.randrange(self._options.repair_jitter_ns + 1)
-        self._kernel.chores.arm(Chore.ROUND, self._kernel.now_ns + self._options.repair_interval_ns - jitter)
+        self._kernel.chores.arm(MaintenanceTask.ROUND, self._kernel.now_ns + self._options.repair_interval_ns - jitter)
 
 
 def context_digest(context: CausalContext) -> bytes:

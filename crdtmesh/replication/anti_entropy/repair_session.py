@@ -22,8 +22,8 @@ from typing import Final
 from crdtmesh.crdts.context import CausalContext
 from crdtmesh.crdts.dots import Dot
 from crdtmesh.replication import messages
-from crdtmesh.replication.anti_entropy.lacking import encode_lacking
-from crdtmesh.replication.options import LONG_BYTES_MIN, PAYLOAD_BYTES_MAX, REPAIR_BYTES_MAX, ReplicationOptions
+from crdtmesh.replication.anti_entropy.missing_parts import encode_lacking
+from crdtmesh.replication.options import OFFLOAD_BYTES_MIN, PAYLOAD_BYTES_MAX, REPAIR_BYTES_MAX, ReplicationOptions
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.entry_sizes import length_of, measure
 from crdtmesh.replication.state.events import EntryName, EntryState, covers
@@ -222,7 +222,7 @@ class RepairSession:
         if row is not None and not is_exact:
             return len(row) + around
         entry = self._entry(number)
-        if _MEASURED_ABOVE_BYTES < entry.size_bytes < LONG_BYTES_MIN or entry.size_bytes > REPAIR_BYTES_MAX:
+        if _MEASURED_ABOVE_BYTES < entry.size_bytes < OFFLOAD_BYTES_MIN or entry.size_bytes > REPAIR_BYTES_MAX:
             measure(entry, self.shard.table)
         return self._size(entry, is_exact=is_exact) + len(entry.key.key) + around
 
@@ -231,7 +231,7 @@ class RepairSession:
 
         To count the dots of a long entry takes long: it counts in full, unless that would leave it out.
         """
-        is_long = entry.size_bytes >= LONG_BYTES_MIN and not is_exact
+        is_long = entry.size_bytes >= OFFLOAD_BYTES_MIN and not is_exact
         if entry.size_bytes <= _MEASURED_ABOVE_BYTES or is_long or not self.theirs:
             return entry.size_bytes
         dots = list(entry.data_type.dots(entry.store))

@@ -26,7 +26,7 @@ RUNS_MAX: Final = 100_000
 FINGERPRINT_BYTES: Final = 16
 
 
-class Noted:
+class EntryCapture:
     """A copy of one entry, to be explained now or in a thread.
 
     Attributes:

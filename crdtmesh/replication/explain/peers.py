@@ -5,13 +5,13 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from crdtmesh.replication import messages as wire
-from crdtmesh.replication.aside import Draft
-from crdtmesh.replication.chores import Timer
-from crdtmesh.replication.explain.explanation import Noted
+from crdtmesh.replication.explain.explanation import EntryCapture
 from crdtmesh.replication.explain.messages import Answer, Question, encode_answer, encode_question
 from crdtmesh.replication.kernel import Kernel
+from crdtmesh.replication.offload import DeferredMessage
 from crdtmesh.replication.outputs import EntryKey, Explanation, PeerExplained
 from crdtmesh.replication.state.systems import System
+from crdtmesh.replication.task_kinds import Timer
 
 ASKED_MAX: Final = 64
 """Questions on their way at once: people ask them."""
@@ -52,10 +52,10 @@ class PeerExplainer:
         """Explains an entry to a peer."""
         if self.is_silent:
             return
-        noted = Noted(self._kernel.systems, question.key._replace(system=system.name))
+        noted = EntryCapture(self._kernel.systems, question.key._replace(system=system.name))
         if self._kernel.options.is_long(noted.length):
             encode = partial(_encoded, question.number, noted)
-            self._kernel.emit(Draft(encode, partial(self._answer, source, system.name)))
+            self._kernel.emit(DeferredMessage(encode, partial(self._answer, source, system.name)))
         else:
             self._answer(source, system.name, _encoded(question.number, noted))
 
@@ -83,6 +83,6 @@ class PeerExplainer:
         self._kernel.emit(PeerExplained(self._asked.pop(number).ticket, found))
 
 
-def _encoded(number: int, noted: Noted) -> bytes:
+def _encoded(number: int, noted: EntryCapture) -> bytes:
     noted.work()
     return encode_answer(Answer(number, noted.found))

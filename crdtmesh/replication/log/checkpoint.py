@@ -41,7 +41,7 @@ from crdtmesh.replication.options import MESSAGE_BYTES_MAX, ReplicationOptions
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.entry_table import EntryTable
 from crdtmesh.replication.state.large_pieces import large_pieces
-from crdtmesh.replication.state.long_rows import LongRow
+from crdtmesh.replication.state.offloaded_rows import OffloadedRow
 from crdtmesh.replication.state.rows import name_in, write_row
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.systems import Systems
@@ -134,7 +134,7 @@ class Checkpoints:
         # While a checkpoint runs: the shards as noted, the entries still to write, the log length to cut.
         self._marks: list[_Mark] = []
         self._entries: deque[tuple[Shard, int]] = deque()
-        self._awaited: deque[tuple[Shard, LongRow]] = deque()
+        self._awaited: deque[tuple[Shard, OffloadedRow]] = deque()
         self._mark_rows = 0
         # Per shard: the number of index rows on disk, and the state that the rows have.
         self._index_rows: dict[ShardName, int] = {}
@@ -303,7 +303,7 @@ def _piece_records(shard: Shard, number: int, large: dict[Dot, bytes], shards: i
         yield StateRecord(head + name, large.get(dot))
 
 
-def _long_row(shard: Shard, number: int) -> LongRow | None:
+def _long_row(shard: Shard, number: int) -> OffloadedRow | None:
     """The row of a long dirty entry, which is written in a thread; None for all others."""
     entry = None if shard.entries.packed(number) is not None else shard.entries.numbered(number)
     row = None if entry is None else shard.long_rows.ask(entry, shard.table)

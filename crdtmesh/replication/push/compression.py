@@ -5,7 +5,7 @@ So it travels as the items in which it differs from its *model*, an earlier push
 instead of 70. The receiver restores the message to the byte, then logs, compares and applies it.
 
 A model is named by a hash of its bytes, never by a number that two sides could count differently. Sender and receiver
-keep the last MODELS_MAX small pushes that were sent whole, in the order of their last use, so both forget the same
+keep the last REFERENCES_MAX small pushes that were sent whole, in the order of their last use, so both forget the same
 ones. A peer gets compressed pushes only after it has said that it reads them (ANEW, when a link comes up). It gets the
 model first if it lacks it; an event that comes twice changes nothing. If a model is missing nevertheless, the push
 counts as lost: the receiver sends ANEW, gets the models again, and is repaired.
@@ -22,7 +22,7 @@ from crdtmesh.replication.push.fragments import WHOLE, Assembler, MalformedFragm
 COMPRESSED_BYTES_MAX: Final = 2048
 
 # One for each kind of update that is frequent. A peer can make us keep 64 KiB.
-MODELS_MAX: Final = 32
+REFERENCES_MAX: Final = 32
 
 _NAME_BYTES: Final = 4
 
@@ -37,7 +37,7 @@ M = TypeVar("M")
 _Shape = tuple[bytes, Scalar, int]
 
 
-class UnknownModel(Exception):
+class UnknownReference(Exception):
     """A push is described by its difference from another one that is not here: it is lost."""
 
 
@@ -48,7 +48,7 @@ def _name_of(message: bytes) -> bytes:
 # --- sending
 
 
-class _Model:
+class _ReferencePush:
     """A push that went whole.
 
     Attributes:
@@ -72,7 +72,7 @@ class Compressed(NamedTuple):
         payload: its differences from the model; empty if it is its own model.
     """
 
-    model: _Model
+    model: _ReferencePush
     name: bytes
     payload: bytes
 
@@ -82,9 +82,9 @@ class Compressor:
 
     def __init__(self) -> None:
         # The models of each peer that reads compressed pushes, in the order of their last use: not all get the same.
-        self._held: dict[str, dict[bytes, _Model]] = {}
+        self._held: dict[str, dict[bytes, _ReferencePush]] = {}
         # By name, in the order of their last use; and the name of the newest of each shape.
-        self._models: dict[bytes, _Model] = {}
+        self._models: dict[bytes, _ReferencePush] = {}
         self._by_shape: dict[_Shape, bytes] = {}
 
     def begin(self, peer: str) -> bool:
@@ -106,7 +106,7 @@ class Compressor:
         """Describes a push; None if it is to go whole and be forgotten."""
         if len(message) > COMPRESSED_BYTES_MAX or not self._held:
             return None
-        push = _Model(message)
+        push = _ReferencePush(message)
         name = self._by_shape.get(push.shape, b"")
         model = self._models.get(name)
         if model is not None and model.shape == push.shape:  # else two of one name were met, and the later one is known
@@ -166,7 +166,7 @@ class Incoming:
         """The message that a payload carries or completes, or None while parts are missing.
 
         Raises:
-            UnknownModel: the payload is described by a push that is not here.
+            UnknownReference: the payload is described by a push that is not here.
             MalformedFragment, CodecError: the payload is dropped.
         """
         if payload and payload[0] in _HEADS:
@@ -183,7 +183,7 @@ class Incoming:
         name = payload[-_NAME_BYTES:]
         model = self._models.get(name)
         if model is None:
-            raise UnknownModel(f"push described by {name.hex()}, which did not arrive")
+            raise UnknownReference(f"push described by {name.hex()}, which did not arrive")
         kind, shards, system, body, message = model
         if isinstance(body, bytes):
             body = unpack_message(body)
@@ -212,4 +212,4 @@ def _keep(models: dict[bytes, M], name: bytes, model: M) -> M | None:
     """Puts a model behind all others; returns the one that is dropped for it, which was not used for longest."""
     models.pop(name, None)
     models[name] = model
-    return models.pop(next(iter(models))) if len(models) > MODELS_MAX else None
+    return models.pop(next(iter(models))) if len(models) > REFERENCES_MAX else None

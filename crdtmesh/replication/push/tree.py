@@ -18,12 +18,12 @@ from typing import Final, NamedTuple
 
 from crdtmesh.crdts.context import CausalContext
 from crdtmesh.crdts.dots import DOT_BITS, Dot
-from crdtmesh.replication.chores import Timer, TimerKey, Timers
 from crdtmesh.replication.messages import ShardEvents
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.push.outbox import coalesce
 from crdtmesh.replication.state.events import Event
 from crdtmesh.replication.state.systems import System
+from crdtmesh.replication.task_kinds import Timer, TimerKey, Timers
 
 # More bytes than this leave before their time.
 _GATHERED_BYTES_MAX: Final = 256 * 1024
@@ -36,14 +36,14 @@ _APART_MAX: Final = 32
 _BOUNDS_MAX: Final = 2048
 
 
-class _Passing(NamedTuple):
+class _RelayedEvent(NamedTuple):
     """An event on its way, and the peers that are known to have it."""
 
     event: Event
     holders: set[str]
 
 
-class Gathered:
+class RelayBatch:
     """Events that wait for the same moment.
 
     Attributes:
@@ -54,7 +54,7 @@ class Gathered:
     __slots__ = ("_own", "size_bytes", "systems")
 
     def __init__(self) -> None:
-        self.systems: dict[str, dict[tuple[int, Dot], _Passing]] = {}
+        self.systems: dict[str, dict[tuple[int, Dot], _RelayedEvent]] = {}
         self.size_bytes = 0
         # The replica ids of this node, by system.
         self._own: set[tuple[str, int]] = set()
@@ -62,7 +62,7 @@ class Gathered:
     def add(self, system: str, shard: int, event: Event, peer: str | None) -> None:
         """Takes an event of this replica, or one that a peer has sent."""
         events = self.systems.setdefault(system, {})
-        events[shard, event.first] = _Passing(event, set() if peer is None else {peer})
+        events[shard, event.first] = _RelayedEvent(event, set() if peer is None else {peer})
         if peer is None:
             self._own.add((system, event.first >> DOT_BITS))
 
@@ -104,7 +104,7 @@ class Relay:
         self._uses_tree = options.push_tree
         self._node = node
         self._timers = timers
-        self._gathered = Gathered()
+        self._gathered = RelayBatch()
         self._next_ns = 0
         # The dots that came here by pushes, by system and shard. E won't do: an event that a repair brought first has
         # to be passed on all the same, or those behind this node would not get it.
@@ -142,7 +142,7 @@ class Relay:
             gathered.size_bytes += size_bytes
             self._timers.arm_by((Timer.PASS_ON, None), self._next_ns)
 
-    def pushes(self, gathered: Gathered, system: System, peer: str) -> list[list[ShardEvents]]:
+    def pushes(self, gathered: RelayBatch, system: System, peer: str) -> list[list[ShardEvents]]:
         """The events for a peer, by message: in one if the last ones came from the same replicas, else each in its own.
 
         A push is described by an earlier one that is like it (`push.compression`). Many replicas have too many mixtures
@@ -171,7 +171,7 @@ class Relay:
             self._passed[system, shard] = _without_gaps(passed)
         return True
 
-    def take(self, now_ns: int) -> Gathered | None:
+    def take(self, now_ns: int) -> RelayBatch | None:
         """All gathered events, if it is time to pass them on."""
         gathered = self._gathered
         if not gathered.systems or (now_ns < self._next_ns and gathered.size_bytes < _GATHERED_BYTES_MAX):
@@ -182,7 +182,7 @@ class Relay:
 
     def clear(self) -> None:
         """Forgets the gathered events."""
-        self._gathered = Gathered()
+        self._gathered = RelayBatch()
         self._timers.cancel((Timer.PASS_ON, None))
 
     def forget(self, peer: str) -> None:

@@ -26,23 +26,23 @@ from crdtmesh.crdts.context import CausalContext
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
 from crdtmesh.replication.agreement.promises import Promises
 from crdtmesh.replication.anti_entropy.read_repair import owners_of
-from crdtmesh.replication.chores import Part, Timer
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.levels import MAJORITY, Level
 from crdtmesh.replication.log.commit_barrier import OwnCopy
 from crdtmesh.replication.outputs import CommitFailed, Committed, EntryKey, LevelTimeout, ReadAt
 from crdtmesh.replication.quorum import messages as quorum_wire
-from crdtmesh.replication.quorum.choice import Choice
-from crdtmesh.replication.quorum.outbidding import Outbidding
-from crdtmesh.replication.quorum.questions import Questions
+from crdtmesh.replication.quorum.ballot_selection import BallotSelection
 from crdtmesh.replication.quorum.recovery import Recovery
-from crdtmesh.replication.quorum.requests import Batch, Gathering, Waiter, count
-from crdtmesh.replication.quorum.seats import Seats
+from crdtmesh.replication.quorum.request_sender import RequestSender
+from crdtmesh.replication.quorum.requests import Batch, QuorumRead, Waiter, count
 from crdtmesh.replication.quorum.voter_lists import VoterLists, needed_of
+from crdtmesh.replication.quorum.voter_registrations import VoterRegistrations
+from crdtmesh.replication.quorum.voter_selection import VoterSelection
 from crdtmesh.replication.quorum.write_back import applied_at, stale_peers
 from crdtmesh.replication.state.events import EntryName
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.systems import shard_number
+from crdtmesh.replication.task_kinds import FlushStep, Timer
 
 # Further voters are asked after this part of the time.
 WIDEN_PART: Final = 5
@@ -77,7 +77,7 @@ class Coordinator:
         kernel: Kernel,
         voters: VoterLists,
         recovery: Recovery,
-        seats: Seats,
+        seats: VoterRegistrations,
         promises: Promises,
         *,
         rng: Random,
@@ -87,15 +87,15 @@ class Coordinator:
         self._label = seats.label
         self._voters = voters
         self._recovery = recovery
-        self._outbidding = Outbidding(kernel, voters, promises, rng=rng)
+        self._outbidding = BallotSelection(kernel, voters, promises, rng=rng)
         self._next = rng.getrandbits(_RANDOM_BITS)
         # Batches of the flush that is coming, by shard; those with claims are questions of their own.
         self._open: dict[tuple[Shard, bool, bool], Batch] = {}
         self._batches: dict[int, Batch] = {}
-        self._gatherings: dict[int, Gathering] = {}
+        self._gatherings: dict[int, QuorumRead] = {}
         self.behind_ms: dict[str, int] = {}
-        self._choice = Choice(kernel, voters, recovery)
-        self._questions = Questions(kernel)
+        self._choice = VoterSelection(kernel, voters, recovery)
+        self._questions = RequestSender(kernel)
         # By system of a call: its voters, and whether this node counts, at the last look.
         self._standings: dict[str, tuple[frozenset[str], bool]] = {}
 
@@ -123,7 +123,7 @@ class Coordinator:
             batch = self._open[kind] = Batch(number, shard, CausalContext(shard.table), widen_ns=widen_ns)
         batch.events.update(events)
         batch.claims.update(dict.fromkeys(claims))
-        self._kernel.due.add(Part.COORDINATOR)
+        self._kernel.due.add(FlushStep.COORDINATOR)
         self._add(batch, Waiter(ticket, level, now_ns + timeout_ns, Committed(ticket), claims), widen_ns)
 
     def prepare(
@@ -154,7 +154,7 @@ class Coordinator:
         """
         has_no_ballot = ballot == NO_BALLOT
         self._watch(key.system)
-        gathering = Gathering(
+        gathering = QuorumRead(
             self._number(has_no_ballot=has_no_ballot),
             key,
             shard_number(key.key, self._kernel.systems.shards) if shard is None else shard,
@@ -388,12 +388,12 @@ class Coordinator:
 
     # --- gatherings
 
-    def _register(self, gathering: Gathering) -> None:
+    def _register(self, gathering: QuorumRead) -> None:
         self._gatherings[gathering.number] = gathering
-        self._kernel.due.add(Part.COORDINATOR)  # `_standings` may be old: no call may have waited for long
+        self._kernel.due.add(FlushStep.COORDINATOR)  # `_standings` may be old: no call may have waited for long
         self._at(gathering.due_ns, gathering.number)
 
-    def _ask_for_entry(self, gathering: Gathering) -> None:
+    def _ask_for_entry(self, gathering: QuorumRead) -> None:
         if gathering.resume_ns is not None:
             return
         key = gathering.key
@@ -403,7 +403,7 @@ class Coordinator:
         for peer in peers:
             self._questions.read(peer, gathering)
 
-    def _look(self, gathering: Gathering) -> None:
+    def _look(self, gathering: QuorumRead) -> None:
         """Goes on to the answer when enough voters have sent their states."""
         if gathering.resume_ns is not None:
             return
@@ -418,7 +418,7 @@ class Coordinator:
             # The activation writes the value again, under its ballot. This node's promise is on disk first.
             self._kernel.answer_settled(ReadAt(gathering.ticket, False, None, 0, gathering.ballot))
 
-    def _write_back(self, gathering: Gathering) -> None:
+    def _write_back(self, gathering: QuorumRead) -> None:
         """Answers with the entry as it is now, once the voters that lacked some of it have it too."""
         key = gathering.key
         shard = self._kernel.systems.find(key.system, gathering.shard)
@@ -449,7 +449,7 @@ class Coordinator:
             self._questions.confirm(peer, batch)
         self._begin(batch)
 
-    def _resume(self, gathering: Gathering, now_ns: int) -> None:
+    def _resume(self, gathering: QuorumRead, now_ns: int) -> None:
         """Waits for a random time after a second refusal, then asks with the higher ballot."""
         if gathering.resume_ns == 0:
             gathering.resume_ns = now_ns + self._outbidding.pause_ns(gathering)
@@ -459,7 +459,7 @@ class Coordinator:
             gathering.ballot = self._outbidding.above(gathering.key, gathering.ballot)
             self._ask_for_entry(gathering)
 
-    def _tick_gathering(self, gathering: Gathering, now_ns: int) -> None:
+    def _tick_gathering(self, gathering: QuorumRead, now_ns: int) -> None:
         self._resume(gathering, now_ns)
         if gathering.again_ns <= now_ns:
             gathering.is_wide = True

@@ -20,10 +20,10 @@
              ◄── REFUSED  number, ballot                it was; to a CONFIRM the asker sends an ACCEPT then
 
 Numbers are the asker's own. They begin at a random one in each run, so that an answer to an earlier run of a node under
-the same name counts for nothing. A number also holds the label of the asker's voter list (`quorum.seats`): a voter
-that has another list answers later. Nodes of commit a01a7e5 set no label, and read none. To a TELL with a label answer
-voters with their promises too (INHERIT), and TOLD says whether they count; those that are as new as the asker
-send TOLD alone.
+the same name counts for nothing. A number also holds the label of the asker's voter list
+(`quorum.voter_registrations`): a voter that has another list answers later. Nodes of commit a01a7e5 set no label, and
+read none. To a TELL with a label answer voters with their promises too (INHERIT), and TOLD says whether they count;
+those that are as new as the asker send TOLD alone.
 """
 
 import enum
@@ -139,7 +139,7 @@ class Mark(NamedTuple):
     applied: tuple[tuple[int, CausalContext], ...]
 
 
-class Standing(enum.IntEnum):
+class VoterStatus(enum.IntEnum):
     """Whether a voter counts when it tells its events."""
 
     COUNTED = 0
@@ -155,7 +155,7 @@ class Told(NamedTuple):
 
     number: int
     marks: int
-    standing: Standing = Standing.COUNTED
+    standing: VoterStatus = VoterStatus.COUNTED
 
 
 class Refused(NamedTuple):
@@ -172,7 +172,7 @@ class Accepted(NamedTuple):
     refused: tuple[int, ...]
 
 
-class Inherit(NamedTuple):
+class PromiseTransfer(NamedTuple):
     """Promises of a voter, by hashes of keys, for one that begins to count; parts are numbered from 0."""
 
     number: int
@@ -225,7 +225,7 @@ READ: Final = Fields(Read, _SHARD, NUMBER, _NAME, CONTEXT)
 HAS: Final = Fields(Has, _SHARD, NUMBER, CONTEXT, CONTEXT)
 REFUSED: Final = Fields(Refused, NUMBER, _BALLOT)
 MARK: Final = Fields(Mark, NUMBER, many(SHARDS_MAX, _SHARD, CONTEXT))
-INHERIT: Final = Fields(Inherit, NUMBER, integer(PROMISES_MAX), many(PROMISES_PER_MESSAGE_MAX, _HASH, _BALLOT))
+INHERIT: Final = Fields(PromiseTransfer, NUMBER, integer(PROMISES_MAX), many(PROMISES_PER_MESSAGE_MAX, _HASH, _BALLOT))
 
 
 def write_accept(writer: Writer, confirm: Confirm) -> None:
@@ -263,8 +263,8 @@ def write_told(writer: Writer, told: Told) -> None:
 
 def _read_told(reader: Reader) -> Told:
     told = reader.integer(NUMBER_MAX)
-    standing, marks = divmod(reader.integer(len(Standing) * (_ANSWERS_MAX + 1) - 1), _ANSWERS_MAX + 1)
-    return Told(told, marks, Standing(standing))
+    standing, marks = divmod(reader.integer(len(VoterStatus) * (_ANSWERS_MAX + 1) - 1), _ANSWERS_MAX + 1)
+    return Told(told, marks, VoterStatus(standing))
 
 
 def _marked_shards(mark: Mark) -> list[int]:

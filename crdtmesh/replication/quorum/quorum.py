@@ -1,8 +1,8 @@
 """Consistency levels of a replica: the coordinator, the voter and the recovery behind one face.
 
 The levels define "acknowledged" above this node's own disk: `coordinator` asks, `voter` answers, `recovery` says
-which nodes may count, and `handover` comes before a removal from the voter list. Driven by `Replica`, which gives it
-time and peers, and `Receiver`, which gives it messages.
+which nodes may count, and `voter_handoff` comes before a removal from the voter list. Driven by `Replica`, which gives
+it time and peers, and `Receiver`, which gives it messages.
 """
 
 import random
@@ -14,23 +14,23 @@ from crdtmesh.replication import messages as wire
 from crdtmesh.replication.agreement.ballots import Ballot
 from crdtmesh.replication.agreement.promises import Promises
 from crdtmesh.replication.anti_entropy.read_repair import asked_for, events_of
-from crdtmesh.replication.chores import Part
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.levels import MAJORITY, MESH_SYSTEM, Level
 from crdtmesh.replication.log.checkpoint import PeersRow
 from crdtmesh.replication.log.commit_barrier import OwnCopy
 from crdtmesh.replication.outputs import CommitFailed, EntryKey, EventRun, ReadAt
 from crdtmesh.replication.quorum import messages as quorum_wire
+from crdtmesh.replication.quorum.bootstrap import Bootstrap
 from crdtmesh.replication.quorum.coordinator import Coordinator
-from crdtmesh.replication.quorum.founding import Founding
-from crdtmesh.replication.quorum.handover import Handover
 from crdtmesh.replication.quorum.recovery import Recovery
-from crdtmesh.replication.quorum.seats import Seats, VoterList
 from crdtmesh.replication.quorum.voter import Voter
+from crdtmesh.replication.quorum.voter_handoff import VoterHandoff
 from crdtmesh.replication.quorum.voter_lists import VoterLists, needed_of
+from crdtmesh.replication.quorum.voter_registrations import VoterList, VoterRegistrations
 from crdtmesh.replication.state.events import EntryName
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.systems import System
+from crdtmesh.replication.task_kinds import FlushStep
 from crdtmesh.replication.updates import Updates
 
 # Half of the range stays for counting up from it.
@@ -54,21 +54,21 @@ class Quorum:
     def __init__(self, kernel: Kernel, updates: Updates, rng: random.Random) -> None:
         self._kernel = kernel
         self.voters = VoterLists(kernel)
-        self.seats = Seats(kernel.node, kernel.systems)
+        self.seats = VoterRegistrations(kernel.node, kernel.systems)
         self.promises = Promises(kernel.keep, lambda: kernel.systems.clock.time)
         number = rng.getrandbits(_RANDOM_BITS)
         self.recovery = Recovery(kernel, updates, self.voters, self.seats, self.promises, number=number)
-        self._handover = Handover(
+        self._handover = VoterHandoff(
             kernel, self.voters, self.seats, self.promises, self.recovery, number=number ^ _HANDOVER_BIT
         )
         self._voter = Voter(kernel, self.recovery, self._handover, self.seats, self.promises)
         self.coordinator = Coordinator(kernel, self.voters, self.recovery, self.seats, self.promises, rng=rng)
-        self.founding = Founding(kernel, updates, self.voters, self.recovery, self.coordinator)
-        self.on_flush: Mapping[Part, Callable[[], None]] = {
-            Part.RECOVERY: self._flush_recovery,
-            Part.HANDOVER: self._flush_handover,
-            Part.VOTER: self._voter.flush,
-            Part.COORDINATOR: self.coordinator.flush,
+        self.founding = Bootstrap(kernel, updates, self.voters, self.recovery, self.coordinator)
+        self.on_flush: Mapping[FlushStep, Callable[[], None]] = {
+            FlushStep.RECOVERY: self._flush_recovery,
+            FlushStep.HANDOVER: self._flush_handover,
+            FlushStep.VOTER: self._voter.flush,
+            FlushStep.COORDINATOR: self.coordinator.flush,
         }
 
     def follow(self) -> None:
@@ -174,14 +174,14 @@ class Quorum:
 
     def peer_up(self, peer: str) -> None:
         """A link is up."""
-        self._kernel.due.add(Part.COORDINATOR)
+        self._kernel.due.add(FlushStep.COORDINATOR)
         self.recovery.peer_up(peer)
         self._handover.peer_up(peer)
         self.coordinator.peer_up(peer)
 
     def peer_down(self, peer: str) -> None:
         """A link is down."""
-        self._kernel.due.add(Part.COORDINATOR)
+        self._kernel.due.add(FlushStep.COORDINATOR)
         self.recovery.peer_down(peer)
         self._handover.peer_down(peer)
         self._voter.peer_down(peer)
@@ -209,7 +209,7 @@ class Quorum:
         self.recovery.on_mark(source, system, mark)
         self._handover.on_mark(source, system, mark)
 
-    def on_inherit(self, source: str, inherit: quorum_wire.Inherit) -> None:
+    def on_inherit(self, source: str, inherit: quorum_wire.PromiseTransfer) -> None:
         """The ballots that a peer has promised."""
         self.recovery.on_inherit(source, inherit)
         self._handover.on_inherit(source, inherit)

@@ -4,7 +4,7 @@ A start may bring an empty disk under a name that is on the voter list. The writ
 gone, so until it has caught up it neither confirms nor is counted. The steps:
 
 1. *Meet*: it needs the events of *one* other node. A node that still has the disk on which it counted counts again.
-2. Any other node takes a seat on the list (`quorum.seats`), in place of the one that its lost disk had.
+2. Any other node takes a seat on the list (`quorum.voter_registrations`), in place of the one that its lost disk had.
 3. *Catch up*: it needs the events and promises that `N - N // 2` others had once they knew the new list. These meet
    every majority of a list without its seat, and after their answer they answer no more questions under such a list.
 
@@ -20,8 +20,8 @@ With `expected_nodes` a node that is alone has never counted either: it was no m
 
 A peer may have entries of this node before its place on the voter list is known here. It is remembered as *unlisted*
 until then, on the disk too. New nodes found a mesh where no node can have counted. None of them does that without a
-peer that may be of another mesh (`quorum.strangers`): n4 and n5, which were cut off from n1 to n3 before they had the
-voter list, wait for these.
+peer that may be of another mesh (`quorum.unknown_voters`): n4 and n5, which were cut off from n1 to n3 before they had
+the voter list, wait for these.
 """
 
 from typing import Final
@@ -29,18 +29,18 @@ from typing import Final
 from crdtmesh.crdts.dots import ReplicaTable
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.agreement.promises import Promises
-from crdtmesh.replication.chores import Part
 from crdtmesh.replication.fields import body_of
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.levels import MAJORITY, MESH_SYSTEM
 from crdtmesh.replication.log.checkpoint import PeersRow
 from crdtmesh.replication.outputs import Reconciled
 from crdtmesh.replication.quorum import messages as quorum_wire
-from crdtmesh.replication.quorum.marks import Marks
-from crdtmesh.replication.quorum.seats import Seats, take_seat
-from crdtmesh.replication.quorum.strangers import Strangers
+from crdtmesh.replication.quorum.catch_up_targets import CatchUpTargets
+from crdtmesh.replication.quorum.unknown_voters import UnknownVoters
 from crdtmesh.replication.quorum.voter_lists import VoterLists, needed_of
+from crdtmesh.replication.quorum.voter_registrations import VoterRegistrations, take_seat
 from crdtmesh.replication.state.systems import System
+from crdtmesh.replication.task_kinds import FlushStep
 from crdtmesh.replication.updates import Updates
 
 # Seats that one run takes in place of another disk's. Once is enough; two running nodes of one name, which is a
@@ -69,7 +69,7 @@ class Recovery:
         kernel: Kernel,
         updates: Updates,
         voters: VoterLists,
-        seats: Seats,
+        seats: VoterRegistrations,
         promises: Promises,
         *,
         number: int,
@@ -82,7 +82,7 @@ class Recovery:
         self._counter = self._number = number
         self.unlisted: frozenset[str] = frozenset()
         self.heir_of = 0
-        self._strangers = Strangers(kernel, seats, number=number ^ _STRANGERS_BIT)
+        self._strangers = UnknownVoters(kernel, seats, number=number ^ _STRANGERS_BIT)
         # This disk has all that it ever confirmed. Data alone does not say so: a node that crashes while it catches up
         # on an empty disk comes back with a part.
         self._has_history = False
@@ -95,7 +95,7 @@ class Recovery:
         self._seats_taken = 0
         # Of the open question: the marks that peers have told; the peers whose marks are reached, and of these those
         # that don't count; and the peers that are new.
-        self._marks: dict[str, Marks] = {}
+        self._marks: dict[str, CatchUpTargets] = {}
         self._reached: set[str] = set()
         self._uncounted: set[str] = set()
         self._new: set[str] = set()
@@ -172,7 +172,7 @@ class Recovery:
         if not self._seats.is_listed:  # its next seat stands in no other one's place
             self._has_history, self._seats_taken = False, 0
         self._is_reconciled = self._has_met = False
-        self._kernel.due.update((Part.RECOVERY, Part.COORDINATOR))
+        self._kernel.due.update((FlushStep.RECOVERY, FlushStep.COORDINATOR))
         self._ask_all()
 
     def begin_anew(self) -> None:
@@ -183,7 +183,7 @@ class Recovery:
         self._waiting.clear()
         self._strangers.forget()
         self._keep()
-        self._kernel.due.update((Part.RECOVERY, Part.COORDINATOR))
+        self._kernel.due.update((FlushStep.RECOVERY, FlushStep.COORDINATOR))
         self._ask_all()
 
     # --- the voter list
@@ -243,7 +243,7 @@ class Recovery:
         self._marks.clear()
         self._strangers.forget()
         self._keep()
-        self._kernel.due.update((Part.RECOVERY, Part.COORDINATOR))
+        self._kernel.due.update((FlushStep.RECOVERY, FlushStep.COORDINATOR))
 
     def follow(self) -> None:
         """Takes up the voter list as it is. Complexity: O(1) while it is the same."""
@@ -299,8 +299,8 @@ class Recovery:
 
     def _ask(self, peer: str) -> None:
         if not self._is_reconciled and peer not in self._reached:
-            self._marks.setdefault(peer, Marks())
-            self._kernel.due.add(Part.RECOVERY)
+            self._marks.setdefault(peer, CatchUpTargets())
+            self._kernel.due.add(FlushStep.RECOVERY)
             self._kernel.tell(peer, wire.Kind.TELL, body_of(ReplicaTable(), quorum_wire.NUMBER.write, self._number))
 
     def peer_up(self, peer: str) -> None:
@@ -328,7 +328,7 @@ class Recovery:
         if marks is not None and mark.number == self._number:
             marks.by_system[system.name] = [(system.shard(shard), applied) for shard, applied in mark.applied]
 
-    def on_inherit(self, peer: str, inherit: quorum_wire.Inherit) -> None:
+    def on_inherit(self, peer: str, inherit: quorum_wire.PromiseTransfer) -> None:
         """Takes over the ballots that a voter has promised."""
         marks = self._marks.get(peer)
         if marks is not None and inherit.number == self._number:
@@ -359,14 +359,14 @@ class Recovery:
         if not self._is_reconciled:
             self._look()
         if self._marks or (self._seats.is_foreign and self._has_met):
-            self._kernel.due.add(Part.RECOVERY)
+            self._kernel.due.add(FlushStep.RECOVERY)
 
     def _look(self) -> None:
         for peer, marks in list(self._marks.items()):
             if marks.are_reached:
                 del self._marks[peer]
-                (self._uncounted if marks.standing is quorum_wire.Standing.UNCOUNTED else self._reached).add(peer)
-                self._has_met_whole |= marks.standing is quorum_wire.Standing.WHOLE
+                (self._uncounted if marks.standing is quorum_wire.VoterStatus.UNCOUNTED else self._reached).add(peer)
+                self._has_met_whole |= marks.standing is quorum_wire.VoterStatus.WHOLE
                 self._meet()
         if self.is_reconciled:
             self._marks.clear()
@@ -375,7 +375,7 @@ class Recovery:
         """Notes that all events of one other node are here. If neither knows voters, both are new, and meet later."""
         if not self._has_met and not self._is_catching_up and (self._seats.label or self._floor > 1):
             self._has_met = True
-            self._kernel.due.add(Part.COORDINATOR)
+            self._kernel.due.add(FlushStep.COORDINATOR)
             self._kernel.emit(Reconciled())
 
     def ask_again(self) -> None:
@@ -393,7 +393,7 @@ class Recovery:
     def on_tell(self, peer: str, number: int) -> None:
         """Tells a peer the applied events of each shard; if it asks under a voter list, once this node has that."""
         self._waiting.pop(peer, None)
-        label, parts, standing = quorum_wire.label_of(number), 0, quorum_wire.Standing.COUNTED
+        label, parts, standing = quorum_wire.label_of(number), 0, quorum_wire.VoterStatus.COUNTED
         if label is not None:
             self.follow()
             is_counted = self._has_history or (label == self.heir_of and not self._seats.is_listed)
@@ -404,14 +404,14 @@ class Recovery:
                 self._tell(peer, number, 0)
                 return
             if not is_counted:
-                standing = quorum_wire.Standing.UNCOUNTED
+                standing = quorum_wire.VoterStatus.UNCOUNTED
             elif label == self._whole:
-                standing = quorum_wire.Standing.WHOLE
+                standing = quorum_wire.VoterStatus.WHOLE
             parts = self._bequeath(peer, number)
         self._tell(peer, number, parts + self._send_marks(peer, number), standing)
 
     def _tell(
-        self, peer: str, number: int, count: int, standing: quorum_wire.Standing = quorum_wire.Standing.COUNTED
+        self, peer: str, number: int, count: int, standing: quorum_wire.VoterStatus = quorum_wire.VoterStatus.COUNTED
     ) -> None:
         body = body_of(ReplicaTable(), quorum_wire.write_told, quorum_wire.Told(number, count, standing))
         self._kernel.tell(peer, wire.Kind.TOLD, body)
@@ -421,7 +421,7 @@ class Recovery:
         promises, most = self._promises.all(), quorum_wire.PROMISES_PER_MESSAGE_MAX
         parts = [tuple(promises[first : first + most]) for first in range(0, len(promises), most)]
         for part, some in enumerate(parts):
-            body = body_of(ReplicaTable(), quorum_wire.INHERIT.write, quorum_wire.Inherit(number, part, some))
+            body = body_of(ReplicaTable(), quorum_wire.INHERIT.write, quorum_wire.PromiseTransfer(number, part, some))
             self._kernel.tell(peer, wire.Kind.INHERIT, body)
         return len(parts)
 

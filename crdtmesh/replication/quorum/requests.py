@@ -112,7 +112,7 @@ class Batch:
         return len(voters.difference(self.acks, kernel.outbox.peers, (kernel.node,)))
 
 
-class Gathering:
+class QuorumRead:
     """A read that asks voters for their states of an entry, or of all entries of a shard below a prefix.
 
     Attributes:

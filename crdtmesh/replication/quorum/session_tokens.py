@@ -21,12 +21,12 @@ from crdtmesh.crdts.codec import Reader, Writer
 from crdtmesh.crdts.context import CausalContext
 from crdtmesh.crdts.dots import DOT_BITS, N_MAX, ReplicaTable
 from crdtmesh.crdts.errors import CrdtError
-from crdtmesh.replication.chores import Part, Timer
 from crdtmesh.replication.errors import TokenInvalid
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.options import MESSAGE_BYTES_MAX, SHARDS_MAX
 from crdtmesh.replication.outputs import LevelTimeout
 from crdtmesh.replication.state.events import covers
+from crdtmesh.replication.task_kinds import FlushStep, Timer
 
 _VERSION = 1
 
@@ -117,7 +117,7 @@ class Tokens:
         self._number += 1
         self._waiting[self._number] = waiting
         self._kernel.timers.arm((Timer.TOKEN, self._number), now_ns + timeout_ns)
-        self._kernel.due.add(Part.TOKENS)
+        self._kernel.due.add(FlushStep.TOKENS)
 
     def flush(self) -> None:
         """Looks which tokens are reached."""
@@ -127,7 +127,7 @@ class Tokens:
                 self._kernel.timers.cancel((Timer.TOKEN, number))
                 self._kernel.wait(waiting.ticket)
         if self._waiting:
-            self._kernel.due.add(Part.TOKENS)
+            self._kernel.due.add(FlushStep.TOKENS)
 
     def expire(self, number: int) -> None:
         """The time of a reader is over."""

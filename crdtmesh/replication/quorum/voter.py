@@ -19,16 +19,16 @@ from crdtmesh.replication import messages as wire
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
 from crdtmesh.replication.agreement.promises import Promises
 from crdtmesh.replication.anti_entropy.read_repair import asked_for, entry_messages, owners_of
-from crdtmesh.replication.chores import Part
 from crdtmesh.replication.fields import body_of
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.levels import REMOVAL_KEY
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.quorum import messages as quorum_wire
-from crdtmesh.replication.quorum.handover import Handover
 from crdtmesh.replication.quorum.recovery import Recovery
-from crdtmesh.replication.quorum.seats import Seats
+from crdtmesh.replication.quorum.voter_handoff import VoterHandoff
+from crdtmesh.replication.quorum.voter_registrations import VoterRegistrations
 from crdtmesh.replication.state.shard import Shard
+from crdtmesh.replication.task_kinds import FlushStep
 
 # Questions of one peer that are noted: one for each of its commits, a few hundred a second, for the 5 s of a timeout.
 # About 300 B each.
@@ -39,7 +39,7 @@ class Voter:
     """Answers the questions of peers."""
 
     def __init__(
-        self, kernel: Kernel, recovery: Recovery, handover: Handover, seats: Seats, promises: Promises
+        self, kernel: Kernel, recovery: Recovery, handover: VoterHandoff, seats: VoterRegistrations, promises: Promises
     ) -> None:
         self._kernel = kernel
         self._handover = handover
@@ -74,7 +74,7 @@ class Voter:
                 )
         if not is_known:
             return True
-        self._kernel.due.add(Part.VOTER)
+        self._kernel.due.add(FlushStep.VOTER)
         noted = self._noted.setdefault(shard, {})
         if (peer, question.number) in noted:
             noted[peer, question.number] = question
@@ -97,7 +97,7 @@ class Voter:
         """Answers the noted questions that can be answered since E has grown. Complexity: O(1) while there are none."""
         if not self._noted:
             return
-        self._kernel.due.add(Part.VOTER)
+        self._kernel.due.add(FlushStep.VOTER)
         if not self._recovery.is_reconciled:
             self._label = None
             return

@@ -2,11 +2,11 @@
 
 from crdtmesh.crdts.context import CausalContext
 from crdtmesh.replication.anti_entropy.read_repair import asked_for, events_of
-from crdtmesh.replication.quorum.requests import Gathering
+from crdtmesh.replication.quorum.requests import QuorumRead
 from crdtmesh.replication.state.shard import Shard
 
 
-def stale_peers(gathering: Gathering, shard: Shard) -> dict[str, tuple[CausalContext, list[int]]]:
+def stale_peers(gathering: QuorumRead, shard: Shard) -> dict[str, tuple[CausalContext, list[int]]]:
     """Peers that lack events of the entries that were read, with these events and the numbers of their entries."""
     stale = {}
     for peer in gathering.answers:
@@ -22,7 +22,7 @@ def stale_peers(gathering: Gathering, shard: Shard) -> dict[str, tuple[CausalCon
     return stale
 
 
-def applied_at(gathering: Gathering, peer: str, shard: Shard) -> CausalContext:
+def applied_at(gathering: QuorumRead, peer: str, shard: Shard) -> CausalContext:
     """The events that a peer had applied: none, if it answered before this node had the shard."""
     theirs = gathering.answers[peer]
     return theirs if theirs.table is shard.table else CausalContext(shard.table)

@@ -16,7 +16,7 @@ from crdtmesh.crdts.dots import ReplicaTable
 from crdtmesh.replication.options import BUCKETS
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.entry_table import EntryTable
-from crdtmesh.replication.state.long_rows import LongRow, LongRows
+from crdtmesh.replication.state.offloaded_rows import OffloadedRow, OffloadedRows
 from crdtmesh.replication.state.rows import canonical_in
 from crdtmesh.replication.state.unknown_types import canonical
 
@@ -58,11 +58,11 @@ class Fingerprints:
 
     __slots__ = ("_awaited", "_buckets", "_entries", "_long_rows", "_prints", "_sums", "_table", "_tries", "_unsummed")
 
-    def __init__(self, table: ReplicaTable, entries: EntryTable, long_rows: LongRows) -> None:
+    def __init__(self, table: ReplicaTable, entries: EntryTable, long_rows: OffloadedRows) -> None:
         self._table = table
         self._long_rows = long_rows
         # By number of an entry: the row that it waits for, and how many there were since no entry was left.
-        self._awaited: dict[int, LongRow] = {}
+        self._awaited: dict[int, OffloadedRow] = {}
         self._tries: dict[int, int] = {}
         self._sums = [0] * BUCKETS
         # The hash that is in the sums, by the number of the entry; zeros for none.

@@ -3,7 +3,7 @@
 The ids of a key's updates are an entry beside it, hidden from readers: an add-wins set of (id, until when), and for a
 turn also its answer, which a repeat gets. It changes in the same event as the update, so every node that has the update
 knows its id. An id is kept for OPERATION_ID_MS, or until OPERATION_IDS_PER_KEY_MAX newer ones of the same key push it
-out. One update in TIDIED_EVERY removes ids that are over or too many, since that takes a look at each id; where no more
+out. One update in PRUNE_EVERY removes ids that are over or too many, since that takes a look at each id; where no more
 updates come, `expiry` does it.
 
 A node knows the ids of the updates that it has. Retry at the node that the update was sent to, also after a restart, or
@@ -60,7 +60,7 @@ class Answer(NamedTuple):
 
 NO_ANSWER: Final = Answer()
 
-TIDIED_EVERY: Final = 64
+PRUNE_EVERY: Final = 64
 """So many more ids than OPERATION_IDS_PER_KEY_MAX may be there."""
 
 # Nodes that were apart bring more ids together than one of them keeps. So many go with each update, which stays small.
@@ -127,8 +127,8 @@ def noting(
     told = answer if any(answer) else ()
     added = Operation("add", ((operation_id, until_ms, *told),))
     encoded = _encoded(kept)
-    is_full = len(encoded) >= OPERATION_IDS_PER_KEY_MAX + TIDIED_EVERY
-    if not is_full and len(encoded) % TIDIED_EVERY:
+    is_full = len(encoded) >= OPERATION_IDS_PER_KEY_MAX + PRUNE_EVERY
+    if not is_full and len(encoded) % PRUNE_EVERY:
         return [added]
     ids = sorted(_ids(encoded))
     over = sum(until_ms <= wall_ms for until_ms, _, _ in ids)

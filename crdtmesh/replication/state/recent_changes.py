@@ -19,7 +19,7 @@ from crdtmesh.crdts.context import CausalContext
 from crdtmesh.crdts.dots import DOT_BITS, Dot
 from crdtmesh.crdts.values import PlainValue
 from crdtmesh.replication.agreement.registers import value_of
-from crdtmesh.replication.options import CHANGES_BYTES_MAX, ENTRY_BYTES_SOFT, LONG_BYTES_MIN
+from crdtmesh.replication.options import CHANGES_BYTES_MAX, ENTRY_BYTES_SOFT, OFFLOAD_BYTES_MIN
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.entry_sizes import length_of, measure
@@ -192,7 +192,7 @@ class RecentChanges:
         self._credited_ms = self.at_ms
         if self._credit <= 0 or entry.size_bytes > ENTRY_BYTES_SOFT:
             return False
-        if length_of(entry) > LONG_BYTES_MIN:  # to measure it takes longer than to copy it
+        if length_of(entry) > OFFLOAD_BYTES_MIN:  # to measure it takes longer than to copy it
             self._credit -= entry.size_bytes
             return True
         # The known size is a sum of estimates, that of the update under way included.

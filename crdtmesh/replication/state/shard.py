@@ -55,8 +55,8 @@ from crdtmesh.replication.state.events import (
     spoken_by,
 )
 from crdtmesh.replication.state.fingerprints import Fingerprints
-from crdtmesh.replication.state.long_rows import LongRows
 from crdtmesh.replication.state.multi_key_events import Spans
+from crdtmesh.replication.state.offloaded_rows import OffloadedRows
 from crdtmesh.replication.state.own_dots import OwnDots
 from crdtmesh.replication.state.recent_changes import RecentChanges
 
@@ -118,7 +118,7 @@ class Shard:
         number: int = 0,
         table: ReplicaTable | None = None,
         recent: RecentChanges | None = None,
-        long_rows: LongRows | None = None,
+        long_rows: OffloadedRows | None = None,
     ) -> None:
         self.system: Final = system
         self.number: Final = number
@@ -135,7 +135,7 @@ class Shard:
         self.trims = 0
         self._fingerprints: Fingerprints | None = None
         self._recent: Final = RecentChanges() if recent is None else recent
-        self.long_rows: Final = LongRows(ReplicationOptions(), []) if long_rows is None else long_rows
+        self.long_rows: Final = OffloadedRows(ReplicationOptions(), []) if long_rows is None else long_rows
 
     # --- local updates
 

@@ -29,7 +29,7 @@ from crdtmesh.replication.options import (
 )
 from crdtmesh.replication.outputs import EntryKey, Event
 from crdtmesh.replication.state.entry import Entry, EntryView
-from crdtmesh.replication.state.long_rows import LongRows
+from crdtmesh.replication.state.offloaded_rows import OffloadedRows
 from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.replication.state.recent_changes import RecentChanges
 from crdtmesh.replication.state.rows import canonical_in
@@ -114,7 +114,7 @@ class System:
         shards: int,
         clock: HybridClock,
         recent: RecentChanges,
-        long_rows: LongRows,
+        long_rows: OffloadedRows,
         *,
         keeps_deleted: bool,
     ) -> None:
@@ -182,7 +182,7 @@ class Systems:
         self._keeps_deleted = options.keeps_deleted
         self.clock = clock
         self.recent: Final = RecentChanges()
-        self.long_rows: Final = LongRows(options, events)
+        self.long_rows: Final = OffloadedRows(options, events)
         self._systems: dict[str, System] = {}
 
     def __iter__(self) -> Iterator[Shard]:

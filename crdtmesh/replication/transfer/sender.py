@@ -25,9 +25,9 @@ from crdtmesh.crdts.dots import Dot
 from crdtmesh.entry_keys import key_text
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.anti_entropy.repair_session import RepairSession
-from crdtmesh.replication.aside import Draft
 from crdtmesh.replication.fields import body_of
 from crdtmesh.replication.kernel import Kernel
+from crdtmesh.replication.offload import DeferredMessage
 from crdtmesh.replication.options import MESSAGE_BYTES_MAX, ReplicationOptions
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.fingerprints import pack_sums
@@ -46,7 +46,7 @@ _ROW_BYTES: Final = 8
 _TAILS_MAX: Final = 8
 
 
-class Handover(RepairSession):
+class OutgoingTransfer(RepairSession):
     """One shard on its way to one peer.
 
     Attributes:
@@ -250,7 +250,7 @@ class Handover(RepairSession):
         return size
 
 
-class Handovers:
+class OutgoingTransfers:
     """The shards on their way to peers, one after the other for each peer.
 
     Attributes:
@@ -260,7 +260,7 @@ class Handovers:
     def __init__(self, kernel: Kernel, number: int) -> None:
         self._kernel: Final = kernel
         self._number = number
-        self._queues: dict[str, deque[Handover]] = {}
+        self._queues: dict[str, deque[OutgoingTransfer]] = {}
         self._progress_ns: dict[str, int] = {}
         self.count = 0
 
@@ -358,18 +358,18 @@ class Handovers:
         if queue is not None and (head := queue[0]).staging is chunk and self._send(peer, head, body):
             self._continue(peer, head)
 
-    def _handover(self, shard: Shard, theirs: CausalContext, *, wants_return: bool) -> Handover:
+    def _handover(self, shard: Shard, theirs: CausalContext, *, wants_return: bool) -> OutgoingTransfer:
         self._number = self._number + 1 & wire.SESSION_MAX
-        return Handover(shard, theirs, self._number, options=self._kernel.options, wants_return=wants_return)
+        return OutgoingTransfer(shard, theirs, self._number, options=self._kernel.options, wants_return=wants_return)
 
-    def _continue(self, peer: str, head: Handover) -> None:
+    def _continue(self, peer: str, head: OutgoingTransfer) -> None:
         kernel = self._kernel
         self._progress_ns[peer] = kernel.now_ns
         while not head.is_done and len(head.awaited) < kernel.options.repair_chunks_in_flight:
             chunk = head.stage(kernel.systems.clock.time)
             if chunk.is_long:
                 encode = partial(encode_chunk, head.shard.table, chunk)
-                kernel.emit(Draft(encode, partial(self._on_written, peer, chunk)))
+                kernel.emit(DeferredMessage(encode, partial(self._on_written, peer, chunk)))
                 return
             if not self._send(peer, head, None):
                 return
@@ -377,7 +377,7 @@ class Handovers:
             self.count += 1
             self._end(peer)
 
-    def _send(self, peer: str, head: Handover, encoded: bytes | None) -> bool:
+    def _send(self, peer: str, head: OutgoingTransfer, encoded: bytes | None) -> bool:
         """Sends the chunk that was made; False, and the handover is over, if no message holds it."""
         body = head.staged(encoded)
         if not head.is_failed:
@@ -395,6 +395,6 @@ class Handovers:
         if not queue:
             self.forget(peer)
 
-    def _head(self, peer: str, session: int) -> Handover | None:
+    def _head(self, peer: str, session: int) -> OutgoingTransfer | None:
         queue = self._queues.get(peer)
         return queue[0] if queue and queue[0].number == session else None

@@ -11,21 +11,21 @@ from crdtmesh.crdts.dots import ReplicaTable
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.anti_entropy.repair import Repairer
-from crdtmesh.replication.chores import Chore
+from crdtmesh.replication.event_writer import EventWriter
 from crdtmesh.replication.fields import body_of
 from crdtmesh.replication.kernel import Kernel
-from crdtmesh.replication.long_messages import LongMessages
+from crdtmesh.replication.offloaded_messages import OffloadedMessages
 from crdtmesh.replication.options import BUCKETS
-from crdtmesh.replication.outlet import Outlet
 from crdtmesh.replication.outputs import ShardTaken
 from crdtmesh.replication.state.events import StaleOffer
 from crdtmesh.replication.state.fingerprints import unpack_sums
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.systems import System
+from crdtmesh.replication.task_kinds import MaintenanceTask
 from crdtmesh.replication.transfer import messages as shard_wire
 from crdtmesh.replication.transfer.audit import Auditor
 from crdtmesh.replication.transfer.receiver import Stagings, take_over
-from crdtmesh.replication.transfer.sender import Handovers
+from crdtmesh.replication.transfer.sender import OutgoingTransfers
 
 # Pause between the slices of long work: about as long as one, so it takes half of the time at most.
 _STEP_NS: Final = 5_000_000
@@ -42,17 +42,25 @@ class Transfer:
     """
 
     def __init__(
-        self, kernel: Kernel, outlet: Outlet, repairer: Repairer, long_messages: LongMessages, rng: random.Random
+        self,
+        kernel: Kernel,
+        outlet: EventWriter,
+        repairer: Repairer,
+        long_messages: OffloadedMessages,
+        rng: random.Random,
     ) -> None:
         self._kernel: Final = kernel
         self._outlet: Final = outlet
         self._repairer: Final = repairer
         self._long_messages: Final = long_messages
-        self.handovers: Final = Handovers(kernel, rng.getrandbits(32))
+        self.handovers: Final = OutgoingTransfers(kernel, rng.getrandbits(32))
         self.stagings: Final = Stagings(kernel.options)
         self.auditor: Final = Auditor(kernel.options, repairer.digest_of, rng, kernel.now_ns)
-        self.on_chore: Final[Mapping[Chore, Callable[[], None]]] = {Chore.AUDIT: self._audit, Chore.STEP: self._step}
-        kernel.chores.arm(Chore.AUDIT, self.auditor.next_ns)
+        self.on_chore: Final[Mapping[MaintenanceTask, Callable[[], None]]] = {
+            MaintenanceTask.AUDIT: self._audit,
+            MaintenanceTask.STEP: self._step,
+        }
+        kernel.chores.arm(MaintenanceTask.AUDIT, self.auditor.next_ns)
 
     def peer_down(self, peer: str) -> None:
         """The link to a peer is down."""
@@ -94,7 +102,7 @@ class Transfer:
                 kernel.tell(peer, wire.Kind.AUDIT, answer, shard.system)
             else:
                 self.handovers.begin(peer, shard, shard.applied.copy(), wants_return=True)
-        kernel.chores.arm(Chore.AUDIT, self.auditor.next_ns)
+        kernel.chores.arm(MaintenanceTask.AUDIT, self.auditor.next_ns)
         self._go_on()
 
     def _step(self) -> None:
@@ -105,7 +113,7 @@ class Transfer:
 
     def _go_on(self) -> None:
         if self.is_preparing:
-            self._kernel.chores.arm_by(Chore.STEP, self._kernel.now_ns + _STEP_NS)
+            self._kernel.chores.arm_by(MaintenanceTask.STEP, self._kernel.now_ns + _STEP_NS)
 
     def advance(self) -> None:
         """Sends offers and answers that became ready, and gives up handovers that make no progress."""

@@ -6,7 +6,7 @@ from typing import Any, Final, NamedTuple
 
 from crdtmesh.crdts.values import PlainValue, encode
 from crdtmesh.crdts.y_document import Y_DOCUMENT, Updates, news
-from crdtmesh.replication.options import LONG_BYTES_MIN
+from crdtmesh.replication.options import OFFLOAD_BYTES_MIN
 from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.replication.state.entry_sizes import length_of
 
@@ -162,7 +162,7 @@ def shown_of(type_name: str, view: EntryView) -> Shown:
     if type_name == Y_DOCUMENT.name:
         return ShownDocument(view.version, view.store)
     size_bytes = length_of(view)
-    if size_bytes > LONG_BYTES_MIN:  # it is read in a thread, when its event is told
+    if size_bytes > OFFLOAD_BYTES_MIN:  # it is read in a thread, when its event is told
         return Shown(view.version, read=view.copied().value, size_bytes=_memory_of(view.store, size_bytes))
     return Shown(view.version, view.value())
 

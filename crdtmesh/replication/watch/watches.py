@@ -16,7 +16,7 @@ from weakref import WeakValueDictionary
 
 from crdtmesh.crdts.y_document import Y_DOCUMENT
 from crdtmesh.errors import MeshError
-from crdtmesh.replication.options import LONG_BYTES_MIN
+from crdtmesh.replication.options import OFFLOAD_BYTES_MIN
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.replication.state.entry_sizes import length_of
@@ -345,7 +345,7 @@ class Watches:
         is_latest = watch.selection.is_latest
         if is_latest and key.type_name != Y_DOCUMENT.name:
             view = self._source.peek(key)
-            if view is not None and length_of(view) <= LONG_BYTES_MIN:
+            if view is not None and length_of(view) <= OFFLOAD_BYTES_MIN:
                 return self._latest(watch, key, view, is_lagged=is_lagged)
         old, new = watch.shown.get(key), self._read(key)
         is_expired = key in watch.expired

@@ -59,7 +59,7 @@ def tail_in(replica: Replica, state: EntryKey) -> Tail:
     """The tail of the history in the value of a state; NO_EVENTS where there is none."""
     entry = replica.written(state)
     store: RegisterStore | None = None if entry is None else entry.store
-    return NO_EVENTS if store is None else opaque.history_in(store).events
+    return NO_EVENTS if store is None else opaque.lineage_in(store).events
 
 
 def events_after(replica: Replica, state: EntryKey, after: int, *, most: int = BLOCK) -> Page:
@@ -105,7 +105,7 @@ def entries_of(replica: Replica, state: EntryKey) -> list[EntryKey]:
 def has_events_before(replica: Replica, state: EntryKey, at_ms: int) -> bool:
     """Whether something is kept of events before a time, or of those that were cut. Complexity: O(1) blocks."""
     view = replica.peek(state)
-    tail = NO_EVENTS if view is None else opaque.history_in(view.store).events
+    tail = NO_EVENTS if view is None else opaque.lineage_in(view.store).events
     if not tail.last:
         return False
     oldest = _behind(replica, state, tail, tail.begin, 1)

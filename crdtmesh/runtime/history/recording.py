@@ -11,7 +11,7 @@ from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
 from crdtmesh.runtime.history.events import Event
 from crdtmesh.runtime.history.tail import Tail
-from crdtmesh.runtime.state_history import History
+from crdtmesh.runtime.state_lineage import Lineage
 
 EVENTS_MAX: Final = 1_024
 """Events of one turn: as many as it may have effects."""
@@ -22,7 +22,7 @@ UPDATED: Final = "crdtmesh.update"
 EVENT_BYTES_MAX: Final = 32 * 1024
 """Of the payload of one event. The latest events are in each write of the state: some 80 of them in the worst case."""
 
-UNKEPT: Final = (
+UPGRADE_NEEDED: Final = (
     "keeps a history, which older nodes would lose: update those that crdtmesh status names; nothing was changed"
 )
 """Why such an actor does nothing while a node of an older version is there."""
@@ -36,7 +36,7 @@ class Emitted(NamedTuple):
     payload: bytes
 
 
-class Beginning(NamedTuple):
+class BaseSnapshot(NamedTuple):
     """The state that the events up to a place had led to: the parts of an Any."""
 
     place: int
@@ -50,14 +50,14 @@ def plain_event(type_url: str, data: bytes) -> Emitted:
 
 
 def recorded(
-    history: History,
+    history: Lineage,
     call: tuple[str, str, bytes],
     emitted: Sequence[Emitted],
     *,
     caller: str,
     ballot: Ballot,
     wall_ms: int,
-) -> History:
+) -> Lineage:
     """The history of a state with the events of one more turn.
 
     Args:

@@ -12,8 +12,8 @@ as every kept call (`schedule`); here stands where a job runs, and when.
    answer, and would not hear which keeper follows it.
 4. A job has a place of its own in its host (`Turns.hand_apart`), so other calls of its actor go on beside it, and it
    stays when the actor moves.
-5. A job whose host is lost begins again, under the same id. One with which hosts are lost `LOST_MAX` times is given up,
-   since it would end every host that there is.
+5. A job whose host is lost begins again, under the same id. One with which hosts are lost `HOST_LOSSES_MAX` times is
+   given up, since it would end every host that there is.
 """
 
 import sys
@@ -27,18 +27,18 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.jobs import records
-from crdtmesh.runtime.jobs.book import JobBook, Kind
-from crdtmesh.runtime.jobs.followers import Followers
 from crdtmesh.runtime.jobs.records import Job, Run
+from crdtmesh.runtime.jobs.store import JobStore, Kind
+from crdtmesh.runtime.jobs.waiters import JobWaiters
 from crdtmesh.runtime.messages import CallerId, CallExtra, CallFailure, HostId
 from crdtmesh.runtime.refusals import with_refusal
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
-from crdtmesh.runtime.registry.phases import Duty
+from crdtmesh.runtime.registry.phases import TimedTask
 from crdtmesh.runtime.registry.records import Caller, Host, Turn
-from crdtmesh.runtime.routing.peers import Routes
+from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.routing.router import Router
-from crdtmesh.runtime.schedule.scheduled_calls import AGAIN_NS, Schedule
+from crdtmesh.runtime.schedule.scheduled_calls import RECHECK_NS, ScheduledCall
 from crdtmesh.runtime.schedule.scheduler import UPGRADE_MS_MAX, Scheduler
 from crdtmesh.runtime.turns.dispatch import Turns
 from crdtmesh.runtime.turns.replies import Replies
@@ -46,18 +46,18 @@ from gossip.timers import NEVER_NS
 
 MS_NS: Final = 1_000_000
 
-LOST_MAX: Final = 3
+HOST_LOSSES_MAX: Final = 3
 """A host that is merely restarted, or moved, says so and counts for nothing."""
 
 ANSWER_BYTES_MAX: Final = 1024 * 1024
 """Every node holds the answers of all jobs in memory. A film belongs into a store of files; its name is the answer."""
 
-TOLD_NS: Final = 1_000_000_000
+PROGRESS_INTERVAL_NS: Final = 1_000_000_000
 """How often the progress of a job is written down. Each time is an event on every node, and people read no faster."""
 
 TEXT_CHARS_MAX: Final = 256
 
-_AGAIN: Final = frozenset({ErrorCode.NO_HOST, ErrorCode.MAILBOX_FULL, ErrorCode.DRAINING})
+_RETRYABLE: Final = frozenset({ErrorCode.NO_HOST, ErrorCode.MAILBOX_FULL, ErrorCode.DRAINING})
 """The job has done nothing, and is not itself the cause of the failure."""
 
 CANCELLED: Final = CallFailure(
@@ -82,12 +82,12 @@ class _Running:
 
     __slots__ = ("call", "host", "is_written", "run", "turn", "written_ns")
 
-    def __init__(self, call: Schedule, host: HostId, turn: Turn, run: Run, now_ns: int) -> None:
+    def __init__(self, call: ScheduledCall, host: HostId, turn: Turn, run: Run, now_ns: int) -> None:
         self.call = call
         self.host = host
         self.turn = turn
         self.run = run
-        self.written_ns = now_ns - TOLD_NS  # the first step is told at once
+        self.written_ns = now_ns - PROGRESS_INTERVAL_NS  # the first step is told at once
         self.is_written = True
 
 
@@ -98,10 +98,10 @@ class Jobs:
         self,
         kernel: Kernel,
         *,
-        book: JobBook,
+        book: JobStore,
         instances: Instances,
         router: Router,
-        routes: Routes,
+        routes: PeerCalls,
         turns: Turns,
         replies: Replies,
         scheduler: Scheduler,
@@ -117,7 +117,7 @@ class Jobs:
         self._replies = replies
         self._scheduler = scheduler
         self._schedules = scheduler.schedules
-        self._followers = Followers(book, replies)
+        self._followers = JobWaiters(book, replies)
         self._caller = Caller(None, None)
         self._last = 0
         # By kind, the jobs that wait here, the oldest first, and where their calls are kept.
@@ -154,7 +154,7 @@ class Jobs:
 
     # --- what is due
 
-    def take(self, call: Schedule, now_ns: int) -> None:
+    def take(self, call: ScheduledCall, now_ns: int) -> None:
         """A job is due: it waits here for room in a host, or is another node's, and looked at again later."""
         job = self._book.find(records.job_in(call.key))
         if job is None or job.id in self._running:
@@ -167,7 +167,7 @@ class Jobs:
             # Its keeper went away with it, or an earlier run of this node.
             run = Run(lost_count=run.lost_count + run.is_running)
             self._book.write(job.id, records.kept_by(self._here), records.under_way(run))
-        if run.lost_count < LOST_MAX:
+        if run.lost_count < HOST_LOSSES_MAX:
             self._wait(job.id, call)
         else:
             self._end(call, _lost(run.lost_count), run)
@@ -178,7 +178,7 @@ class Jobs:
         if is_there or self._remote_offers.is_live(job.keeper):
             self._missed.pop(job.id, None)
             return False
-        if now_ns - self._missed.setdefault(job.id, now_ns) < AGAIN_NS or not self._hosts.has_host(job.actor):
+        if now_ns - self._missed.setdefault(job.id, now_ns) < RECHECK_NS or not self._hosts.has_host(job.actor):
             return False
         offering = self._remote_offers.nodes(job.actor)
         if not self._kernel.placement.owns(ActorAddress(MESH_SYSTEM, job.id), offering):
@@ -186,7 +186,7 @@ class Jobs:
         del self._missed[job.id]
         return True
 
-    def _wait(self, job: str, call: Schedule) -> None:
+    def _wait(self, job: str, call: ScheduledCall) -> None:
         self._waiting.setdefault((call.actor, call.action), {})[job] = call.key
         self._go_on((call.actor, call.action))
 
@@ -243,12 +243,12 @@ class Jobs:
         nodes = self._remote_offers.nodes(kind[0])
         return min(((self._book.load(kind, node), node) for node in nodes), default=(0, ""))
 
-    def _hand_on(self, job: str, call: Schedule, node: str) -> None:
+    def _hand_on(self, job: str, call: ScheduledCall, node: str) -> None:
         """Makes another node the keeper of a job that waits."""
         self._book.write(job, records.kept_by(node))
         self._schedules.again(call.key, now_ns=self._kernel.now_ns)
 
-    def _begin(self, job: str, call: Schedule, host: Host) -> None:
+    def _begin(self, job: str, call: ScheduledCall, host: Host) -> None:
         """Gives a job to a host."""
         now_ns = self._kernel.now_ns
         found = self._book.find(job)
@@ -280,18 +280,22 @@ class Jobs:
                 continue  # it has ended meanwhile
             running.run = running.run._replace(fraction=fraction, text=text[:TEXT_CHARS_MAX])
             running.is_written = False
-            self._kernel.timers.arm_by(Duty.JOBS, max(self._kernel.now_ns, running.written_ns + TOLD_NS))
+            self._kernel.timers.arm_by(
+                TimedTask.JOBS, max(self._kernel.now_ns, running.written_ns + PROGRESS_INTERVAL_NS)
+            )
 
     def tick(self, *, now_ns: int) -> None:
         """Writes down the progress that handlers have told."""
         for job, running in self._running.items():
-            if not running.is_written and running.written_ns + TOLD_NS <= now_ns:
+            if not running.is_written and running.written_ns + PROGRESS_INTERVAL_NS <= now_ns:
                 running.is_written, running.written_ns = True, now_ns
                 self._book.write(job, records.under_way(running.run))
 
     def next_ns(self) -> int | None:
         """When `tick` has something to do."""
-        due = (running.written_ns + TOLD_NS for running in self._running.values() if not running.is_written)
+        due = (
+            running.written_ns + PROGRESS_INTERVAL_NS for running in self._running.values() if not running.is_written
+        )
         return min(due, default=None)
 
     # --- ends
@@ -315,7 +319,7 @@ class Jobs:
         call, run = running.call, running.run
         if isinstance(end, CallFailure) and self._is_due_again(call, end):
             run = Run(lost_count=run.lost_count + (end.code is ErrorCode.HOST_LOST))
-            if run.lost_count < LOST_MAX:
+            if run.lost_count < HOST_LOSSES_MAX:
                 self._book.write(job, records.under_way(run))
                 self._schedules.again(call.key, now_ns=self._kernel.now_ns)
             else:
@@ -330,13 +334,13 @@ class Jobs:
         self._scheduler.making.discard(running.call.key)
         return running
 
-    def _is_due_again(self, call: Schedule, failure: CallFailure) -> bool:
+    def _is_due_again(self, call: ScheduledCall, failure: CallFailure) -> bool:
         """Whether a job begins again, at this host or another one."""
         if failure.code is ErrorCode.UNKNOWN_ACTION:
             return self._kernel.wall_ms < call.asked_ms + UPGRADE_MS_MAX
-        return failure.code is ErrorCode.HOST_LOST or failure.code in _AGAIN
+        return failure.code is ErrorCode.HOST_LOST or failure.code in _RETRYABLE
 
-    def _end(self, call: Schedule, end: CallFailure | tuple[str, bytes], run: Run) -> None:
+    def _end(self, call: ScheduledCall, end: CallFailure | tuple[str, bytes], run: Run) -> None:
         """Keeps how a job ended, and clears its call; one that failed is among the calls that were given up."""
         if not isinstance(end, CallFailure) and len(end[1]) > ANSWER_BYTES_MAX:
             words = f"it ran, and its answer of {len(end[1])} bytes exceeds {ANSWER_BYTES_MAX}, the most that is kept"
@@ -380,7 +384,7 @@ class Jobs:
         else:  # it has gone meanwhile
             self._schedules.again(call.key, now_ns=self._kernel.now_ns)
 
-    def _stop(self, job: str) -> Schedule:
+    def _stop(self, job: str) -> ScheduledCall:
         """Has the handler of a job cancelled, which is none of this host any more; gives its call."""
         running = self._taken(job)
         self._router.cancel(self._caller, (running.turn.id,))

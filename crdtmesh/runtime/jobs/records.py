@@ -22,7 +22,7 @@ from crdtmesh.crdts.operations import Operation
 from crdtmesh.crdts.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
-from crdtmesh.replication.state.kept_calls import beside
+from crdtmesh.replication.state.durable_calls import beside
 from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM

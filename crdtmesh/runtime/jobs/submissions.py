@@ -11,10 +11,10 @@ from crdtmesh.levels import OPERATION_METADATA
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.options import TTL_MS_MAX
 from crdtmesh.replication.state.operation_ids import OPERATION_ID_CHARS_MAX
+from crdtmesh.runtime.durable_calls import ASKED_NOTE, CallDetails, CallKind, plain
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.jobs.book import JobBook
 from crdtmesh.runtime.jobs.records import Job
-from crdtmesh.runtime.kept_calls import ASKED_NOTE, About, CallKind, plain
+from crdtmesh.runtime.jobs.store import JobStore
 from crdtmesh.runtime.messages import NO_PAYLOAD
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
@@ -36,7 +36,7 @@ ANSWERS_BYTES_MAX: Final = 256 * 1024 * 1024
 class Submissions:
     """Takes jobs at one node, which becomes their first keeper."""
 
-    def __init__(self, kernel: Kernel, *, book: JobBook, instances: Instances, replies: Replies) -> None:
+    def __init__(self, kernel: Kernel, *, book: JobStore, instances: Instances, replies: Replies) -> None:
         self._kernel = kernel
         self._book = book
         self._instances = instances
@@ -61,7 +61,7 @@ class Submissions:
             metadata[OPERATION_METADATA] = job.id
             notes: dict[str, PlainValue] = {name: int(text) for name, text in terms.items() if text}
             notes[ASKED_NOTE] = asked_ms
-            about = About(CallKind.JOB, extra.by, notes)
+            about = CallDetails(CallKind.JOB, extra.by, notes)
             call = Operation("set", (plain(actor, action, type_url, payload, metadata, extra.caller, about),))
             try:
                 self._book.open(job, call)

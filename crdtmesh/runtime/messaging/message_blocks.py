@@ -1,8 +1,8 @@
 """Blocks of kept messages: the stored form of the messages that wait for a group, which is an actor with all its hosts.
 
-A message for later is a kept call (`runtime.kept_calls`) of each listening action. An entry for each would cost every
-node 1.5 kB. So the messages that one node has for one group lie in blocks, entries of up to `MESSAGES_MAX` messages,
-each for some 350 bytes beside its payload:
+A message for later is a kept call (`runtime.durable_calls`) of each listening action. An entry for each would cost
+every node 1.5 kB. So the messages that one node has for one group lie in blocks, entries of up to `MESSAGES_MAX`
+messages, each for some 350 bytes beside its payload:
 
     name        ANCHOR calls TIME parent actor action       hidden from readers, as all that is kept beside states
     ORSet       [place, id, type URL, payload, publisher, action for answers], ...
@@ -26,7 +26,7 @@ from crdtmesh.crdts.clock import DRIFT_MS_MAX
 from crdtmesh.crdts.values import PlainValue, decode, first_items_of
 from crdtmesh.levels import OPERATION_METADATA
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.kept_calls import BLOCK_TYPE, CALLS_MARK
+from crdtmesh.replication.state.durable_calls import BLOCK_TYPE, CALLS_MARK
 from crdtmesh.runtime.address import ActorAddress
 
 MESSAGES_MAX: Final = 64

@@ -17,18 +17,18 @@ from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.durable_calls import DurableCall
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.events import UnheardFailure
-from crdtmesh.runtime.kept_calls import KeptCall
-from crdtmesh.runtime.messages import MESSAGE, UNHEARD_TIMEOUT_MS, CallExtra, CallFailure, ChannelMessage
+from crdtmesh.runtime.events import OneWayCallFailed
+from crdtmesh.runtime.messages import MESSAGE, ONE_WAY_TIMEOUT_MS, CallExtra, CallFailure, ChannelMessage
 from crdtmesh.runtime.messaging.channels import DEFAULT_ACTION, Channels
 from crdtmesh.runtime.messaging.subscribers import Subscribers, Topic
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Caller, CallTuple, Turn
-from crdtmesh.runtime.routing.peers import Routes
+from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.routing.router import Router
-from crdtmesh.runtime.turns.left_calls import LeftCalls
+from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import refusal
 from crdtmesh.runtime.workflow import Broadcast, Route, RouteKind
@@ -55,11 +55,11 @@ class WorkflowRunner:
         *,
         replies: Replies,
         router: Router,
-        routes: Routes,
+        routes: PeerCalls,
         channels: Channels,
         subscribers: Subscribers,
         instances: Instances,
-        left: LeftCalls,
+        left: OutboxCalls,
     ) -> None:
         self._left = left
         self._kernel = kernel
@@ -112,7 +112,7 @@ class WorkflowRunner:
         """Has `read` told the bytes of the reply to a call that was just made, before its `done` is called."""
         self._reads[number] = read
 
-    def change(self, update: Update, left: tuple[KeptCall, ...], *, now_ns: int, done: Done) -> None:
+    def change(self, update: Update, left: tuple[DurableCall, ...], *, now_ns: int, done: Done) -> None:
         """An update by the node itself, which may leave calls in a value that all voters agree on."""
         self._last = number = self._last + 1
         self._done[number] = done
@@ -184,7 +184,7 @@ class WorkflowRunner:
                 effect.payload,
                 called,
                 now_ns=now_ns,
-                timeout_ms=UNHEARD_TIMEOUT_MS,
+                timeout_ms=ONE_WAY_TIMEOUT_MS,
             )
         broadcast = workflow.broadcast
         if broadcast is not None and not self._broadcast(turn, broadcast, now_ns):
@@ -221,7 +221,7 @@ class WorkflowRunner:
         for actor, own in list(self._channels.subscribers(source.system, broadcast.channel)):
             action = broadcast.action or own or DEFAULT_ACTION
             type_url, payload = broadcast.type_url, broadcast.payload
-            self.call(actor, action, type_url, payload, extra, now_ns=now_ns, timeout_ms=UNHEARD_TIMEOUT_MS)
+            self.call(actor, action, type_url, payload, extra, now_ns=now_ns, timeout_ms=ONE_WAY_TIMEOUT_MS)
         message = ChannelMessage(broadcast.type_url, broadcast.payload, publisher)
         self.tell_listeners(Topic(source.system, broadcast.channel), message, now_ns=now_ns)
 
@@ -281,7 +281,7 @@ class WorkflowRunner:
                     message = f"actor {routed.call[1]}{_ROUTE_FAILED}{message}"
                 self._replies.fail(routed, failure.code, Outcome.UNKNOWN, message)
             elif alone := self._alone.get(failure.id):
-                self._kernel.emit(UnheardFailure(*alone, failure))
+                self._kernel.emit(OneWayCallFailed(*alone, failure))
             self._tell(failure.id, failure)
 
     def _tell(self, number: int, answer: CallFailure | str, payload: bytes = b"") -> None:

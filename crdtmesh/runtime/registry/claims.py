@@ -6,13 +6,13 @@ A majority promises the ballot. Another activation that is promised a higher one
 from typing import Final
 
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
-from crdtmesh.runtime.state_history import NO_STAMP, WRITES_MAX
+from crdtmesh.runtime.state_lineage import NO_STAMP, WRITES_MAX
 
-FRESH_NS: Final = 2_000_000_000
+REVALIDATE_NS: Final = 2_000_000_000
 """How long an activation goes on without word of a majority: well below the five seconds after which the others give a
 silent node up at the earliest, and far above the time between two calls of a busy actor, which pays nothing for it."""
 
-SEEN_NS: Final = 200_000_000
+READ_STALENESS_NS: Final = 200_000_000
 """How long it shows its state without asking again. A busy reader asks five times a second, which it does not notice.
 An activation that was overtaken is told so within that time where its node has a link: longer than that a caller could
 be shown less than another one was told before."""
@@ -99,5 +99,5 @@ class Claim:
 
     def confirm(self, asked_ns: int, at_ns: int = 0) -> None:
         """A majority had the state, and no newer one, after it was asked; the answer may count from when it came."""
-        self.fresh_until_ns = max(self.fresh_until_ns, (at_ns or asked_ns) + FRESH_NS)
-        self.seen_until_ns = max(self.seen_until_ns, asked_ns + SEEN_NS)
+        self.fresh_until_ns = max(self.fresh_until_ns, (at_ns or asked_ns) + REVALIDATE_NS)
+        self.seen_until_ns = max(self.seen_until_ns, asked_ns + READ_STALENESS_NS)

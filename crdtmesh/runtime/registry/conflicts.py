@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import STATE_TYPE_PREFIX, ActorDefinition, Kind, StateKind
 from crdtmesh.runtime.errors import DefinitionConflict
-from crdtmesh.runtime.events import Conflicted
+from crdtmesh.runtime.events import DefinitionsConflict
 from crdtmesh.runtime.messages import ActorOffer, HostId, Offers
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
@@ -32,7 +32,7 @@ class Conflicts:
     def tell(self, actor: ActorAddress, message: str) -> None:
         """Tells the driver of a conflict, and which of the hosts here it concerns."""
         hosts = tuple(host for host, _ in self._hosts.declared(actor))
-        self._kernel.emit(Conflicted(actor, hosts, message))
+        self._kernel.emit(DefinitionsConflict(actor, hosts, message))
 
     def check(self, host: HostId | None, definitions: Iterable[ActorDefinition]) -> None:
         """Lets definitions pass that contradict no present host, here or on another node.

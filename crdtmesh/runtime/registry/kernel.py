@@ -15,7 +15,7 @@ from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.events import Event
 from crdtmesh.runtime.options import RuntimeOptions
-from crdtmesh.runtime.registry.phases import Duty
+from crdtmesh.runtime.registry.phases import TimedTask
 from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.registry.records import Turn
 from gossip.timers import Timers
@@ -69,7 +69,7 @@ class Kernel:
         self.replica: Final = replica
         self.now_ns, self.wall_ms = now_ns, 0
         self.live: Final[dict[int, Turn]] = {}
-        self.timers: Final[Timers[Duty]] = Timers()
+        self.timers: Final[Timers[TimedTask]] = Timers()
         self.events: list[Event] = []
         self.takers: Final[dict[Need, tuple[Callable[[Any, int], None], ...]]] = {}
         self.awaited_rights: frozenset[EntryKey] = frozenset()

@@ -21,7 +21,7 @@ one waits in it until a majority was asked for the state.
 COLD activations are dropped; the calls in their mailbox are placed again.
 
 An opaque state ages: a node that stood still, or is cut off, does not know that another one has taken its actors over.
-So an activation that has had no word of a majority for `records.FRESH_NS` asks one again before it goes on.
+So an activation that has had no word of a majority for `claims.REVALIDATE_NS` asks one again before it goes on.
 """
 
 import enum
@@ -65,7 +65,7 @@ class Phase(enum.Enum):
     DRAINING = enum.auto()
 
 
-class Happening(enum.Enum):
+class LifecycleEvent(enum.Enum):
     """An event that moves an activation on."""
 
     BOUND = enum.auto()
@@ -85,7 +85,7 @@ class Happening(enum.Enum):
     """There is a call, and no word of a majority for too long."""
 
 
-class Duty(enum.IntEnum):
+class TimedTask(enum.IntEnum):
     """A task that a runtime does when its time has come; the parts that learn of a time arm it."""
 
     RETRY = enum.auto()
@@ -107,18 +107,18 @@ class Duty(enum.IntEnum):
 
 TRANSITIONS: Final = MappingProxyType(
     {
-        (Phase.COLD, Happening.BOUND): Phase.LOADING,
-        (Phase.LOADING, Happening.LOADED): Phase.ACTIVE,
-        (Phase.LOADING, Happening.LOAD_FAILED): Phase.COLD,
-        (Phase.LOADING, Happening.REDEFINED): Phase.DRAINING,
-        (Phase.LOADING, Happening.HOST_LOST): Phase.COLD,
-        (Phase.ACTIVE, Happening.AGED): Phase.LOADING,
-        (Phase.ACTIVE, Happening.REDEFINED): Phase.DRAINING,
-        (Phase.ACTIVE, Happening.IDLE): Phase.COLD,
-        (Phase.ACTIVE, Happening.HOST_LOST): Phase.COLD,
-        (Phase.DRAINING, Happening.REDEFINED): Phase.DRAINING,
-        (Phase.DRAINING, Happening.DRAINED): Phase.COLD,
-        (Phase.DRAINING, Happening.HOST_LOST): Phase.COLD,
+        (Phase.COLD, LifecycleEvent.BOUND): Phase.LOADING,
+        (Phase.LOADING, LifecycleEvent.LOADED): Phase.ACTIVE,
+        (Phase.LOADING, LifecycleEvent.LOAD_FAILED): Phase.COLD,
+        (Phase.LOADING, LifecycleEvent.REDEFINED): Phase.DRAINING,
+        (Phase.LOADING, LifecycleEvent.HOST_LOST): Phase.COLD,
+        (Phase.ACTIVE, LifecycleEvent.AGED): Phase.LOADING,
+        (Phase.ACTIVE, LifecycleEvent.REDEFINED): Phase.DRAINING,
+        (Phase.ACTIVE, LifecycleEvent.IDLE): Phase.COLD,
+        (Phase.ACTIVE, LifecycleEvent.HOST_LOST): Phase.COLD,
+        (Phase.DRAINING, LifecycleEvent.REDEFINED): Phase.DRAINING,
+        (Phase.DRAINING, LifecycleEvent.DRAINED): Phase.COLD,
+        (Phase.DRAINING, LifecycleEvent.HOST_LOST): Phase.COLD,
     }
 )
 """The whole life cycle; a transition that is not in it can't happen."""

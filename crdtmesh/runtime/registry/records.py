@@ -21,14 +21,14 @@ from crdtmesh.replication.state.operation_ids import NO_ANSWER
 from crdtmesh.replication.update import Part, Update
 from crdtmesh.runtime.address import ActorAddress, declared_as, state_key
 from crdtmesh.runtime.definition import ActorDefinition, StateKind
-from crdtmesh.runtime.history.moving import Moving, Shown
-from crdtmesh.runtime.history.places import MovingPlaces, ShownPlaces
-from crdtmesh.runtime.kept_calls import KeptCall
+from crdtmesh.runtime.durable_calls import DurableCall
+from crdtmesh.runtime.history.archiving import ArchiveProgress, UnconfirmedEvents
+from crdtmesh.runtime.history.offsets import OffsetProgress, UnconfirmedOffsets
 from crdtmesh.runtime.messages import CallerId, CallExtra, CallFailure, HostId, Operations, ReplyColumns, TurnColumns
 from crdtmesh.runtime.opaque_state import OpaqueState
 from crdtmesh.runtime.registry.claims import Claim
-from crdtmesh.runtime.registry.phases import TRANSITIONS, Happening, Phase, TurnKind, TurnPhase
-from crdtmesh.runtime.state_history import NO_STAMP, History
+from crdtmesh.runtime.registry.phases import TRANSITIONS, LifecycleEvent, Phase, TurnKind, TurnPhase
+from crdtmesh.runtime.state_lineage import NO_STAMP, Lineage
 from crdtmesh.runtime.workflow import Workflow
 
 CallTuple = tuple[int, ActorAddress, str, str, bytes, int, CallExtra | None]
@@ -116,11 +116,11 @@ class Turn:
     stamp = NO_STAMP
     looked_ns = 0
     ballots: Mapping["EntryKey", "Ballot"] = MappingProxyType({})
-    left: "tuple[KeptCall, ...]" = ()
-    carried: "tuple[KeptCall, ...]" = ()
+    left: "tuple[DurableCall, ...]" = ()
+    carried: "tuple[DurableCall, ...]" = ()
     answer = NO_ANSWER
     long: "Update | None" = None
-    shown: "tuple[Shown | ShownPlaces, ...]" = ()
+    shown: "tuple[UnconfirmedEvents | UnconfirmedOffsets, ...]" = ()
 
     def __init__(self, number: int, caller: Caller | None, call: CallTuple, deadline_ns: int) -> None:
         self.number = number
@@ -135,7 +135,7 @@ class Turn:
         return () if self.update is None else self.update.others
 
     @property
-    def has_only_looked(self) -> bool:
+    def is_read_only_call(self) -> bool:
         """Whether it left all as it was, and did so under no operation id before."""
         return self.looked_ns > 0 and not self.operation_id
 
@@ -235,10 +235,10 @@ class Activation:
         is_opaque = definition.state is StateKind.OPAQUE and not definition.is_available
         self.asks_majority = is_opaque and level is not None and not level.is_local
         self.claim = Claim(asks_majority=self.asks_majority)
-        self.inside: tuple[KeptCall, ...] = ()
-        self.moving: Moving | None = None
-        self.places: MovingPlaces | None = None
-        self.latest: tuple[int, OpaqueState, History] | None = None
+        self.inside: tuple[DurableCall, ...] = ()
+        self.moving: ArchiveProgress | None = None
+        self.places: OffsetProgress | None = None
+        self.latest: tuple[int, OpaqueState, Lineage] | None = None
         self.late_answers: tuple[tuple[int, str, bytes, Operations], ...] = ()
         self.resolves = definition.resolves
         self.runs_apart = definition.runs_apart
@@ -247,7 +247,7 @@ class Activation:
         self.memory: OpaqueState = definition.initial
         self.used_ns = now_ns
 
-    def happen(self, happening: Happening) -> None:
+    def happen(self, happening: LifecycleEvent) -> None:
         """Moves on by the table; anything else is a mistake of ours."""
         self.phase = TRANSITIONS[self.phase, happening]
 
@@ -292,7 +292,7 @@ class Activation:
             self.unconfirmed = None
 
     @property
-    def shown(self) -> "tuple[Shown | ShownPlaces, ...]":
+    def shown(self) -> "tuple[UnconfirmedEvents | UnconfirmedOffsets, ...]":
         """How far its own events, and those that it follows, are as of its latest write."""
         if self.places is None:
             return () if self.moving is None else (self.moving.latest,)

@@ -17,12 +17,12 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress, address_of
 from crdtmesh.runtime.definition import ActorDefinition, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.events import GivenUp
+from crdtmesh.runtime.events import TurnAbandoned
 from crdtmesh.runtime.messages import HostId
 from crdtmesh.runtime.opaque_state import NO_STATE
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel, Need
-from crdtmesh.runtime.registry.phases import Duty, Happening, Phase, TurnPhase
+from crdtmesh.runtime.registry.phases import LifecycleEvent, Phase, TimedTask, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Host, Turn
 from crdtmesh.runtime.turns.dispatch import Turns
 from crdtmesh.runtime.turns.replies import Replies
@@ -31,7 +31,7 @@ from crdtmesh.runtime.turns.state_access import LOAD_TIMEOUT_NS
 MS_NS: Final = 1_000_000
 
 # Actors put out at one relief: a tenth of those in memory, so that a few seconds of pressure cost no more than needed.
-RELIEF_PARTS: Final = 10
+EVICTION_DIVISOR: Final = 10
 
 # Activations checked against their owner in one loop turn. Checking one costs a hash for each node that offers it,
 # about 1 µs each: 10 ms for a cluster of ten.
@@ -82,7 +82,7 @@ class Lifecycle:
         kept = None if activation.key is None else self.by_key.get(activation.key)
         waiting = [] if kept is None else list(kept.mailbox)
         if kept is not None:
-            kept.happen(Happening.HOST_LOST)
+            kept.happen(LifecycleEvent.HOST_LOST)
             self._put_out(kept)
         self._begin(activation, now_ns)
         self.activations[definition.address] = activation
@@ -110,14 +110,14 @@ class Lifecycle:
         return activation
 
     def _begin(self, activation: Activation, now_ns: int) -> None:
-        activation.happen(Happening.BOUND)
+        activation.happen(LifecycleEvent.BOUND)
         if not self._turns.own_work.load(activation, now_ns=now_ns):
-            activation.happen(Happening.LOADED)
+            activation.happen(LifecycleEvent.LOADED)
         if activation.key is not None:
             self.by_key[activation.key] = activation
         self._activation_count += 1
         heappush(self._idle, (activation.idle_deadline_ns, self._activation_count, activation))
-        self._kernel.timers.arm_by(Duty.PASSIVATE, activation.idle_deadline_ns)
+        self._kernel.timers.arm_by(TimedTask.PASSIVATE, activation.idle_deadline_ns)
 
     def activate_eagerly(self, definition: ActorDefinition, *, now_ns: int) -> None:
         """Activates an actor that wants it at its registration, where it is this node's to run."""
@@ -165,11 +165,11 @@ class Lifecycle:
         if activation.phase is not Phase.LOADING:
             return
         if problem is None:
-            activation.happen(Happening.LOADED)
+            activation.happen(LifecycleEvent.LOADED)
             self._turns.pump(activation, now_ns=now_ns)
             self.settle_drained(now_ns=now_ns)
             return
-        activation.happen(Happening.LOAD_FAILED)
+        activation.happen(LifecycleEvent.LOAD_FAILED)
         for turn in list(activation.mailbox):
             self._replies.fail(turn, problem[0], Outcome.NOT_APPLIED, problem[1])
         self._put_out(activation)
@@ -198,7 +198,7 @@ class Lifecycle:
 
     def _move(self, activation: Activation, now_ns: int) -> None:
         """Ends an activation behind its turns in flight; the calls that wait for it are placed again."""
-        activation.happen(Happening.REDEFINED)
+        activation.happen(LifecycleEvent.REDEFINED)
         if not activation.in_flight:
             self._turns.drained.append(activation)
             self.settle_drained(now_ns=now_ns)
@@ -211,7 +211,7 @@ class Lifecycle:
             if activation.definition.state is not StateKind.MERGED
         )
         if self._suspects:
-            self._kernel.timers.arm(Duty.MOVE, 0)
+            self._kernel.timers.arm(TimedTask.MOVE, 0)
 
     def ask_again(self) -> None:
         """Has activations whose state must be a majority's ask for it before they go on."""
@@ -236,7 +236,7 @@ class Lifecycle:
             activation = drained.pop()
             if activation.phase is Phase.DRAINING and not activation.in_flight:
                 waiting = list(activation.mailbox)
-                activation.happen(Happening.DRAINED)
+                activation.happen(LifecycleEvent.DRAINED)
                 self._put_out(activation)
                 self._place_again(waiting, now_ns)
 
@@ -262,7 +262,7 @@ class Lifecycle:
                 message = f"the host of actor {activation.definition.address} {why}"
                 self._replies.fail(turn, ErrorCode.HOST_LOST, Outcome.UNKNOWN, message)
         waiting.extend(activation.mailbox)
-        activation.happen(Happening.HOST_LOST)
+        activation.happen(LifecycleEvent.HOST_LOST)
         self._put_out(activation)
         return waiting
 
@@ -287,7 +287,7 @@ class Lifecycle:
                 f"actor {activation.definition.address}: action {first.call[2][:256]!r} did not end long after its "
                 "deadline and was given up; let handlers end when they are cancelled, and block in threads only"
             )
-            self._kernel.emit(GivenUp(activation.definition.address, (host.id,), message))
+            self._kernel.emit(TurnAbandoned(activation.definition.address, (host.id,), message))
             self._turns.unblock(host, now_ns=now_ns)
             self._place_again(waiting, now_ns)
 
@@ -332,7 +332,7 @@ class Lifecycle:
     def _put_out_if_idle(self, activation: Activation) -> bool:
         if activation.phase is not Phase.ACTIVE or not activation.is_idle:
             return False
-        activation.happen(Happening.IDLE)
+        activation.happen(LifecycleEvent.IDLE)
         self._put_out(activation)
         return True
 
@@ -366,7 +366,7 @@ class Lifecycle:
 
     def relieve(self, *, now_ns: int) -> int:
         """Puts a part of the actors out of memory, the longest idle ones first; how many it found."""
-        return self.make_room(-(-len(self.activations) // RELIEF_PARTS), now_ns=now_ns)
+        return self.make_room(-(-len(self.activations) // EVICTION_DIVISOR), now_ns=now_ns)
 
     def passivate(self, *, now_ns: int) -> None:
         """Puts activations out of memory that were idle for their timeout. Complexity: O(log n) for each due."""

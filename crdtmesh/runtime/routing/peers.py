@@ -9,7 +9,7 @@ from typing import Final
 
 from crdtmesh.call_metadata import CALLER_METADATA
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.messages import LOCAL_CALLER, UNHEARD_TIMEOUT_MS, CallExtra, CallFailure, ReplyColumns, ToPeer
+from crdtmesh.runtime.messages import LOCAL_CALLER, ONE_WAY_TIMEOUT_MS, CallExtra, CallFailure, ReplyColumns, ToPeer
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnPhase
 from crdtmesh.runtime.registry.records import Caller, CallTuple, Peer, Turn
@@ -38,7 +38,7 @@ ITEM_BYTES: Final = 32
 MOVED: Final = frozenset({ErrorCode.NO_HOST, ErrorCode.UNKNOWN_ACTOR, ErrorCode.DRAINING})
 
 
-class Routes:
+class PeerCalls:
     """The peers, and calls on their way to them.
 
     Attributes:
@@ -186,7 +186,7 @@ class Routes:
 def _outgoing(turn: Turn, now_ns: int) -> CallTuple:
     """The call as the peer is told it: by our number, with the time that is left."""
     _, address, action, type_url, payload, _, extra = turn.call
-    timeout_ms = UNHEARD_TIMEOUT_MS if turn.is_unheard else max(1, (turn.deadline_ns - now_ns) // MS_NS)
+    timeout_ms = ONE_WAY_TIMEOUT_MS if turn.is_unheard else max(1, (turn.deadline_ns - now_ns) // MS_NS)
     return turn.number, address, action, type_url, payload, timeout_ms, extra
 
 

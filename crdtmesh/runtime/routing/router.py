@@ -25,9 +25,9 @@ from crdtmesh.replication.state.operation_ids import check_operation_id
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress, address_of, state_key
 from crdtmesh.runtime.definition import READ_ACTIONS, STATE_TYPE_PREFIX, ActorDefinition, StateKind, check_name
+from crdtmesh.runtime.durable_calls import DurableCall
 from crdtmesh.runtime.errors import ErrorCode, Outcome, RegistrationRefused
-from crdtmesh.runtime.kept_calls import KeptCall
-from crdtmesh.runtime.messages import COMMANDS, CONFIRM, RESTORE, UNHEARD_TIMEOUT_MS, CallExtra
+from crdtmesh.runtime.messages import COMMANDS, CONFIRM, ONE_WAY_TIMEOUT_MS, RESTORE, CallExtra
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
@@ -35,9 +35,9 @@ from crdtmesh.runtime.registry.placement import LOCAL, NOWHERE, Place, Site
 from crdtmesh.runtime.registry.records import Activation, Caller, CallTuple, Turn
 from crdtmesh.runtime.registry.remote_offers import hint, nearest_name
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
-from crdtmesh.runtime.routing.peers import Routes
+from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.routing.unplaced import Unplaced
-from crdtmesh.runtime.state_history import NO_STAMP
+from crdtmesh.runtime.state_lineage import NO_STAMP
 from crdtmesh.runtime.turns.dispatch import Turns
 from crdtmesh.runtime.turns.replies import Replies
 
@@ -67,7 +67,7 @@ class Router:
         *,
         replies: Replies,
         turns: Turns,
-        routes: Routes,
+        routes: PeerCalls,
         lifecycle: Lifecycle,
         instances: Instances,
     ) -> None:
@@ -122,7 +122,7 @@ class Router:
             timeout_ms = options.timeout_max_ms
         number = next(self._numbers)
         turn = Turn(number, caller, call, now_ns + timeout_ms * MS_NS)
-        if call[5] == UNHEARD_TIMEOUT_MS:
+        if call[5] == ONE_WAY_TIMEOUT_MS:
             turn.is_unheard = True
         if terms is not None:
             turn.write_level = level_in(terms.metadata, WRITE_LEVEL_METADATA)
@@ -164,7 +164,7 @@ class Router:
         return bool(waiting) and any(str(turn.number) in waiting for turn in activation.in_flight)
 
     def take_update(
-        self, caller: Caller, number: int, update: Update, *, left: tuple[KeptCall, ...] = (), now_ns: int
+        self, caller: Caller, number: int, update: Update, *, left: tuple[DurableCall, ...] = (), now_ns: int
     ) -> None:
         """Takes an update of a caller, and the calls that it leaves in a value that all voters agree on."""
         address = address_of(update.key.system, update.key.key)

@@ -13,7 +13,7 @@ from heapq import heappop, heappush
 from typing import Final
 
 from crdtmesh.runtime.registry.kernel import Kernel
-from crdtmesh.runtime.registry.phases import Duty, TurnPhase
+from crdtmesh.runtime.registry.phases import TimedTask, TurnPhase
 from crdtmesh.runtime.registry.records import Turn
 
 RETRY_NS: Final = 100_000_000
@@ -50,7 +50,7 @@ class Unplaced:
         waited_ns = now_ns - (turn.place_until_ns - PLACE_WAIT_NS)
         again_ns = now_ns + max(RETRY_NS, waited_ns // RETRY_PART)
         heappush(self._waiting, (again_ns, turn.number))
-        self._timers.arm_by(Duty.RETRY, again_ns)
+        self._timers.arm_by(TimedTask.RETRY, again_ns)
         return True
 
     def due(self, now_ns: int) -> list[Turn]:
@@ -65,7 +65,7 @@ class Unplaced:
     def hurry(self, now_ns: int) -> None:
         """Makes the next try of all waiting calls due: the place or the rights that they wait for may have come."""
         self._waiting = sorted((now_ns, number) for _, number in self._waiting)
-        self._timers.arm_by(Duty.RETRY, now_ns)
+        self._timers.arm_by(TimedTask.RETRY, now_ns)
 
     def next_ns(self) -> int | None:
         """When there is something to do."""

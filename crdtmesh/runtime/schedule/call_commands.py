@@ -11,23 +11,23 @@ from crdtmesh.crdts import values
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.durable_calls import CallKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.kept_calls import CallKind
 from crdtmesh.runtime.messages import CALLS, STATE_CHANGED, STATE_UNCHANGED, CallerId, CallFailure
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnPhase
 from crdtmesh.runtime.registry.records import Turn
-from crdtmesh.runtime.routing.peers import Routes
+from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.routing.router import Router
-from crdtmesh.runtime.schedule.call_list import CallList, Told, id_of, read_told
+from crdtmesh.runtime.schedule.call_list import CallList, LocalCallReport, id_of, read_told
 from crdtmesh.runtime.schedule.cron_schedules import CronSchedule
 from crdtmesh.runtime.schedule.scheduler import Scheduler
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import refusal
 
 # A node that does not answer by then is left out of the list.
-ASKED_MS: Final = 2_000
+PEER_TIMEOUT_MS: Final = 2_000
 
 _ALL: Final = ActorAddress("", CALLS)
 
@@ -41,7 +41,7 @@ class CallCommands:
         *,
         scheduler: Scheduler,
         workflows: WorkflowRunner,
-        routes: Routes,
+        routes: PeerCalls,
         router: Router,
         replies: Replies,
     ) -> None:
@@ -72,8 +72,8 @@ class CallCommands:
 
         for node in sorted(self._routes.reachable):
             awaited += 1
-            self._workflows.learn(node, CALLS, told, timeout_ms=ASKED_MS, now_ns=self._kernel.now_ns)
-        told(Told([], {}).encode())
+            self._workflows.learn(node, CALLS, told, timeout_ms=PEER_TIMEOUT_MS, now_ns=self._kernel.now_ns)
+        told(LocalCallReport([], {}).encode())
 
     def asked(self, turn: Turn, _: ActorAddress, now_ns: int) -> None:
         """Another node makes a list, or has the follower tried again that it names."""
@@ -106,7 +106,7 @@ class CallCommands:
         for node in sorted(self._routes.reachable):
             answer = partial(told, node)
             self._workflows.learn(
-                node, CALLS, answer, payload=name.encode(), timeout_ms=ASKED_MS, now_ns=self._kernel.now_ns
+                node, CALLS, answer, payload=name.encode(), timeout_ms=PEER_TIMEOUT_MS, now_ns=self._kernel.now_ns
             )
         told("", self._list.told().encode() if self._scheduler.followers.retry(name) else b"")
 

@@ -15,14 +15,14 @@ from crdtmesh.crdts import values
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import address_of
-from crdtmesh.runtime.history.followers import Followers
-from crdtmesh.runtime.history.followers import id_of as stuck_id
+from crdtmesh.runtime.durable_calls import CallKind
+from crdtmesh.runtime.history.projections import Projections
+from crdtmesh.runtime.history.projections import id_of as stuck_id
 from crdtmesh.runtime.jobs.records import job_in
-from crdtmesh.runtime.kept_calls import CallKind
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.schedule.cron_schedules import CronSchedule, CronSchedules
-from crdtmesh.runtime.schedule.given_up import GivenUpCall, GivenUpCalls
-from crdtmesh.runtime.schedule.scheduled_calls import Schedule, Schedules
+from crdtmesh.runtime.schedule.dead_letters import DeadLetter, DeadLetters
+from crdtmesh.runtime.schedule.scheduled_calls import ScheduledCall, ScheduledCalls
 from crdtmesh.runtime.schedule.timers import Timers
 
 WAITING: Final = "waiting"
@@ -30,7 +30,7 @@ RUNNING: Final = "running"
 GIVEN_UP: Final = "given up"
 
 # Rows, and tries, that one node tells another: some hundred kilobytes.
-TOLD_MAX: Final = 1_000
+REPORTED_ROWS_MAX: Final = 1_000
 
 # A longer argument is told by its length alone.
 ARGUMENT_BYTES_MAX: Final = 1_024
@@ -63,7 +63,7 @@ class ListedCall(NamedTuple):
     argument_bytes: int = 0
 
 
-class Told(NamedTuple):
+class LocalCallReport(NamedTuple):
     """The timers and tries that one node alone knows.
 
     Attributes:
@@ -80,17 +80,17 @@ class Told(NamedTuple):
         return values.encode([self.rows, self.tries])
 
 
-def read_told(payload: bytes) -> Told:
+def read_told(payload: bytes) -> LocalCallReport:
     """The timers and tries that another node has told; empty where this version can't read the payload."""
     try:
         found: Any = values.decode(payload)
         rows, tries = found
-        return Told(
-            [ListedCall(*row) for row in rows[:TOLD_MAX]],
+        return LocalCallReport(
+            [ListedCall(*row) for row in rows[:REPORTED_ROWS_MAX]],
             {str(name): (bool(is_made), str(reason), int(at_ms)) for name, (is_made, reason, at_ms) in tries.items()},
         )
     except (CrdtError, TypeError, ValueError, AttributeError):
-        return Told([], {})
+        return LocalCallReport([], {})
 
 
 def id_of(key: EntryKey) -> str:
@@ -117,13 +117,13 @@ class CallList:
         self,
         kernel: Kernel,
         *,
-        schedules: Schedules,
+        schedules: ScheduledCalls,
         crons: CronSchedules,
         timers: Timers,
-        given_up: GivenUpCalls,
+        given_up: DeadLetters,
         making: Collection[EntryKey],
         failures: Mapping[EntryKey, str],
-        followers: Followers,
+        followers: Projections,
     ) -> None:
         self._kernel = kernel
         self._schedules = schedules
@@ -135,18 +135,20 @@ class CallList:
         self._followers = followers
         self.runs_apart: Callable[[EntryKey], bool] = lambda _: False
 
-    def told(self) -> Told:
+    def told(self) -> LocalCallReport:
         """The timers and tries that this node alone knows."""
         tries: dict[str, tuple[bool, str, int]] = {}
         again = self._schedules.tried_again()
         for key in (*self._failures, *self._making):
-            if len(tries) >= TOLD_MAX:
+            if len(tries) >= REPORTED_ROWS_MAX:
                 break
             at_ms = 0 if key not in again else self._wall_ms(again[key])
             tries[id_of(key)] = key in self._making, self._failures.get(key, ""), at_ms
-        return Told(list(islice(chain(self._stuck_rows(again), self._timer_rows()), TOLD_MAX)), tries)
+        return LocalCallReport(
+            list(islice(chain(self._stuck_rows(again), self._timer_rows()), REPORTED_ROWS_MAX)), tries
+        )
 
-    def rows(self, count: int, told: Told) -> tuple[list[ListedCall], int]:
+    def rows(self, count: int, told: LocalCallReport) -> tuple[list[ListedCall], int]:
         """So many rows at most, as far as they have room, and how many there are.
 
         They begin with the latest that were given up, then come the calls that are due next.
@@ -160,7 +162,7 @@ class CallList:
         waiting.sort(key=lambda row: row.at_ms)
         return list(_fitting([*gone, *waiting][:count])), len(gone) + len(again) + len(keys)
 
-    def _waiting_row(self, call: Schedule, told: Told) -> ListedCall:
+    def _waiting_row(self, call: ScheduledCall, told: LocalCallReport) -> ListedCall:
         is_made, reason, again_ms = told.tries.get(id_of(call.key), (False, "", 0))
         is_made = is_made or (call.about.kind is CallKind.JOB and self.runs_apart(call.key))
         at_ms = call.asked_ms if is_made else max(call.asked_ms, again_ms)
@@ -226,11 +228,11 @@ def _id(*names: str) -> str:
     return blake2b("\0".join(names).encode(), digest_size=_ID_BYTES).hexdigest()
 
 
-def _given_up_row(found: GivenUpCall) -> ListedCall:
+def _given_up_row(found: DeadLetter) -> ListedCall:
     return _row(found.call, found.key, GIVEN_UP, found.at_ms, found.reason)
 
 
-def _row(call: Schedule, key: EntryKey, phase: str, at_ms: int, reason: str) -> ListedCall:
+def _row(call: ScheduledCall, key: EntryKey, phase: str, at_ms: int, reason: str) -> ListedCall:
     by = call.about.by or ("" if call.caller is None else str(call.caller))
     return ListedCall(
         *(id_of(key), call.about.kind, phase, *call.actor, call.action, at_ms, "", reason),

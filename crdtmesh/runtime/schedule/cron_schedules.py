@@ -1,7 +1,7 @@
 """Cron schedules: calls that are made again and again, at the times of an expression, once in the mesh.
 
 A schedule is a value that all voters agree on, and so is how far it is (`ticks`). The owner of a book *takes* the ticks
-that are due: one write notes them, and leaves their calls (`runtime.kept_calls`). The consequences:
+that are due: one write notes them, and leaves their calls (`runtime.durable_calls`). The consequences:
 
 - The smaller side of a cut can't write, so it runs none, and says so.
 - An owner that stops after the write has left both the calls and the times of the next ticks, for the next owner.
@@ -24,22 +24,21 @@ from crdtmesh.crdts.operations import Operation
 from crdtmesh.cron_times import CronInvalid, CronTimes, parse_cron
 from crdtmesh.levels import OPERATION_METADATA
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.kept_calls import beside
+from crdtmesh.replication.state.durable_calls import beside
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime import opaque_state as opaque
 from crdtmesh.runtime.address import ActorAddress, state_key
-from crdtmesh.runtime.agreed_values import found_in
 from crdtmesh.runtime.definition import OPAQUE_TYPE, ActorDefinition
-from crdtmesh.runtime.events import UnheardFailure
-from crdtmesh.runtime.kept_calls import About, CallKind, KeptCall, place_of, plain
+from crdtmesh.runtime.durable_calls import CallDetails, CallKind, DurableCall, place_of, plain
+from crdtmesh.runtime.events import OneWayCallFailed
+from crdtmesh.runtime.linearizable_registers import found_in
 from crdtmesh.runtime.messages import NOOP_URL, STATE_UNCHANGED, CallFailure
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.registry.kernel import Kernel
-from crdtmesh.runtime.schedule.scheduled_calls import Schedules
-from crdtmesh.runtime.schedule.ticks import (
+from crdtmesh.runtime.schedule.cron_progress import (
     CRON_MARK,
-    NOT_TAKEN,
-    Taken,
+    NO_PROGRESS,
+    CronProgress,
     actor_of,
     book_of,
     is_book,
@@ -49,10 +48,11 @@ from crdtmesh.runtime.schedule.ticks import (
     tick_name,
     written_book,
 )
+from crdtmesh.runtime.schedule.scheduled_calls import ScheduledCalls
 
 # Books whose ticks are taken at once, and what one write takes. Each is two rounds to the voters, and its calls follow;
 # the node answers others in between.
-TAKING_MAX: Final = 4
+BUCKETS_IN_FLIGHT_MAX: Final = 4
 TICKS_MAX: Final = 32
 TICKS_BYTES_MAX: Final = 256 << 10
 
@@ -60,7 +60,7 @@ TICKS_BYTES_MAX: Final = 256 << 10
 CLAIM_TIMEOUT_MS: Final = 5_000
 
 # As long as a call waits for an action that its owner does not have yet: a rolling upgrade is over by then.
-GONE_NS: Final = 24 * 3_600_000_000_000
+ORPHAN_TIMEOUT_NS: Final = 24 * 3_600_000_000_000
 
 _NAME_BYTES: Final = 12
 
@@ -106,16 +106,16 @@ class CronSchedule(NamedTuple):
         """The tick after the latest one."""
         return self.times.after(self.last_ms)
 
-    def call(self, tick_ms: int) -> KeptCall:
+    def call(self, tick_ms: int) -> DurableCall:
         """The call that a tick leaves."""
         name = tick_name(self.key, tick_ms)
         metadata = {**self.metadata, OPERATION_METADATA: name, TICK_METADATA: self.times.text(tick_ms)}
-        about = About(CallKind.SCHEDULE, self.by)
+        about = CallDetails(CallKind.SCHEDULE, self.by)
         call = plain(self.actor, self.action, self.type_url, self.payload, metadata, self.actor, about)
-        return KeptCall(tick_ms, name, values.encode(call))
+        return DurableCall(tick_ms, name, values.encode(call))
 
 
-class _Known:
+class _CachedSchedule:
     """A schedule as this node last saw it.
 
     Attributes:
@@ -131,7 +131,7 @@ class _Known:
         self.due_ms = due_ms
 
 
-class _Book:
+class _Bucket:
     """A book as this node last saw it.
 
     Attributes:
@@ -144,9 +144,9 @@ class _Book:
     __slots__ = ("due", "ended", "schedules", "taken")
 
     def __init__(self) -> None:
-        self.taken: dict[bytes, Taken] = {}
+        self.taken: dict[bytes, CronProgress] = {}
         self.schedules: dict[bytes, EntryKey] = {}
-        self.ended: dict[bytes, Taken] = {}
+        self.ended: dict[bytes, CronProgress] = {}
         self.due: dict[EntryKey, None] = {}
 
 
@@ -191,7 +191,7 @@ class CronSchedules:
     def __init__(
         self,
         kernel: Kernel,
-        schedules: Schedules,
+        schedules: ScheduledCalls,
         workflows: WorkflowRunner,
         *,
         owns: Callable[[ActorAddress], bool],
@@ -202,8 +202,8 @@ class CronSchedules:
         self._workflows = workflows
         self._owns = owns
         self._is_offered = is_offered
-        self._known: dict[ActorAddress, dict[EntryKey, _Known]] = {}
-        self._books: dict[EntryKey, _Book] = {}
+        self._known: dict[ActorAddress, dict[EntryKey, _CachedSchedule]] = {}
+        self._books: dict[EntryKey, _Bucket] = {}
         # Books that have something to be taken or moved out, in order, and those that this node writes now.
         self._ready: dict[EntryKey, None] = {}
         self._taking: set[EntryKey] = set()
@@ -225,7 +225,7 @@ class CronSchedules:
         known = self._find(key)
         return None if known is None else known.schedule
 
-    def _find(self, key: EntryKey) -> _Known | None:
+    def _find(self, key: EntryKey) -> _CachedSchedule | None:
         return self._known.get(actor_of(key), {}).get(key)
 
     # --- what is told
@@ -238,7 +238,7 @@ class CronSchedules:
             if calls:
                 self._schedules.again(key, now_ns=self._kernel.now_ns)  # the writer may stop before moving calls out
             return
-        known, book, name = self._find(key), self._books.setdefault(book_of(key), _Book()), name_in_book(key)
+        known, book, name = self._find(key), self._books.setdefault(book_of(key), _Bucket()), name_in_book(key)
         if known is not None and known.value == value:
             return
         schedule = schedule_from(value) if isinstance(value, bytes) else None
@@ -246,17 +246,17 @@ class CronSchedules:
             self._forget(key)
             return
         book.schedules[name] = key
-        known = self._known.setdefault(schedule.actor, {})[key] = _Known(value, schedule, 0)
-        self._note_next(key, known, book.taken.get(name, NOT_TAKEN))
+        known = self._known.setdefault(schedule.actor, {})[key] = _CachedSchedule(value, schedule, 0)
+        self._note_next(key, known, book.taken.get(name, NO_PROGRESS))
 
-    def _standing(self, key: EntryKey) -> tuple[object, tuple[KeptCall, ...]]:
+    def _standing(self, key: EntryKey) -> tuple[object, tuple[DurableCall, ...]]:
         """The value of a schedule or a book, and the calls that were not moved out of it yet."""
         entry = self._kernel.replica.written(key)
         kept = None if entry is None else opaque.current(entry.store)
-        return found_in(kept).value, opaque.history_of(kept).calls
+        return found_in(kept).value, opaque.lineage_of(kept).calls
 
-    def _book_changed(self, key: EntryKey, taken: dict[bytes, Taken]) -> None:
-        book = self._books.setdefault(key, _Book())
+    def _book_changed(self, key: EntryKey, taken: dict[bytes, CronProgress]) -> None:
+        book = self._books.setdefault(key, _Bucket())
         before, book.taken = book.taken, taken
         for name, each in taken.items():
             schedule = book.schedules.get(name) if before.get(name) != each else None
@@ -264,7 +264,7 @@ class CronSchedules:
             if schedule is not None and known is not None:
                 self._note_next(schedule, known, each)
 
-    def _note_next(self, key: EntryKey, known: _Known, taken: Taken) -> None:
+    def _note_next(self, key: EntryKey, known: _CachedSchedule, taken: CronProgress) -> None:
         """Notes when a schedule is due next; one that never comes again has ended."""
         known.schedule = known.schedule._replace(last_ms=max(known.schedule.last_ms, taken.last_ms))
         due_ms = known.schedule.next_ms()
@@ -335,7 +335,7 @@ class CronSchedules:
         key: EntryKey,
         before: bytes | None,
         after: bytes | None,
-        left: Sequence[KeptCall] = (),
+        left: Sequence[DurableCall] = (),
         *,
         done: Callable[[CallFailure | str], None],
     ) -> None:
@@ -347,7 +347,7 @@ class CronSchedules:
     def _failed(self, key: EntryKey, schedule: CronSchedule | None, failure: CallFailure) -> None:
         """No majority took the write of a schedule: that is told once, and the write tried again."""
         if key not in self.problems and schedule is not None:
-            self._kernel.emit(UnheardFailure(schedule.actor, schedule.action, failure))
+            self._kernel.emit(OneWayCallFailed(schedule.actor, schedule.action, failure))
         self.problems[key] = failure.message
         self._schedules.again(key, now_ns=self._kernel.now_ns)
 
@@ -366,7 +366,7 @@ class CronSchedules:
 
     def take(self) -> None:
         """Takes ticks that are due, as many books at once as leave room for the node's other work."""
-        while self._ready and len(self._taking) < TAKING_MAX:
+        while self._ready and len(self._taking) < BUCKETS_IN_FLIGHT_MAX:
             key = next(iter(self._ready))
             del self._ready[key]
             if key in self._taking:
@@ -376,7 +376,7 @@ class CronSchedules:
             else:
                 self._put_off(self._books[key])
 
-    def _put_off(self, book: _Book) -> None:
+    def _put_off(self, book: _Bucket) -> None:
         """Leaves ticks to another node, or until a host offers their actor."""
         due, book.due = book.due, {}
         for key in due:
@@ -384,13 +384,13 @@ class CronSchedules:
             if (known := self._find(key)) is not None:
                 self._look_for_offers(key, known.schedule)
 
-    def _take(self, key: EntryKey, book: _Book) -> None:
+    def _take(self, key: EntryKey, book: _Bucket) -> None:
         """Has all voters agree that the latest ticks are taken, and on the calls that they leave."""
         value, inside = self._standing(key)
         before = value if isinstance(value, bytes) else None
         taken = read_book(value)
         ticks: dict[EntryKey, CronSchedule] = {}
-        left: list[KeptCall] = []
+        left: list[DurableCall] = []
         size_bytes = 0
         # Calls that another node has left inside are moved out first, by a write that changes nothing.
         while book.due and not inside and len(left) < TICKS_MAX and size_bytes < TICKS_BYTES_MAX:
@@ -399,7 +399,7 @@ class CronSchedules:
             if (schedule := self.find(schedule_key)) is None:
                 continue
             name = name_in_book(schedule_key)
-            last_ms, call_ms = taken.get(name, NOT_TAKEN)
+            last_ms, call_ms = taken.get(name, NO_PROGRESS)
             tick_ms = schedule.times.latest(max(last_ms, schedule.last_ms), self._kernel.wall_ms)
             if tick_ms is None:
                 continue
@@ -407,7 +407,7 @@ class CronSchedules:
                 left.append(schedule.call(tick_ms))
                 size_bytes += len(schedule.payload)
                 call_ms = tick_ms
-            taken[name] = Taken(tick_ms, call_ms)
+            taken[name] = CronProgress(tick_ms, call_ms)
             ticks[schedule_key] = schedule
         if not ticks and not inside:
             return
@@ -446,5 +446,5 @@ class CronSchedules:
         """Ends a declared schedule whose actor nobody has offered for a day."""
         if schedule.by or self._is_offered(schedule.actor):
             self._unoffered_ns.pop(key, None)
-        elif self._unoffered_ns.setdefault(key, self._kernel.now_ns) + GONE_NS <= self._kernel.now_ns:
+        elif self._unoffered_ns.setdefault(key, self._kernel.now_ns) + ORPHAN_TIMEOUT_NS <= self._kernel.now_ns:
             self.change(key, None)

@@ -1,7 +1,7 @@
 """Scheduled calls: replicated state, so that a call for later outlives its node and a restart of all nodes.
 
 A schedule is one entry, whose name begins with its time. The schedules of a turn lie beside the state that it left
-(`runtime.kept_calls`). Those of clients, and of actors without a state, lie in the system `_mesh`. Every node keeps
+(`runtime.durable_calls`). Those of clients, and of actors without a state, lie in the system `_mesh`. Every node keeps
 the times of all in a heap, which is filled from the state at the start and costs nothing until the first is due. Then
 the owner of the actor makes the call, by the same rendezvous hash that places actors, and clears the entry when the
 call has ended; so it is made once while the nodes' views agree, and at least once otherwise. Where nobody offers the
@@ -18,12 +18,12 @@ from crdtmesh.crdts.register_lww import LWW_REGISTER
 from crdtmesh.crdts.values import PlainValue, decode
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.replica import Replica
-from crdtmesh.replication.state.kept_calls import CALLS_MARK, is_block
+from crdtmesh.replication.state.durable_calls import CALLS_MARK, is_block
 from crdtmesh.replication.update import Part, Update
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM
-from crdtmesh.runtime.kept_calls import ANSWERS, ASKED_NOTE, NOTHING, About, CallKind, about_in, plain
-from crdtmesh.runtime.messaging.kept_messages import KeptMessages, Waiting
+from crdtmesh.runtime.durable_calls import ANSWERS, ASKED_NOTE, NOTHING, CallDetails, CallKind, about_in, plain
+from crdtmesh.runtime.messaging.durable_messages import DurableMessages, PendingMessage
 
 PREFIX: Final = "schedule\x1f"
 _TYPE: Final = "LWWRegister"
@@ -36,7 +36,7 @@ TIME_MS_MAX: Final = (1 << 63) - 1
 
 # How often one that is overdue is looked at again by nodes that are not to make it: its owner may have died with it. By
 # the monotonic clock: a wall clock that was an hour ahead, and is put right, must not put this off by an hour.
-AGAIN_NS: Final = 5_000_000_000
+RECHECK_NS: Final = 5_000_000_000
 
 # Of messages there may be hundreds of thousands, and the oldest show what is wrong.
 LISTED_MAX: Final = 1_000
@@ -45,13 +45,13 @@ LISTED_MAX: Final = 1_000
 SLICE: Final = 1_000
 
 # Of the calls that one event clears: a message is taken away by naming all of it.
-ENDING_BYTES_MAX: Final = 1 << 20
+CLEARED_BYTES_MAX: Final = 1 << 20
 
-# The fields that `kept_calls.plain` writes before the `About` of a call.
+# The fields that `kept_calls.plain` writes before the `CallDetails` of a call.
 _CALL_FIELDS: Final = 6
 
 
-class Schedule(NamedTuple):
+class ScheduledCall(NamedTuple):
     """A call to be made."""
 
     key: EntryKey
@@ -61,7 +61,7 @@ class Schedule(NamedTuple):
     payload: bytes
     metadata: dict[str, str]
     caller: ActorAddress | None
-    about: About = NOTHING
+    about: CallDetails = NOTHING
     removal: Part | None = None
 
     @property
@@ -86,7 +86,7 @@ class Schedule(NamedTuple):
         return plain(self.actor, self.action, self.type_url, self.payload, self.metadata, self.caller, self.about)
 
 
-class Schedules:
+class ScheduledCalls:
     """All schedules that this node knows.
 
     Args of the constructor:
@@ -98,7 +98,7 @@ class Schedules:
         found: those that were on disk at the start.
     """
 
-    def __init__(self, replica: Replica, run: str, messages: KeptMessages | None = None) -> None:
+    def __init__(self, replica: Replica, run: str, messages: DurableMessages | None = None) -> None:
         self._messages = messages
         self._replica = replica
         self._run = run
@@ -114,7 +114,7 @@ class Schedules:
 
         Args:
             at_ms: when it is due, in Unix milliseconds.
-            call: the value that `kept_calls.plain` makes of the call and its `About`.
+            call: the value that `kept_calls.plain` makes of the call and its `CallDetails`.
 
         Returns:
             Its entry, and the event that made it; acknowledge it behind that.
@@ -162,23 +162,23 @@ class Schedules:
         if (schedule := self.find(key)) is not None:
             self.end([schedule], wall_ms=wall_ms)
 
-    def end(self, made: Iterable[Schedule], *, wall_ms: int) -> None:
+    def end(self, made: Iterable[ScheduledCall], *, wall_ms: int) -> None:
         """These calls were made: those that lie in one shard are cleared by one event.
 
         Raises:
             ReplicationError: the rest of them will be made again.
         """
-        some: list[Schedule] = []
+        some: list[ScheduledCall] = []
         size_bytes = 0
         for each in made:
-            if some and size_bytes + len(each.payload) > ENDING_BYTES_MAX:
+            if some and size_bytes + len(each.payload) > CLEARED_BYTES_MAX:
                 self._end(some, wall_ms)
                 some, size_bytes = [], 0
             some.append(each)
             size_bytes += len(each.payload)
         self._end(some, wall_ms)
 
-    def _end(self, made: Iterable[Schedule], wall_ms: int) -> None:
+    def _end(self, made: Iterable[ScheduledCall], wall_ms: int) -> None:
         shards: dict[tuple[str, int], dict[EntryKey, list[Operation]]] = {}
         for key, operations in (schedule.ending for schedule in made):
             shard = shards.setdefault((key.system, self._replica.shard_of(key)), {})
@@ -187,7 +187,7 @@ class Schedules:
             (key, operations), *others = parts.items()
             self._replica.apply(Update(key, operations, beside=others), wall_ms=wall_ms)
 
-    def again(self, key: EntryKey, *, now_ns: int, after_ns: int = AGAIN_NS) -> None:
+    def again(self, key: EntryKey, *, now_ns: int, after_ns: int = RECHECK_NS) -> None:
         """The call is not for this node now, or could not be made: it is looked at again later."""
         heappush(self._again, (now_ns + after_ns, key))
 
@@ -221,7 +221,7 @@ class Schedules:
         messages = [] if self._messages is None else self._messages.keys(LISTED_MAX)
         return [*((_time_of(key), key) for key in kept), *messages]
 
-    def find(self, key: EntryKey) -> Schedule | None:
+    def find(self, key: EntryKey) -> ScheduledCall | None:
         """The schedule under a key; None when it was cleared."""
         if is_block(key):
             message = None if self._messages is None else self._messages.find(key)
@@ -246,14 +246,16 @@ def _time_of(key: EntryKey) -> int:
         return TIME_MS_MAX
 
 
-def call_of(waiting: Waiting) -> Schedule:
+def call_of(waiting: PendingMessage) -> ScheduledCall:
     """The call that a kept message is."""
     _, _, type_url, payload, publisher, answers = message = waiting.message
-    about = About(CallKind.MESSAGE, notes={ANSWERS: answers} if answers else {})
-    return Schedule(waiting.key, *waiting.group, type_url, payload, message.metadata, publisher, about, waiting.removal)
+    about = CallDetails(CallKind.MESSAGE, notes={ANSWERS: answers} if answers else {})
+    return ScheduledCall(
+        waiting.key, *waiting.group, type_url, payload, message.metadata, publisher, about, waiting.removal
+    )
 
 
-def schedule_in(key: EntryKey, value: Any) -> Schedule | None:
+def schedule_in(key: EntryKey, value: Any) -> ScheduledCall | None:
     """The schedule in an entry; None when it was cleared, or is none that we wrote."""
     if isinstance(value, bytes):  # that of a tick, which is copied more often than it is read
         value = decode(value)
@@ -272,7 +274,7 @@ def schedule_in(key: EntryKey, value: Any) -> Schedule | None:
         ):
             texts = {str(label): str(text) for label, text in metadata.items()}
             actor = ActorAddress(system, name, parent)
-            return Schedule(key, actor, action, type_url, payload, texts, _caller(caller), about)
+            return ScheduledCall(key, actor, action, type_url, payload, texts, _caller(caller), about)
     return None
 
 

@@ -14,32 +14,32 @@ from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.levels import OPERATION_METADATA
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.kept_calls import is_block, is_given_up, is_kept_call
+from crdtmesh.replication.state.durable_calls import is_block, is_given_up, is_kept_call
 from crdtmesh.replication.update import Part
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import ActorDefinition, StateKind
+from crdtmesh.runtime.durable_calls import ANSWERS, NOTHING, CallDetails, CallKind, plain
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.events import UnheardFailure
-from crdtmesh.runtime.history.ageing import Ageing, is_ageing
-from crdtmesh.runtime.history.followers import Followers
-from crdtmesh.runtime.history.followings import is_followed
-from crdtmesh.runtime.kept_calls import ANSWERS, NOTHING, About, CallKind, plain
-from crdtmesh.runtime.messages import NO_PAYLOAD, NOOP_URL, STATE_REPEATED, UNHEARD_TIMEOUT_MS, CallExtra, CallFailure
-from crdtmesh.runtime.messaging.kept_messages import LOOK_AGAIN_NS, KeptMessages
+from crdtmesh.runtime.events import OneWayCallFailed
+from crdtmesh.runtime.history.projection_sources import is_followed
+from crdtmesh.runtime.history.projections import Projections
+from crdtmesh.runtime.history.retention import RetentionSweep, is_ageing
+from crdtmesh.runtime.messages import NO_PAYLOAD, NOOP_URL, ONE_WAY_TIMEOUT_MS, STATE_REPEATED, CallExtra, CallFailure
+from crdtmesh.runtime.messaging.durable_messages import GAP_RECHECK_NS, DurableMessages
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.refusals import told
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel, Need
-from crdtmesh.runtime.registry.phases import Duty
+from crdtmesh.runtime.registry.phases import TimedTask
 from crdtmesh.runtime.registry.records import Activation, Turn
 from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.schedule.call_list import CallList
 from crdtmesh.runtime.schedule.cron_schedules import CronSchedules, is_cron
-from crdtmesh.runtime.schedule.given_up import GivenUpCalls
-from crdtmesh.runtime.schedule.scheduled_calls import AGAIN_NS, Schedule, Schedules, call_of
-from crdtmesh.runtime.schedule.timer_registry import Timed
+from crdtmesh.runtime.schedule.dead_letters import DeadLetters
+from crdtmesh.runtime.schedule.scheduled_calls import RECHECK_NS, ScheduledCall, ScheduledCalls, call_of
+from crdtmesh.runtime.schedule.timer_registry import TimerRegistry
 from crdtmesh.runtime.schedule.timers import Timers
-from crdtmesh.runtime.turns.left_calls import LeftCalls
+from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import refusal
 from gossip.timers import NEVER_NS
@@ -47,7 +47,7 @@ from gossip.timers import NEVER_NS
 MS_NS: Final = 1_000_000
 
 # Nothing was changed, and not for what the call is: another try may find what this one did not.
-_TRY_AGAIN: Final = frozenset(
+_RETRYABLE: Final = frozenset(
     {
         ErrorCode.NO_HOST,
         ErrorCode.UNKNOWN_ACTOR,
@@ -62,10 +62,12 @@ _TRY_AGAIN: Final = frozenset(
 
 # Whether a call has run is not known: its host or peer went away with it, or had others before it until its time was
 # over. At least once means to make it again.
-_PERHAPS: Final = frozenset({ErrorCode.HOST_LOST, ErrorCode.PEER_LOST, ErrorCode.STORAGE_FAILED, ErrorCode.TIMEOUT})
+_MAY_HAVE_RUN: Final = frozenset(
+    {ErrorCode.HOST_LOST, ErrorCode.PEER_LOST, ErrorCode.STORAGE_FAILED, ErrorCode.TIMEOUT}
+)
 
 # One message may do this to those behind it in the same host.
-_HOLDS_OTHERS: Final = frozenset({ErrorCode.HOST_LOST, ErrorCode.TIMEOUT})
+_BLOCKS_QUEUE: Final = frozenset({ErrorCode.HOST_LOST, ErrorCode.TIMEOUT})
 
 # For so long after its time a call is tried whose action its actor's owner does not have: that one may run an older
 # release of the actor, and be upgraded next. A rolling upgrade with a night in between is over by then.
@@ -73,20 +75,20 @@ UPGRADE_MS_MAX: Final = 24 * 3_600_000
 
 # A node that has just started may not have heard yet which of the calls on its disk others have made. It waits so long
 # for their word at most: they may be down.
-SETTLE_NS: Final = 5_000_000_000
+STARTUP_GRACE_NS: Final = 5_000_000_000
 
 # How often a call for later that may have run is made again by one node. A host that dies of the call itself would be
 # killed by it for ever; one that merely restarts takes a few tries at most.
-PERHAPS_MAX: Final = 8
+UNKNOWN_RETRIES_MAX: Final = 8
 
 # A message that its listener rejects comes again so often, after 1, 2, 4 ... seconds: four minutes in all.
-REJECTED_MAX: Final = 8
+REDELIVERIES_MAX: Final = 8
 SECOND_NS: Final = 1_000_000_000
 
 # Calls for later that are made at once: of one actor, far below what its mailbox holds, and of all, far below what a
 # node does. So any number may be due at the same moment, and none has to be tried again for lack of room.
-ABREAST_MAX: Final = 256
-MAKING_MAX: Final = 16_384
+IN_FLIGHT_PER_ACTOR_MAX: Final = 256
+IN_FLIGHT_MAX: Final = 16_384
 
 
 def reason_of(failure: CallFailure) -> str:
@@ -96,8 +98,8 @@ def reason_of(failure: CallFailure) -> str:
 
 # Calls that were made are cleared by one event if they end so soon after each other. A node that is killed in between
 # gets them again, as at any time before that event is on disk.
-TAKEN_TOGETHER_NS: Final = 20_000_000
-TAKEN_TOGETHER_MAX: Final = 64
+CLEAR_BATCH_NS: Final = 20_000_000
+CLEAR_BATCH_MAX: Final = 64
 
 
 class _Lane:
@@ -130,8 +132,8 @@ class Scheduler:
         workflows: WorkflowRunner,
         router: Router,
         replies: Replies,
-        left: LeftCalls,
-        messages: KeptMessages,
+        left: OutboxCalls,
+        messages: DurableMessages,
         activations: Mapping[EntryKey, Activation],
     ) -> None:
         self._left = left
@@ -139,9 +141,9 @@ class Scheduler:
         self._kernel = kernel
         self._due = kernel.timers
         run = kernel.replica.replica_id.hex()
-        self.schedules = self._schedules = Schedules(kernel.replica, run, messages)
-        self.given_up = GivenUpCalls(kernel.replica)
-        self._timed = Timed(kernel.replica)
+        self.schedules = self._schedules = ScheduledCalls(kernel.replica, run, messages)
+        self.given_up = DeadLetters(kernel.replica)
+        self._timed = TimerRegistry(kernel.replica)
         self._timers = Timers()
         self._hosts = instances.hosts
         self._instances = instances
@@ -155,10 +157,10 @@ class Scheduler:
             owns=router.owns,
             is_offered=lambda actor: instances.hosts.has_host(actor) or bool(instances.remote_offers.nodes(actor)),
         )
-        self.followers = Followers(
+        self.followers = Projections(
             kernel, self._schedules, workflows, activations=activations, owns=self._is_at_work_for, arm=self._arm
         )
-        self._ageing = Ageing(kernel, self._schedules, workflows, self._is_at_work_for)
+        self._ageing = RetentionSweep(kernel, self._schedules, workflows, self._is_at_work_for)
         # The latest call of each timer.
         self._beats: dict[tuple[ActorAddress, str], int] = {}
         # Actors of hosts of this node whose schedules need no activation. A dict for its order.
@@ -166,12 +168,12 @@ class Scheduler:
         # Calls for later that are being made, or are about to.
         self._making: set[EntryKey] = set()
         self._making_count = 0
-        self._made_calls: list[Schedule] = []
+        self._made_calls: list[ScheduledCall] = []
         self._settle_ns = 0
-        self._settled_ns = kernel.now_ns + SETTLE_NS
+        self._settled_ns = kernel.now_ns + STARTUP_GRACE_NS
         # Calls from the disk that were due before a host was there: a node starts before its hosts do.
         self._early: set[EntryKey] = set()
-        self._abreast_max = min(ABREAST_MAX, kernel.options.mailbox_max)
+        self._abreast_max = min(IN_FLIGHT_PER_ACTOR_MAX, kernel.options.mailbox_max)
         self._lanes: dict[ActorAddress, _Lane] = {}
         # How often each call for later may have run.
         self._perhaps: dict[EntryKey, int] = {}
@@ -277,7 +279,7 @@ class Scheduler:
         if self._left.takes_ids(actor):
             metadata.setdefault(OPERATION_METADATA, self._left.turn_name(turn))
         try:
-            about = About(by=extra.by) if self._kernel.keeps_work else NOTHING
+            about = CallDetails(by=extra.by) if self._kernel.keeps_work else NOTHING
             call = plain(actor, action, type_url, payload, metadata, extra.caller, about)
             self._schedules.add(extra.scheduled_ms, call, wall_ms=self._kernel.wall_ms)
         except (CrdtError, ReplicationError) as error:
@@ -295,7 +297,7 @@ class Scheduler:
         is_behind = self._is_behind
         for actor, action in self._timers.due(now_ns=now_ns):
             self._beat(actor, action)
-        room = MAKING_MAX - self._making_count
+        room = IN_FLIGHT_MAX - self._making_count
         for key in self._schedules.due(room, now_ns=now_ns, wall_ms=self._kernel.wall_ms):
             if is_cron(key):
                 self.crons.due(key)
@@ -343,7 +345,7 @@ class Scheduler:
         else:
             self._schedules.again(key, now_ns=self._kernel.now_ns)
 
-    def _take(self, schedule: Schedule) -> None:
+    def _take(self, schedule: ScheduledCall) -> None:
         """Makes a call now, or behind others of its actor."""
         self._making.add(schedule.key)
         lane = self._lanes.setdefault(schedule.actor, _Lane())
@@ -385,7 +387,7 @@ class Scheduler:
             actor, action, NOOP_URL, b"", extra, now_ns=self._kernel.now_ns
         )
 
-    def _make(self, schedule: Schedule, lane: _Lane) -> None:
+    def _make(self, schedule: ScheduledCall, lane: _Lane) -> None:
         self._making_count += 1
         lane.count += 1
         # Where a turn has asked for a job, this call submits it.
@@ -404,13 +406,13 @@ class Scheduler:
         if schedule.about.notes.get(ANSWERS):
             self._workflows.read_reply(number, replied.append)
 
-    def _timeout_ms(self, schedule: Schedule) -> int:
+    def _timeout_ms(self, schedule: ScheduledCall) -> int:
         options = self._kernel.options
         if schedule.about.kind is CallKind.MESSAGE:
-            return UNHEARD_TIMEOUT_MS
+            return ONE_WAY_TIMEOUT_MS
         return options.timeout_max_ms if schedule.about.kind is CallKind.SCHEDULE else options.timeout_unheard_ms
 
-    def _ended(self, schedule: Schedule, lane: _Lane, answer: CallFailure | str, payload: bytes) -> None:
+    def _ended(self, schedule: ScheduledCall, lane: _Lane, answer: CallFailure | str, payload: bytes) -> None:
         self._making_count -= 1
         lane.count -= 1
         if not self._made(schedule, answer, payload):
@@ -427,7 +429,7 @@ class Scheduler:
             self._lanes.pop(schedule.actor, None)
         self._arm()
 
-    def _made(self, schedule: Schedule, answer: CallFailure | str, payload: bytes) -> bool:
+    def _made(self, schedule: ScheduledCall, answer: CallFailure | str, payload: bytes) -> bool:
         """Whether a call is done: `settle` clears it, until which it is not made again."""
         if isinstance(answer, CallFailure) and self._is_due_again(schedule, answer):
             self._failures[schedule.key] = reason_of(answer)
@@ -445,7 +447,7 @@ class Scheduler:
             # Read-only: the actor's next owner makes the call again, as at-least-once allows.
             return False
         if not self._made_calls:
-            self._settle_ns = self._kernel.now_ns + TAKEN_TOGETHER_NS
+            self._settle_ns = self._kernel.now_ns + CLEAR_BATCH_NS
         self._made_calls.append(schedule)
         return True
 
@@ -454,14 +456,14 @@ class Scheduler:
         made = self._made_calls
         if not made:
             return
-        is_time = len(made) >= TAKEN_TOGETHER_MAX or self._kernel.now_ns >= self._settle_ns
+        is_time = len(made) >= CLEAR_BATCH_MAX or self._kernel.now_ns >= self._settle_ns
         if is_time or self._router.is_draining or not self._making_count:
             self._made_calls = []
             with suppress(ReplicationError):  # read-only, as above
                 self._schedules.end(made, wall_ms=self._kernel.wall_ms)
             self._making.difference_update([schedule.key for schedule in made])
 
-    def _answer(self, schedule: Schedule, answer: CallFailure | str, payload: bytes) -> None:
+    def _answer(self, schedule: ScheduledCall, answer: CallFailure | str, payload: bytes) -> None:
         """Keeps the call that tells a publisher the answer of a listener.
 
         It is kept before its message ends: twice, if the node stops in between, under one operation id.
@@ -480,51 +482,51 @@ class Scheduler:
         call = plain(schedule.caller, action, type_url, payload, metadata, schedule.actor)
         self._schedules.add(self._kernel.wall_ms, call, wall_ms=self._kernel.wall_ms)
 
-    def give_up(self, schedule: Schedule, failure: CallFailure, others: Sequence[Part] = ()) -> None:
-        """Gives up a kept call of any kind: no node makes it any more; see `GivenUpCalls.add`.
+    def give_up(self, schedule: ScheduledCall, failure: CallFailure, others: Sequence[Part] = ()) -> None:
+        """Gives up a kept call of any kind: no node makes it any more; see `DeadLetters.add`.
 
         Raises:
             ReplicationError: it will be made again.
         """
-        self._kernel.emit(UnheardFailure(schedule.actor, schedule.action, failure))
+        self._kernel.emit(OneWayCallFailed(schedule.actor, schedule.action, failure))
         self.given_up.add(schedule, reason_of(failure), others, wall_ms=self._kernel.wall_ms)
 
-    def _pause_ns(self, schedule: Schedule, failure: CallFailure) -> int:
+    def _pause_ns(self, schedule: ScheduledCall, failure: CallFailure) -> int:
         """After which time a call is made again."""
         if schedule.about.kind is not CallKind.MESSAGE:
-            return AGAIN_NS
+            return RECHECK_NS
         if failure.code is ErrorCode.NO_HOST:
-            return LOOK_AGAIN_NS
+            return GAP_RECHECK_NS
         tries = self._perhaps.get(schedule.key, 0)
-        return SECOND_NS << tries - 1 if tries else AGAIN_NS
+        return SECOND_NS << tries - 1 if tries else RECHECK_NS
 
-    def _is_due_again(self, schedule: Schedule, failure: CallFailure) -> bool:
+    def _is_due_again(self, schedule: ScheduledCall, failure: CallFailure) -> bool:
         """Whether a call has to be made once more, by the node that owns the actor at that time."""
         if failure.code is ErrorCode.UNKNOWN_ACTION:
             return self._kernel.wall_ms < schedule.at_ms + UPGRADE_MS_MAX
-        if failure.outcome is Outcome.NOT_APPLIED and failure.code in _TRY_AGAIN:
+        if failure.outcome is Outcome.NOT_APPLIED and failure.code in _RETRYABLE:
             return True
         if schedule.about.kind is CallKind.MESSAGE:
-            if failure.code in _HOLDS_OTHERS and not self._messages.is_oldest(schedule.key):
+            if failure.code in _BLOCKS_QUEUE and not self._messages.is_oldest(schedule.key):
                 return True  # its actor was at work on another one
             self._perhaps[schedule.key] = tries = self._perhaps.get(schedule.key, 0) + 1
-            return tries <= REJECTED_MAX
+            return tries <= REDELIVERIES_MAX
         if failure.outcome is Outcome.NOT_APPLIED:
             return False
         if failure.code is ErrorCode.TIMEOUT and not self._router.owns(schedule.actor):
             return True  # it may have been lost on its way
         count = self._perhaps.get(schedule.key, 0) + 1
         self._perhaps[schedule.key] = count
-        return failure.code in _PERHAPS and count <= PERHAPS_MAX
+        return failure.code in _MAY_HAVE_RUN and count <= UNKNOWN_RETRIES_MAX
 
     def _arm(self) -> None:
         """Sets the time of the next `tick`: a call or a timer may be due earlier than before."""
         self._note_next()
         if (next_ns := self.next_ns()) is not None:
-            self._due.arm_by(Duty.SCHEDULE, next_ns)
+            self._due.arm_by(TimedTask.SCHEDULE, next_ns)
 
     def _note_next(self) -> None:
-        at_ms = self._schedules.next_ms() if self._making_count < MAKING_MAX else None
+        at_ms = self._schedules.next_ms() if self._making_count < IN_FLIGHT_MAX else None
         self.due_ms = NEVER_NS if at_ms is None or self._router.is_draining else at_ms
 
     def next_ns(self) -> int | None:
@@ -534,9 +536,9 @@ class Scheduler:
         if self._timed.has_suspects:
             return self._kernel.now_ns
         times = [self._timers.next_ns(), self._settle_ns if self._made_calls else None]
-        has_room = self._making_count < MAKING_MAX
+        has_room = self._making_count < IN_FLIGHT_MAX
         if has_room:
-            soon_ns = self._kernel.now_ns + LOOK_AGAIN_NS
+            soon_ns = self._kernel.now_ns + GAP_RECHECK_NS
             messages_ns = self._messages.next_ns()
             times += self._schedules.next_ns(), soon_ns if messages_ns and self._is_behind else messages_ns
         if has_room and (at_ms := self._schedules.next_ms()) is not None:

@@ -25,7 +25,7 @@ _TYPE: Final = "EWFlag"
 SLICE: Final = 1_000
 
 
-class Timed:
+class TimerRegistry:
     """The actors whose timers run, as far as this node knows."""
 
     def __init__(self, replica: Replica) -> None:

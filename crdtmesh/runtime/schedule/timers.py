@@ -16,7 +16,7 @@ from crdtmesh.runtime.definition import ActorDefinition
 MS_NS = 1_000_000
 
 
-class Beat(NamedTuple):
+class DueTimer(NamedTuple):
     """A timer that is due."""
 
     actor: ActorAddress
@@ -55,7 +55,7 @@ class Timers:
             self._due = [item for item in self._due if item[3] != actor]
             heapify(self._due)
 
-    def due(self, *, now_ns: int) -> list[Beat]:
+    def due(self, *, now_ns: int) -> list[DueTimer]:
         """The beats that are due; each once, however late. Complexity: O(log timers) for each."""
         beats = []
         while self._due and self._due[0][0] <= now_ns:
@@ -67,7 +67,7 @@ class Timers:
             period_ns = period_ms * MS_NS
             missed = (now_ns - due_ns) // period_ns
             heappush(self._due, (due_ns + (missed + 1) * period_ns, epoch, index, address))
-            beats.append(Beat(address, action))
+            beats.append(DueTimer(address, action))
         return beats
 
     def next_ns(self) -> int | None:

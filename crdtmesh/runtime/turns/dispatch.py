@@ -47,14 +47,14 @@ from crdtmesh.runtime.messages import (
 from crdtmesh.runtime.opaque_state import NO_STATE, OpaqueState
 from crdtmesh.runtime.refusals import WORDS_CHARS_MAX
 from crdtmesh.runtime.registry.kernel import Kernel
-from crdtmesh.runtime.registry.phases import Happening, Phase, TurnKind, TurnPhase
+from crdtmesh.runtime.registry.phases import LifecycleEvent, Phase, TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import STALE, Activation, Host, Turn
 from crdtmesh.runtime.turns.deadlines import Deadlines
 from crdtmesh.runtime.turns.host_copies import bring_up_to_date
-from crdtmesh.runtime.turns.left_calls import LeftCalls
+from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import Results, refusal
-from crdtmesh.runtime.turns.state_access import OwnWork, StateEncoder
+from crdtmesh.runtime.turns.state_access import StateAccess, StateEncoder
 from gossip.timers import NEVER_NS
 
 MS_NS: Final = 1_000_000
@@ -88,7 +88,7 @@ class Turns:
         own_work: the node's own reads, updates and loads of states.
     """
 
-    def __init__(self, kernel: Kernel, replies: Replies, left: LeftCalls, encode_state: StateEncoder) -> None:
+    def __init__(self, kernel: Kernel, replies: Replies, left: OutboxCalls, encode_state: StateEncoder) -> None:
         options, live = kernel.options, kernel.live
         self._kernel = kernel
         self._host_turns_max = options.host_turns_max
@@ -102,7 +102,7 @@ class Turns:
         self._replies = replies
         self._live = live
         self.results = Results(kernel, replies, left)
-        self.own_work = OwnWork(kernel, replies, self.results, encode_state)
+        self.own_work = StateAccess(kernel, replies, self.results, encode_state)
         # By kind of turn, what begins the next one of a mailbox, or ends it; False when it is to wait.
         self._begin: Final[Mapping[TurnKind, Callable[[Activation, Turn, int], bool]]] = {
             TurnKind.HANDLER: self._hand_out,
@@ -149,7 +149,7 @@ class Turns:
 
     def _ask_again(self, activation: Activation, now_ns: int) -> None:
         """Has an activation ask a majority before its next turn."""
-        activation.happen(Happening.AGED)
+        activation.happen(LifecycleEvent.AGED)
         self.own_work.load(activation, now_ns=now_ns)
 
     def _hand_out(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
@@ -216,7 +216,7 @@ class Turns:
 
     def _end_activation(self, activation: Activation) -> None:
         """Has an activation without turns in flight put out of memory."""
-        activation.happen(Happening.REDEFINED)
+        activation.happen(LifecycleEvent.REDEFINED)
         self.drained.append(activation)
 
     def _show_losers(self, activation: Activation, now_ns: int) -> None:
@@ -312,8 +312,8 @@ class Turns:
         It has an activation of its own, which ends with it (`Host.apart`).
         """
         own = Activation(definition, host, now_ns=now_ns)
-        own.happen(Happening.BOUND)
-        own.happen(Happening.REDEFINED)
+        own.happen(LifecycleEvent.BOUND)
+        own.happen(LifecycleEvent.REDEFINED)
         turn.activation = own
         host.apart.setdefault((definition.address, turn.call[2]), []).append(own)
         self._dispatch(own, turn, now_ns)

@@ -16,8 +16,8 @@ from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.entry import EntryView, Snapshot
 from crdtmesh.runtime import opaque_state as opaque
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.agreed_values import is_nothing
 from crdtmesh.runtime.definition import ActorDefinition, StateKind
+from crdtmesh.runtime.linearizable_registers import is_nothing
 from crdtmesh.runtime.messages import StateUpdate
 from crdtmesh.runtime.opaque_state import OpaqueState
 from crdtmesh.runtime.registry.records import Activation
@@ -25,10 +25,10 @@ from crdtmesh.runtime.registry.records import Activation
 # Types whose value is a collection of the elements that `Touched` names. Of other types every change is sent whole.
 SETS: Final[Mapping[str, ORSet]] = {OR_SET.name: OR_SET}
 
-_UNFORESEEN: Final = frozenset({"BoundedCounter", "FWWRegister", "TwoPhaseSet", "Vote"})
+_UNPREDICTABLE_TYPES: Final = frozenset({"BoundedCounter", "FWWRegister", "TwoPhaseSet", "Vote"})
 """Types of which a host can't foresee the result of its operations: that takes the store, and it has only the value."""
 
-_TAKING: Final = frozenset({"clear", "delete", "disable", "discard", "remove", "remove_binding", "reset"})
+_REMOVING_OPERATIONS: Final = frozenset({"clear", "delete", "disable", "discard", "remove", "remove_binding", "reset"})
 """Operations that may leave nothing under the key of a map."""
 
 
@@ -36,7 +36,7 @@ def is_foreseen(type_name: str, operations: Sequence[Operation]) -> bool:
     """Whether a host that did these operations to its copy has the state's present value."""
     if type_name in MIXED_MAPS:
         return all(_stays(each.arguments) for each in operations if each.name == "update")
-    return not operations or type_name not in _UNFORESEEN
+    return not operations or type_name not in _UNPREDICTABLE_TYPES
 
 
 def _stays(arguments: Sequence[PlainValue]) -> bool:
@@ -44,7 +44,11 @@ def _stays(arguments: Sequence[PlainValue]) -> bool:
     kind, name, *rest = arguments[1:]
     if kind in MIXED_MAPS:
         return name == "update" and _stays(rest)
-    return kind not in _UNFORESEEN and name not in _TAKING and not (rest and rest[-1] in ((), [], {}))
+    return (
+        kind not in _UNPREDICTABLE_TYPES
+        and name not in _REMOVING_OPERATIONS
+        and not (rest and rest[-1] in ((), [], {}))
+    )
 
 
 def bring_up_to_date(activation: Activation, view: Snapshot, replica: Replica) -> StateUpdate | None:

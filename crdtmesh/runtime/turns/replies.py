@@ -29,10 +29,11 @@ class Replies:
         kernel: of the runtime; turns that end are taken out of it here.
 
     Attributes:
-        carrying: turns whose reply may leave, but for kept calls in the state that they show; `schedule.moving_out`
+        carrying: turns whose reply may leave, but for kept calls in the state that they show; `schedule.outbox_relay`
             takes them.
         flowing: turns whose reply may leave and that ask for more; `messaging.workflow_runner` takes them.
-        doubtful: turns whose write is under a ballot that was overtaken, or not confirmed in time; `Fates` takes them.
+        doubtful: turns whose write is under a ballot that was overtaken, or not confirmed in time; `InDoubtWrites`
+            takes them.
     """
 
     def __init__(self, kernel: Kernel) -> None:
@@ -228,7 +229,7 @@ class Replies:
                     self.fail(turn, ErrorCode.PEER_LOST, Outcome.UNKNOWN, message)
                 else:
                     self.doubtful.append(turn)
-            elif turn.kind is TurnKind.READ or turn.failure is not None or turn.has_only_looked:
+            elif turn.kind is TurnKind.READ or turn.failure is not None or turn.is_read_only_call:
                 message = f"{needed} voters expected, {acks} answered in time; read at a lower level, or later"
                 self.fail(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, message)
             else:

@@ -13,12 +13,12 @@ from crdtmesh.replication.errors import ReplicaIdLost, ReplicationError, Storage
 from crdtmesh.replication.state.entry import Snapshot
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime import opaque_state as opaque
-from crdtmesh.runtime.agreed_values import is_nothing
 from crdtmesh.runtime.definition import FOLD_ACTION, RESOLVE_ACTION, StateKind
+from crdtmesh.runtime.durable_calls import parts_beside
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import StateConflict
-from crdtmesh.runtime.history.recording import UNKEPT, plain_event, recorded
-from crdtmesh.runtime.kept_calls import parts_beside
+from crdtmesh.runtime.history.recording import UPGRADE_NEEDED, plain_event, recorded
+from crdtmesh.runtime.linearizable_registers import is_nothing
 from crdtmesh.runtime.messages import CallExtra, Operations, TurnEffects
 from crdtmesh.runtime.opaque_state import OpaqueState
 from crdtmesh.runtime.refusals import INSUFFICIENT_RIGHTS, with_refusal
@@ -26,11 +26,11 @@ from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Caller, Turn
 from crdtmesh.runtime.turns import revisions
-from crdtmesh.runtime.turns.agreed_writes import write_found, write_state
+from crdtmesh.runtime.turns.ballot_writes import write_found, write_state
 from crdtmesh.runtime.turns.host_copies import is_foreseen
-from crdtmesh.runtime.turns.kept_states import put_aside
-from crdtmesh.runtime.turns.left_calls import LeftCalls
+from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.turns.replies import Replies
+from crdtmesh.runtime.turns.superseded_states import put_aside
 
 _UNDONE: Final = "a turn before it was refused, so its own was undone; call again"
 """Why a turn that had nothing wrong with it left nothing."""
@@ -70,7 +70,7 @@ class Results:
         left: finds the calls that turns leave.
     """
 
-    def __init__(self, kernel: Kernel, replies: Replies, left: LeftCalls) -> None:
+    def __init__(self, kernel: Kernel, replies: Replies, left: OutboxCalls) -> None:
         self.left = left
         self._kernel = kernel
         self._replica = kernel.replica
@@ -146,7 +146,7 @@ class Results:
             kept = opaque.current(view.store)
             is_first = view.is_hidden or is_nothing(kept)
             before = definition.initial if is_first else opaque.from_plain(kept)
-            history = opaque.history_of(kept)
+            history = opaque.lineage_of(kept)
             if is_first:
                 history = history.beginning_anew()
             activation.latest = view.version, before, history
@@ -167,7 +167,7 @@ class Results:
             emitted = (plain_event(after.type_url, after.data),) if is_kept and after != before else ()
         has_events = bool(emitted) or (definition.keeps_calls and after != before)
         if has_events and not is_kept:
-            self.refuse(activation, turn, ErrorCode.NO_HOST, f"actor {definition.address} {UNKEPT}")
+            self.refuse(activation, turn, ErrorCode.NO_HOST, f"actor {definition.address} {UPGRADE_NEEDED}")
             return False
         if activation.moving is not None:
             activation.moving.beginning = beginning

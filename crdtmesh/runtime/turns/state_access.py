@@ -8,32 +8,32 @@ from crdtmesh.crdts.errors import CrdtError, InsufficientRights
 from crdtmesh.crdts.operations import Operation
 from crdtmesh.levels import READ_LEVEL_METADATA, level_in
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
-from crdtmesh.replication.aside import Draft
 from crdtmesh.replication.errors import ReplicationError, SnapshotInUse
 from crdtmesh.replication.levels import Level
+from crdtmesh.replication.offload import DeferredMessage
 from crdtmesh.replication.outputs import EntryKey, ReadAt
 from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.replication.update import Part, Update
 from crdtmesh.runtime import opaque_state as opaque
-from crdtmesh.runtime.agreed_values import ballot_in, standing_history
 from crdtmesh.runtime.definition import OPAQUE_TYPE, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.history.places import Told, place_in, told_in
+from crdtmesh.runtime.history.offsets import EventDelivery, place_in, told_in
+from crdtmesh.runtime.linearizable_registers import ballot_in, standing_history
 from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_CHANGED, STATE_UNCHANGED, STATE_VALUE
 from crdtmesh.runtime.registry.kernel import Kernel, Need
-from crdtmesh.runtime.registry.phases import Duty, TurnPhase
+from crdtmesh.runtime.registry.phases import TimedTask, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Turn
-from crdtmesh.runtime.state_history import WRITES_MAX, History, stamp
+from crdtmesh.runtime.state_lineage import WRITES_MAX, Lineage, stamp
 from crdtmesh.runtime.turns import revisions
-from crdtmesh.runtime.turns.agreed_updates import AgreedUpdates, StateEncoder, has_swap
-from crdtmesh.runtime.turns.agreed_writes import write_state
+from crdtmesh.runtime.turns.ballot_backoff import BallotBackoff
+from crdtmesh.runtime.turns.ballot_writes import write_state
 from crdtmesh.runtime.turns.host_copies import opaque_state
-from crdtmesh.runtime.turns.kept_states import put_aside
-from crdtmesh.runtime.turns.pauses import Pauses
+from crdtmesh.runtime.turns.register_updates import RegisterUpdates, StateEncoder, has_swap
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import Results, cause_of, refusal
+from crdtmesh.runtime.turns.superseded_states import put_aside
 
-__all__ = ["OwnWork", "StateEncoder"]
+__all__ = ["StateAccess", "StateEncoder"]
 
 # The answer of a read action when there is no state.
 NOTHING_SHOWN: Final = (NO_PAYLOAD, b"")
@@ -49,7 +49,7 @@ _NO_BALLOT: Final = (
 LOAD_TIMEOUT_NS: Final = 5_000_000_000
 
 
-class OwnWork:
+class StateAccess:
     """Reads, updates and loads of one node.
 
     Attributes:
@@ -66,14 +66,14 @@ class OwnWork:
         self._results = results
         self._replies = replies
         self._encode_state = encode_state
-        self._agreed = AgreedUpdates(kernel, replies, encode_state)
+        self._agreed = RegisterUpdates(kernel, replies, encode_state)
         self._timers = kernel.timers
         self._loads = 0
         self.activations: dict[EntryKey, Activation] = {}
         self.displaced: list[Turn] = []
         self.loads: dict[Hashable, Activation] = {}
         self.has_ballots = False
-        self.pauses = Pauses(kernel.timers)
+        self.pauses = BallotBackoff(kernel.timers)
 
     def load(self, activation: Activation, *, now_ns: int) -> bool:
         """Begins to ask a majority for an opaque state; False when it may be taken as it is here."""
@@ -123,9 +123,9 @@ class OwnWork:
         entry = self._replica.written(key)
         return NO_BALLOT if entry is None else ballot_in(entry.store)
 
-    def _history(self, key: EntryKey) -> History:
+    def _history(self, key: EntryKey) -> Lineage:
         entry = self._replica.written(key)
-        return opaque.NO_HISTORY if entry is None else opaque.history_in(entry.store)
+        return opaque.NO_LINEAGE if entry is None else opaque.lineage_in(entry.store)
 
     def read_of(self, activation: Activation, turn: Turn, *, now_ns: int, wall_ms: int) -> None:
         """Answers a read action with the state of an actor that is in memory."""
@@ -169,7 +169,7 @@ class OwnWork:
                     answer(turn, STATE_VALUE, payload)
 
             turn.phase = TurnPhase.HELD
-            self._replica.work_apart(Draft(partial(self._written, entry.copied()), tell, is_answer=True))
+            self._replica.work_apart(DeferredMessage(partial(self._written, entry.copied()), tell, is_answer=True))
         else:
             answer(turn, STATE_VALUE, self._written(entry))
 
@@ -191,7 +191,7 @@ class OwnWork:
             if own and any(not each.is_ready(now_ns) for each in own):
                 turn.activation = None
                 self.displaced.append(turn)
-                self._timers.arm_by(Duty.RESUME, 0)
+                self._timers.arm_by(TimedTask.RESUME, 0)
                 return
             agreed = {each.key: each for each in own if each.claim.is_agreed} if own else {}
             if update.others or key.type_name == OPAQUE_TYPE:
@@ -240,7 +240,7 @@ class OwnWork:
         self._hold(turn, key, level, *self._answer(turn, key, wall_ms), now_ns=now_ns)
         return True
 
-    def _has_taken(self, activation: Activation, turn: Turn, told: Told, *, now_ns: int, wall_ms: int) -> bool:
+    def _has_taken(self, activation: Activation, turn: Turn, told: EventDelivery, *, now_ns: int, wall_ms: int) -> bool:
         """Ends a turn that tells a follower an event, unless that is the one which comes next; whether it ended."""
         if activation.key is None or not activation.claim.is_agreed:
             words = f"actor {activation.definition.address} has no state that all voters agree on, so it can't follow"
@@ -336,7 +336,7 @@ class OwnWork:
         return [self.activations[each] for each in self.agreed_keys(update) if each in self.activations]
 
     def found(self, key: EntryKey, *, wall_ms: int) -> None:
-        """Sees to it that there are voters for a system; see `AgreedUpdates.found`."""
+        """Sees to it that there are voters for a system; see `RegisterUpdates.found`."""
         self._agreed.found(key, wall_ms=wall_ms)
 
     def _note_written(

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from typing_extensions import TypeVar
 
     from crdtmesh.sdk.actors.applies import Journal
-    from crdtmesh.sdk.actors.asks import Asks
+    from crdtmesh.sdk.actors.effects import RequestedEffects
     from crdtmesh.sdk.actors.progress import Progress
     from crdtmesh.sdk.actors.responses import Response
 
@@ -93,7 +93,7 @@ class Context(Generic[StateT]):
         self.caller = caller
         self.tags: dict[str, str] = dict(tags) if tags else {}
         self._headers = headers
-        self.asks: Asks | None = None
+        self.asks: RequestedEffects | None = None
         self.response: Response | None = None
         self.calls: Others | None = None
         self.journal: Journal | None = None
@@ -235,7 +235,7 @@ class Context(Generic[StateT]):
             PayloadError: the payload can't travel.
             ValueError: as of `effect`, or a length of time is none.
         """
-        from crdtmesh.sdk.actors.asks import job_metadata
+        from crdtmesh.sdk.actors.effects import job_metadata
 
         named = job_metadata(job_id, result_ttl, timeout, metadata)
         keep = at is None and delay is None
@@ -327,12 +327,12 @@ class Context(Generic[StateT]):
             self.response = Response()
         return self.response
 
-    def _asked(self) -> Asks:
+    def _asked(self) -> RequestedEffects:
         if self.asks is None:
             # Declaring actors loads no protobuf; a turn that asks for something does.
-            from crdtmesh.sdk.actors.asks import Asks
+            from crdtmesh.sdk.actors.effects import RequestedEffects
 
-            self.asks = Asks()
+            self.asks = RequestedEffects()
         return self.asks
 
     def __repr__(self) -> str:

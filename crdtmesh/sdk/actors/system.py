@@ -29,9 +29,9 @@ from crdtmesh.durations import duration_ms
 from crdtmesh.levels import LevelInvalid, parse_level
 from crdtmesh.sdk.actors.applies import NO_APPLIERS, Appliers, appliers_of
 from crdtmesh.sdk.actors.binding import MISSING, Signature
+from crdtmesh.sdk.actors.decorators import Declaration, Marks, mark_declared, marks_of
 from crdtmesh.sdk.actors.folding import folding_methods
 from crdtmesh.sdk.actors.follows import taking_events
-from crdtmesh.sdk.actors.marks import Declaration, Marks, mark_declared, marks_of
 from crdtmesh.sdk.actors.opaque import OpaqueType
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.live.base import LiveState

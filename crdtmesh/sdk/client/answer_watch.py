@@ -6,7 +6,7 @@ from collections.abc import AsyncGenerator
 from typing import Any
 
 from crdtmesh.sdk.errors import CallError, ConnectionLost
-from crdtmesh.sdk.transport.paced import JOINED_MIN, Paced
+from crdtmesh.sdk.transport.read_coalescing import JOINED_MIN, ReadCoalescer
 from crdtmesh.sdk.transport.resuming import Dialer, Resumed
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2_grpc
 from crdtmesh.wire.gen.spawn.actors import protocol_pb2
@@ -50,7 +50,7 @@ async def watched(
 
     last: tuple[str, bytes] | None = None
     responses = Resumed(open_call, "watch", hosts_timeout_s=hosts_timeout_s)
-    paced = Paced(read)
+    paced = ReadCoalescer(read)
     try:
         while True:
             come = await paced.take()

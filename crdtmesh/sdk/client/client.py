@@ -11,8 +11,8 @@ from __future__ import annotations
 from types import TracebackType
 from typing import Any, Self, TypeVar, overload
 
-from crdtmesh.sdk.actors.declared import proxy_of
 from crdtmesh.sdk.actors.proxy import ActorProxy
+from crdtmesh.sdk.actors.typed_proxy import proxy_of
 from crdtmesh.sdk.client.methods import ClientMethods
 from crdtmesh.sdk.modes import Awaited
 from crdtmesh.sdk.state import StateClient

@@ -8,7 +8,7 @@ import math
 from collections.abc import AsyncGenerator
 from typing import Any, Final, NamedTuple, TypeVar
 
-from crdtmesh.sdk.actors.terms import answer_as
+from crdtmesh.sdk.actors.call_options import answer_as
 from crdtmesh.sdk.errors import CallError, CallTimeout, ConnectionLost, NodeDraining, NotConnected, error_for
 from crdtmesh.sdk.modes import OfBoth, Runner, method, stream
 from crdtmesh.sdk.transport.calls import error_code, outcome_of
@@ -22,7 +22,7 @@ Mode = TypeVar("Mode")
 _WAIT_S: Final = 20.0
 """A node answers a waiting client at least so often, also when nothing happens: so a dead one is noticed."""
 
-_PASSING: Final = (CallTimeout, ConnectionLost, NodeDraining, NotConnected)
+_TRANSIENT: Final = (CallTimeout, ConnectionLost, NodeDraining, NotConnected)
 
 
 class JobStep(NamedTuple):
@@ -163,7 +163,7 @@ async def persistent(unary: Unary, name: str, request: Any, timeout_s: float) ->
     while True:
         try:
             return await unary(name, request, max(0.001, until_s - loop.time()))
-        except _PASSING:
+        except _TRANSIENT:
             pause_s = backoff.next_s()
             if loop.time() + pause_s >= until_s:
                 raise

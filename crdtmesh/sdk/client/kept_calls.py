@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from typing import Any, NamedTuple, TypeVar
 
 from crdtmesh.json_values import payload_json
-from crdtmesh.sdk.actors.asks import invocation
+from crdtmesh.sdk.actors.effects import invocation
 from crdtmesh.sdk.modes import OfBoth, method
 from crdtmesh.sdk.transport.messages import message_of, read
 from crdtmesh.sdk.transport.refs import ActorRef

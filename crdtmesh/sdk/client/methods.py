@@ -18,9 +18,9 @@ from typing import Any, TypeVar, Unpack
 
 from crdtmesh.call_metadata import JOB_METADATA
 from crdtmesh.entry_keys import entry_key
-from crdtmesh.sdk.actors.asks import invocation, job_metadata
+from crdtmesh.sdk.actors.call_options import answer_as, with_terms
 from crdtmesh.sdk.actors.context import AnswerT
-from crdtmesh.sdk.actors.terms import answer_as, with_terms
+from crdtmesh.sdk.actors.effects import invocation, job_metadata
 from crdtmesh.sdk.client.answer_watch import watched
 from crdtmesh.sdk.client.cluster import (
     ActorInfo,

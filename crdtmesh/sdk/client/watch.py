@@ -12,7 +12,7 @@ from crdtmesh.entry_keys import split_entry_key
 from crdtmesh.sdk.entries.read_values import WatchedSet, readable, with_changes
 from crdtmesh.sdk.errors import CallError
 from crdtmesh.sdk.transport.messages import message_of
-from crdtmesh.sdk.transport.paced import JOINED_MIN, Paced
+from crdtmesh.sdk.transport.read_coalescing import JOINED_MIN, ReadCoalescer
 from crdtmesh.sdk.transport.resuming import Resumed
 from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2, values_pb2
@@ -139,7 +139,7 @@ async def watch_events(
 
     shown = _Shown()
     responses = Resumed(open_again, "watch")
-    paced = Paced(read)
+    paced = ReadCoalescer(read)
     token = request.resume_token
     try:
         while True:

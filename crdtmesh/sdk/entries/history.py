@@ -19,7 +19,7 @@ _PAGE: Final = 1_024
 _WAIT_S: Final = 20.0
 """A node answers a reader that follows at least so often, also when nothing happens: so a dead one is noticed."""
 
-_PASSING: Final = (CallTimeout, ConnectionLost, NodeDraining, NotConnected, PeerLost)
+_TRANSIENT: Final = (CallTimeout, ConnectionLost, NodeDraining, NotConnected, PeerLost)
 
 
 class HistoryEvent(NamedTuple):
@@ -60,7 +60,7 @@ async def history_pages(
             page: actors_pb2.HistoryResponse = await unary(
                 "Actors.History", request, timeout_s + request.wait_ms / 1000
             )
-        except _PASSING:
+        except _TRANSIENT:
             if not follow or asyncio.get_running_loop().time() > answered_at + timeout_s + _WAIT_S:
                 raise
             await asyncio.sleep(backoff.next_s())

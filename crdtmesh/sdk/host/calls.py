@@ -15,9 +15,9 @@ from typing import Any, Final
 
 from crdtmesh.call_metadata import WAITING_METADATA
 from crdtmesh.levels import OPERATION_METADATA
+from crdtmesh.sdk.actors.call_options import answer_as
 from crdtmesh.sdk.actors.context import AnswerT, Context
-from crdtmesh.sdk.actors.declared import proxy_of
-from crdtmesh.sdk.actors.terms import answer_as
+from crdtmesh.sdk.actors.typed_proxy import proxy_of
 from crdtmesh.sdk.entries.history import history_pages
 from crdtmesh.sdk.modes import ANY_CLASS
 from crdtmesh.sdk.transport.node_stream import NodeStream

@@ -26,7 +26,7 @@ from crdtmesh.sdk.actors.binding import BindingError
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.responses import put
 from crdtmesh.sdk.actors.status_error import StatusError
-from crdtmesh.sdk.host.cells import Cell, Route, Waiting, resume
+from crdtmesh.sdk.host.actor_records import ActorRecord, Route, Waiting, resume
 from crdtmesh.sdk.host.requests import WANTED, Requests, said_by
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
@@ -84,7 +84,11 @@ class Streams:
         stream = self._open.get(name)
         if stream is None and command == "open":
             cell = route.cell
-            own = route if cell.spec.state is not None else Route(Cell(cell.spec, cell.ref, cell.user), route.action)
+            own = (
+                route
+                if cell.spec.state is not None
+                else Route(ActorRecord(cell.spec, cell.ref, cell.user), route.action)
+            )
             stream = self._open[name] = _Stream(own)
             self._make_room()
         # The cell of an instance that was put out meanwhile has no state any more; the present one has.

@@ -37,9 +37,9 @@ from crdtmesh.sdk.actors.responses import Response, answered, refused
 from crdtmesh.sdk.actors.status_error import StatusError
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.sdk.errors import Refused
+from crdtmesh.sdk.host.actor_records import ActorRecord, OpaqueChange, Route, StateChange, Turn, Waiting, resume
 from crdtmesh.sdk.host.answers import ANSWER_SIZE_BYTES_MAX, Answers
 from crdtmesh.sdk.host.calls import HostCalls, TurnCalls
-from crdtmesh.sdk.host.cells import Cell, OpaqueChange, Route, StateChange, Turn, Waiting, resume
 from crdtmesh.sdk.host.job_turns import in_thread
 from crdtmesh.sdk.host.streams import Streams
 from crdtmesh.sdk.live.base import LiveState
@@ -89,10 +89,10 @@ class Turns:
         self._users = users
         self._calls = calls
         self._answered = answered
-        self._cells: dict[ActorRef, Cell] = {}
+        self._cells: dict[ActorRef, ActorRecord] = {}
         self._routes: dict[int, Route] = {}
         # A name in the place of a cell: the actor has none here, or was released.
-        self._actors: dict[int, Cell | ActorRef] = {}
+        self._actors: dict[int, ActorRecord | ActorRef] = {}
         self._actions: dict[int, str] = {}
         self._type_urls: dict[int, str] = {0: ""}
         self._columns: Iterator[tuple[int, int, int, int, bytes, int]] = iter(())
@@ -164,7 +164,7 @@ class Turns:
             if extra is not None:
                 if JOB_METADATA in extra.metadata and route.cell.spec.state is None:
                     # It may take days, and the others of its actor go on.
-                    route = Route(Cell(route.cell.spec, route.cell.ref, route.cell.user), route.action)
+                    route = Route(ActorRecord(route.cell.spec, route.cell.ref, route.cell.user), route.action)
                 elif route.takes_steps:
                     route = self._streams.route(route, extra)
             if route.cell.is_busy:
@@ -225,7 +225,7 @@ class Turns:
                 logs.event(log, logging.WARNING, "turn.not_cancelled", count=len(late))
         await self._streams.close()
 
-    async def _go_on(self, cell: Cell) -> None:
+    async def _go_on(self, cell: ActorRecord) -> None:
         """Works an actor's queue off until it is empty or a turn waits; then that turn has this task."""
         while cell.queue:
             item = cell.queue.popleft()
@@ -317,7 +317,7 @@ class Turns:
             self._answered()
 
     def _calls_of(
-        self, cell: Cell, turn: int, context: Context[Any], waiting: str, timeout_s: float | None
+        self, cell: ActorRecord, turn: int, context: Context[Any], waiting: str, timeout_s: float | None
     ) -> TurnCalls:
         """The connection by which a turn calls other actors."""
         if timeout_s is None and context.steps is not None:
@@ -327,7 +327,7 @@ class Turns:
         waits = turn if self._cells.get(cell.ref) is cell else 0  # a cell of its own holds up no other turn
         return TurnCalls(self._calls, context, deadline, waits, waiting)
 
-    def _answer(self, cell: Cell, turn: int, context: Context[Any], result: Any) -> None:
+    def _answer(self, cell: ActorRecord, turn: int, context: Context[Any], result: Any) -> None:
         try:
             _check_unassigned(cell, context)
             if context.response is not None or isinstance(result, StatusError):
@@ -344,7 +344,7 @@ class Turns:
             if effects is not None and cell.opaque is not None:
                 cell.opaque.commit()
 
-    def _fail(self, cell: Cell, turn: int, error: BaseException, context: Context[Any] | None = None) -> None:
+    def _fail(self, cell: ActorRecord, turn: int, error: BaseException, context: Context[Any] | None = None) -> None:
         if cell.state is not None:
             cell.state.roll_back()
         if cell.opaque is not None:
@@ -404,7 +404,7 @@ class Turns:
                 self._type_urls[binding.handle] = binding.type_url
         self._routes.clear()
 
-    def _cell(self, handle: int) -> Cell | ActorRef | None:
+    def _cell(self, handle: int) -> ActorRecord | ActorRef | None:
         """The actor behind a handle; its name if this host has no such actor, None if the handle is not bound."""
         ref = self._actors.get(handle)
         if not isinstance(ref, ActorRef):
@@ -415,14 +415,14 @@ class Turns:
             if spec is None:
                 return ref
             # The objects of named actors are kept from one stream to the next. Those of instances go with their cell.
-            cell = self._cells[ref] = Cell(spec, ref, None if ref.parent else self._users[spec.name])
+            cell = self._cells[ref] = ActorRecord(spec, ref, None if ref.parent else self._users[spec.name])
         self._actors[handle] = cell
         return cell
 
     def _release(self, handle: int) -> None:
         """Forgets an actor's state, which comes whole before its next turn; of an instance, all there is."""
         cell = self._actors.get(handle)
-        if not isinstance(cell, Cell):
+        if not isinstance(cell, ActorRecord):
             return
         cell.forget()
         if cell.ref.parent or cell.is_busy:
@@ -461,10 +461,10 @@ class Turns:
 
     def _take_state(self, update: pb.StateUpdate) -> None:
         cell = self._cell(update.actor)
-        if isinstance(cell, Cell) and cell.opaque is not None and update.WhichOneof("update") == "opaque":
+        if isinstance(cell, ActorRecord) and cell.opaque is not None and update.WhichOneof("update") == "opaque":
             self._apply(cell, OpaqueChange(update.opaque))
             return
-        if not isinstance(cell, Cell) or cell.state is None:
+        if not isinstance(cell, ActorRecord) or cell.state is None:
             raise StreamError(f"a state came for actor handle {update.actor}, which has none of its kind here")
         try:
             if update.WhichOneof("update") == "value":
@@ -482,7 +482,7 @@ class Turns:
         except (ValueError, CrdtError) as error:
             raise StreamError(f"state of {cell.spec.name}: {error}") from None
 
-    def _apply(self, cell: Cell, change: StateChange | OpaqueChange) -> None:
+    def _apply(self, cell: ActorRecord, change: StateChange | OpaqueChange) -> None:
         if cell.is_busy:
             cell.queue.append(change)
         else:
@@ -501,7 +501,7 @@ def _fill(context: Context[Any], extra: pb.TurnExtra) -> str:
     return metadata.pop(WAITING_METADATA, "")
 
 
-def _check_unassigned(cell: Cell, context: Context[Any]) -> None:
+def _check_unassigned(cell: ActorRecord, context: Context[Any]) -> None:
     """Refuses a turn that replaced a replicated state by assignment, since the new object would be lost.
 
     Raises:
@@ -514,7 +514,7 @@ def _check_unassigned(cell: Cell, context: Context[Any]) -> None:
     raise TypeError(f"ctx.state was assigned; a state of type {cell.state.type_name} is changed by its methods")
 
 
-def _effects(cell: Cell, turn: int, context: Context[Any]) -> pb.TurnEffects | None:
+def _effects(cell: ActorRecord, turn: int, context: Context[Any]) -> pb.TurnEffects | None:
     """The opaque state that the turn left, and the effects that it asked for; None for neither."""
     workflow = None if context.asks is None else context.asks.workflow
     journal, opaque = context.journal, cell.opaque

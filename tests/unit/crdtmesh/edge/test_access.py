@@ -252,7 +252,7 @@ def with_ticket(*keys: str, issuer: str = "client/till", policies: Policies | No
 def test_a_ticket_lets_a_page_call_what_it_names_and_nothing_else() -> None:
     access, shown = with_ticket("shop/Cart/ann", "shop/stock*")
     for method in (*METHODS, "crdtmesh.v1.Cluster/Leave"):
-        if method not in ("contract", "documents"):  # documents judge by its keys, see `edge.documents.entrance`
+        if method not in ("contract", "documents"):  # documents judge by its keys, see `edge.documents.authorization`
             with pytest.raises(Forbidden, match="role"):
                 entered(access, method, authorization=shown, foreign="Origin")
 

@@ -10,7 +10,7 @@ import pytest
 
 from crdtmesh.edge.access import Access
 from crdtmesh.edge.unary_calls import PendingCalls
-from crdtmesh.engine.engine import GATHERED_ABOVE, Engine
+from crdtmesh.engine.engine import BATCHING_ABOVE, Engine
 from crdtmesh.identity.tokens import TokenEntry, hash_of
 from crdtmesh.persistence.base import Record
 from crdtmesh.replication.options import ReplicationOptions
@@ -73,14 +73,14 @@ async def bench() -> Bench:
 
 
 async def test_few_unary_calls_are_handed_out_in_the_loop_turn_in_which_they_come(bench: Bench) -> None:
-    for number in range(GATHERED_ABOVE):
+    for number in range(BATCHING_ABOVE):
         bench.call()
         await bench.turns(3)
         assert [1] * (number + 1) == [len(batch) for batch in bench.batches]
 
 
 async def test_many_unary_calls_gather_over_loop_turns(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
-    calls = [bench.call() for _ in range(GATHERED_ABOVE)]
+    calls = [bench.call() for _ in range(BATCHING_ABOVE)]
     await bench.turns(3)
     before = len(bench.batches)
     loop = asyncio.get_running_loop()
@@ -101,9 +101,9 @@ async def test_many_unary_calls_gather_over_loop_turns(bench: Bench, monkeypatch
 
 
 async def test_a_call_that_is_given_up_does_not_count_any_more(bench: Bench) -> None:
-    calls = [bench.call() for _ in range(GATHERED_ABOVE + 1)]
+    calls = [bench.call() for _ in range(BATCHING_ABOVE + 1)]
     await bench.turns(1)
-    assert GATHERED_ABOVE + 1 == bench.engine.single_calls
+    assert BATCHING_ABOVE + 1 == bench.engine.single_calls
     for call in calls:
         call.cancel()
     await asyncio.gather(*calls, return_exceptions=True)

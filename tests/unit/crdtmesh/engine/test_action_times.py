@@ -1,6 +1,6 @@
 """Times of actions are taken down while somebody looks, and at no other time."""
 
-from crdtmesh.engine.action_times import LOOKED_S, OPEN_MAX, ActionTimes, Spent
+from crdtmesh.engine.action_times import MEASURE_FOR_S, OPEN_MAX, ActionTimes, ActionTotals
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.messages import TurnColumns
 
@@ -31,7 +31,7 @@ def test_calls_failures_and_seconds_of_an_action_add_up() -> None:
     bench.run(1, 2, took_s=0.5)
     bench.run(3, took_s=1.0, has_failed=True)
 
-    assert {("shops", "milk", "sell"): Spent(3, 1, 2.0)} == bench.times.look()
+    assert {("shops", "milk", "sell"): ActionTotals(3, 1, 2.0)} == bench.times.look()
 
 
 def test_instances_count_as_their_template() -> None:
@@ -40,7 +40,7 @@ def test_instances_count_as_their_template() -> None:
     for name in ("ann", "bob"):
         bench.run(1, actor=ActorAddress("shops", name, "customer"))
 
-    assert {("shops", "customer", "sell"): Spent(2, 0, 0.0)} == bench.times.look()
+    assert {("shops", "customer", "sell"): ActionTotals(2, 0, 0.0)} == bench.times.look()
 
 
 def test_nothing_is_taken_down_while_nobody_looks() -> None:
@@ -48,7 +48,7 @@ def test_nothing_is_taken_down_while_nobody_looks() -> None:
     bench.run(1)
     bench.times.look()
     bench.run(2)
-    bench.now_s += LOOKED_S + 1
+    bench.now_s += MEASURE_FOR_S + 1
     bench.run(3)
 
     assert 1 == bench.times.look()["shops", "milk", "sell"].calls

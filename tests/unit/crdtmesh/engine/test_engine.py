@@ -17,7 +17,7 @@ from crdtmesh.engine.watch_streams import WatchEnded, WatchStream
 from crdtmesh.links import Channel
 from crdtmesh.persistence.base import Record
 from crdtmesh.replication.levels import voters_key
-from crdtmesh.replication.long_updates import LongUpdate
+from crdtmesh.replication.offloaded_updates import OffloadedUpdate
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey, SendTo
 from crdtmesh.replication.replica import Replica
@@ -133,13 +133,13 @@ async def test_actors_hear_of_changes_before_anything_else_is_asked_of_them(
 async def test_others_are_answered_while_a_long_update_is_worked_out(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    may_end, work = threading.Event(), LongUpdate.work
+    may_end, work = threading.Event(), OffloadedUpdate.work
 
-    def wait_and_work(update: LongUpdate) -> None:
+    def wait_and_work(update: OffloadedUpdate) -> None:
         may_end.wait()
         work(update)
 
-    monkeypatch.setattr(LongUpdate, "work", wait_and_work)
+    monkeypatch.setattr(OffloadedUpdate, "work", wait_and_work)
     key, operations = EntryKey("shops", "letter", "JsonDocument"), (Operation("set", (["l"], tuple(range(99)))),)
     update = Update(key, operations)
     worked_out = asyncio.create_task(bench.engine.questions.work_out(update))
@@ -154,7 +154,7 @@ async def test_others_are_answered_while_a_long_update_is_worked_out(
 
     assert [(1, STATE_CHANGED, b"5")] == bench.replies
     await worked_out
-    assert isinstance(update.worked_out, LongUpdate)
+    assert isinstance(update.worked_out, OffloadedUpdate)
     bench.engine.close()
 
 

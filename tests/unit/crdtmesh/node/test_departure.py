@@ -10,7 +10,7 @@ import pytest
 from crdtmesh.edge.grpc_api.cluster import MajorityMissing, MemberAlive
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import LevelUnreached
-from crdtmesh.engine.questions import Questions
+from crdtmesh.engine.replica_requests import ReplicaRequests
 from crdtmesh.node import departure
 from crdtmesh.node.departure import depart, heirs, spread
 from crdtmesh.node.voting import removals
@@ -80,7 +80,7 @@ async def test_who_takes_its_data_along_waits_until_another_node_has_all_of_it(
     expected: bool,
     warns: bool,
 ) -> None:
-    for name in ("SHARD_TIMEOUT_S", "HEARING_TIMEOUT_S", "REPAIR_PERIOD_S"):
+    for name in ("SHARD_TIMEOUT_S", "RESPONSE_TIMEOUT_S", "REPAIR_PERIOD_S"):
         monkeypatch.setattr(departure, name, 0.01)
 
     async def lacking() -> dict[str, int]:
@@ -147,11 +147,11 @@ async def test_before_a_removal_a_majority_is_brought_up_to_date_if_there_is_one
     enlist(nodes["a"], *nodes)
     read: list[tuple[str, str, Level]] = []
 
-    async def read_range_at(self: Questions, system: str, prefix: str, level: Level, *, timeout_ns: int) -> None:
+    async def read_range_at(self: ReplicaRequests, system: str, prefix: str, level: Level, *, timeout_ns: int) -> None:
         read.append((system, prefix, level))
         raise LevelUnreached(1, 2)
 
-    monkeypatch.setattr(Questions, "read_range_at", read_range_at)
+    monkeypatch.setattr(ReplicaRequests, "read_range_at", read_range_at)
     await spread(nodes["a"])
     assert [(MESH_SYSTEM, "", MAJORITY)] == read
 

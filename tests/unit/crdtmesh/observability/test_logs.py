@@ -128,7 +128,7 @@ def test_a_rate_below_one_lets_one_through_now_and_then() -> None:
 
 def test_the_same_thing_is_news_once_a_minute() -> None:
     now = 0.0
-    is_news = logs.News(clock=lambda: now)
+    is_news = logs.RepeatFilter(clock=lambda: now)
 
     assert [True, False, True] == [is_news("a", "lost"), is_news("a", "lost"), is_news("b", "lost")]
     now = 60.0
@@ -136,6 +136,6 @@ def test_the_same_thing_is_news_once_a_minute() -> None:
 
 
 def test_what_strangers_have_said_is_kept_within_bounds() -> None:
-    is_news = logs.News()
+    is_news = logs.RepeatFilter()
     assert all(is_news(str(number)) for number in range(10 * logs.SAID_MAX))
     assert len(is_news._said) <= logs.SAID_MAX

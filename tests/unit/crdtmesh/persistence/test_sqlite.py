@@ -20,7 +20,7 @@ from crdtmesh.persistence.directory_lock import LOCK_NAME
 from crdtmesh.persistence.errors import CorruptRecord, StoreFailed, StoreForeign, StoreInUse, StoreTooNew, StoreTooOld
 from crdtmesh.persistence.sqlite import LOG_FILE_BYTES_KEPT, SqliteOptions, SqliteStore
 from crdtmesh.persistence.store_files import DATABASE_NAME, PAGE_SIZE_BYTES, log_of, read_meta
-from crdtmesh.runtime.agreed_values import state_of
+from crdtmesh.runtime.linearizable_registers import state_of
 from crdtmesh.runtime.opaque_state import to_plain
 
 LEAVES = (0x0A, 0x0D)

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from crdtmesh.replication.chores import BY_VOTER_LISTS, Part
 from crdtmesh.replication.levels import voters_key
 from crdtmesh.replication.options import SECOND_NS
+from crdtmesh.replication.task_kinds import BY_VOTER_LISTS, FlushStep
 from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, increment
 from tests.unit.crdtmesh.replication.quorum.test_writes import voting
 
 
-def due(mesh: Mesh) -> list[set[Part]]:
+def due(mesh: Mesh) -> list[set[FlushStep]]:
     return [node.replica._kernel.due for node in mesh.nodes.values()]
 
 
@@ -17,7 +17,7 @@ def test_update_that_nobody_waits_for_at_a_level_is_the_work_of_the_outlet_alone
     mesh = voting("abc")
     assert [set()] * 3 == due(mesh)
     mesh.update("a", STOCK, increment(), ticket="t")
-    assert [{Part.OUTLET}, set(), set()] == due(mesh)
+    assert [{FlushStep.OUTLET}, set(), set()] == due(mesh)
     mesh.drain()
     assert [set()] * 3 == due(mesh)
 
@@ -31,7 +31,7 @@ def test_who_waits_for_a_token_is_looked_after_until_it_is_reached() -> None:
     mesh["b"].replica.await_token(token, ticket="t", timeout_ns=SECOND_NS, now_ns=mesh.now_ns)
     for _ in range(2):
         mesh["b"].flush()
-        assert {Part.TOKENS} == mesh["b"].replica._kernel.due
+        assert {FlushStep.TOKENS} == mesh["b"].replica._kernel.due
     for message in late:
         mesh.deliver("a", message)
     mesh.drain()
@@ -42,8 +42,8 @@ def test_who_waits_for_a_token_is_looked_after_until_it_is_reached() -> None:
 def test_change_of_a_voter_list_concerns_all_who_go_by_it_here_and_at_peers() -> None:
     mesh = voting("ab")
     mesh.update("a", voters_key("_mesh"), add("c"))
-    assert {*BY_VOTER_LISTS, Part.OUTLET} == mesh["a"].replica._kernel.due
+    assert {*BY_VOTER_LISTS, FlushStep.OUTLET} == mesh["a"].replica._kernel.due
     mesh["a"].sync()
     for message in mesh.take_sent("a"):
         mesh.deliver("a", message)
-    assert {*BY_VOTER_LISTS, Part.OUTLET} == mesh["b"].replica._kernel.due
+    assert {*BY_VOTER_LISTS, FlushStep.OUTLET} == mesh["b"].replica._kernel.due

@@ -38,11 +38,11 @@ from crdtmesh.runtime.messages import (
     ToPeer,
     TurnColumns,
 )
-from crdtmesh.runtime.opaque_state import history_in
+from crdtmesh.runtime.opaque_state import lineage_in
 from crdtmesh.runtime.options import RuntimeOptions
 from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
-from crdtmesh.runtime.state_history import NO_HISTORY, History
+from crdtmesh.runtime.state_lineage import NO_LINEAGE, Lineage
 
 MS_NS = 1_000_000
 CALLER = CallerId(1)
@@ -261,10 +261,10 @@ class Node:
         entry = self.replica.read(key)
         return None if entry is None else entry.value()
 
-    def history(self, key: EntryKey) -> History:
+    def history(self, key: EntryKey) -> Lineage:
         """The history of an opaque state or an agreed value on this node."""
         entry = self.replica.written(key)
-        return NO_HISTORY if entry is None else history_in(entry.store)
+        return NO_LINEAGE if entry is None else lineage_in(entry.store)
 
     # --- the engine
 

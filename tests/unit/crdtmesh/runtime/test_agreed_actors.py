@@ -12,9 +12,9 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime import opaque_state as opaque
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.agreed_values import current
 from crdtmesh.runtime.definition import ActorDefinition
 from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.linearizable_registers import current
 from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_CHANGED, CallExtra, TurnEffects
 from crdtmesh.runtime.opaque_state import OpaqueState
 from tests.unit.crdtmesh.runtime.mesh import CALLER, SYSTEM, TYPE_URL, Host, Node, definition
@@ -400,7 +400,7 @@ def test_activation_of_before_the_upgrade_goes_on_under_a_ballot() -> None:
     for node in mesh.nodes.values():
         node.runtime.use_ballots(has_ballots=False)
     mesh.add("a", "1")
-    assert opaque.NO_HISTORY == mesh.nodes["a"].history(TILL_KEY)
+    assert opaque.NO_LINEAGE == mesh.nodes["a"].history(TILL_KEY)
     for node in mesh.nodes.values():
         node.runtime.use_ballots(has_ballots=True)
     mesh.add("a", "2")

@@ -7,8 +7,8 @@ import pytest
 from crdtmesh.crdts.operations import Operation
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome, RegistrationRefused
-from crdtmesh.runtime.events import GivenUp
-from crdtmesh.runtime.messages import UNHEARD_TIMEOUT_MS, Call, CallerId, CallExtra, HostId
+from crdtmesh.runtime.events import TurnAbandoned
+from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, Call, CallerId, CallExtra, HostId
 from crdtmesh.runtime.options import RuntimeOptions
 from crdtmesh.runtime.routing.unplaced import PLACE_WAIT_NS
 from tests.unit.crdtmesh.runtime.mesh import (
@@ -119,9 +119,9 @@ def test_accepted_call_that_nobody_waits_for_outlives_the_only_host() -> None:
     node = Node()
     host = node.connect()
     node.call(STOCK, "increment")
-    first, second = [node.call(STOCK, "increment", timeout_ms=UNHEARD_TIMEOUT_MS) for _ in range(2)]
+    first, second = [node.call(STOCK, "increment", timeout_ms=ONE_WAY_TIMEOUT_MS) for _ in range(2)]
     node.lose(host)
-    assert ErrorCode.NO_HOST == node.failure(node.call(STOCK, "increment", timeout_ms=UNHEARD_TIMEOUT_MS)).code
+    assert ErrorCode.NO_HOST == node.failure(node.call(STOCK, "increment", timeout_ms=ONE_WAY_TIMEOUT_MS)).code
     node.advance(5_000)
     host = node.connect()
     node.advance(60_000)
@@ -390,7 +390,7 @@ def test_turn_that_its_host_never_ends_holds_its_actor_no_longer_than_so_long_af
     node.advance(1)
     assert ErrorCode.TIMEOUT == node.failure(stuck).code
     assert (ErrorCode.HOST_LOST, UNKNOWN) == node.failure(behind)[1:3]
-    assert "'increment' did not end" in next(event for event in node.events if isinstance(event, GivenUp)).message
+    assert "'increment' did not end" in next(event for event in node.events if isinstance(event, TurnAbandoned)).message
     host.take()
     host.queue.clear()
     assert [STOCK] == host.released
@@ -429,7 +429,7 @@ def test_call_that_nobody_waits_for_has_its_time_from_the_beginning_of_its_turn_
     node = Node(timeout_unheard_ms=10_000)
     host = node.connect()
     slow = node.call(ECHO, "echo", timeout_ms=100_000)
-    unheard = node.call(ECHO, "echo", timeout_ms=UNHEARD_TIMEOUT_MS)
+    unheard = node.call(ECHO, "echo", timeout_ms=ONE_WAY_TIMEOUT_MS)
     (first,) = host.take()
     node.advance(90_000)
     host.answer([(first.number, TYPE_URL, b"", ())], [])

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from crdtmesh.trial.supervisor import Supervisor, Unclear
+from crdtmesh.trial.supervisor import BadRequest, Supervisor
 
 
 @pytest.mark.parametrize(
@@ -21,6 +21,6 @@ from crdtmesh.trial.supervisor import Supervisor, Unclear
 )
 async def test_a_cable_has_two_ends_that_there_are(tmp_path: Path, fields: dict[str, object], told: str) -> None:
     supervisor = Supervisor(tmp_path, 3, random.Random(1))
-    with pytest.raises(Unclear, match=told):
+    with pytest.raises(BadRequest, match=told):
         supervisor._press("cut", fields)
     assert set() == supervisor.cluster.cuts

@@ -9,7 +9,7 @@ import pytest
 
 from crdtmesh.edge.contracts.transcoding import Unreadable
 from crdtmesh.edge.contracts.unzipping import Unzipping
-from crdtmesh.edge.contracts.web_forms import FORMS, HEAD, Misframed
+from crdtmesh.edge.contracts.web_protocols import FORMS, HEAD, Misframed
 
 UNARY, STREAM = FORMS["application/proto"], FORMS["application/connect+proto"]
 

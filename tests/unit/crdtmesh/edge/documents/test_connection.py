@@ -132,7 +132,7 @@ async def test_client_that_goes_is_answered_and_the_server_hears_of_the_end() ->
 async def test_connection_that_is_cut_is_found_out_and_one_that_reads_slowly_is_not(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(connection, "LOOK_INTERVAL_S", 3600.0)
+    monkeypatch.setattr(connection, "KEEPALIVE_INTERVAL_S", 3600.0)
     transport, editor = made()
     editor.read(lambda _: None)
     editor._look()

@@ -21,8 +21,8 @@ def test_message_of_y_websocket_may_hold_several() -> None:
     sync, query, presence = b"\x00\x00\x03\x01\x07\x05", b"\x03", b"\x01\x01\x00"
 
     assert [
-        messages.Asked(b"\x01\x07\x05"),
-        messages.PresenceAsked(),
+        messages.SyncRequest(b"\x01\x07\x05"),
+        messages.PresenceRequest(),
         messages.Presence(b"\x00"),
     ] == messages.read_all(sync + query + presence)
 

@@ -11,9 +11,9 @@ from pycrdt import Doc, Text
 
 from crdtmesh.crdts.values import PlainValue
 from crdtmesh.edge.documents import messages
-from crdtmesh.edge.documents.gathering import Gathering
 from crdtmesh.edge.documents.open_document import BATCH_BYTES_MAX, GONE, OpenDocument
 from crdtmesh.edge.documents.participant import FORBIDDEN, RESET, Participant
+from crdtmesh.edge.documents.write_batcher import WriteBatcher
 from crdtmesh.engine.ports import CallerSink
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
@@ -111,7 +111,7 @@ async def opened(mesh: Mesh, idle: Callable[[OpenDocument], None] = lambda _: No
         Document,
         engine=engine,
         pending=cast("Any", None),
-        gathering=Gathering(engine),
+        gathering=WriteBatcher(engine),
         is_reached=bool,
         on_idle=idle,
     )

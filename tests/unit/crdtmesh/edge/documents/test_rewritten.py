@@ -7,9 +7,9 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 from crdtmesh.crdts import Y_DOCUMENT, Operation, ReplicaTable, State
-from crdtmesh.edge.documents.gathering import Gathering
 from crdtmesh.edge.documents.open_document import OpenDocument
 from crdtmesh.edge.documents.participant import FORBIDDEN, Participant
+from crdtmesh.edge.documents.write_batcher import WriteBatcher
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.watch.differences import ShownDocument, difference
 from crdtmesh.replication.watch.subscription import WatchBatch, WatchEvent, WatchKind
@@ -62,7 +62,7 @@ async def test_editors_leave_when_another_content_of_a_client_id_holds() -> None
         Document,
         engine=engine,
         pending=cast("Any", None),
-        gathering=Gathering(engine),
+        gathering=WriteBatcher(engine),
         is_reached=bool,
         on_idle=lambda _: None,
     )

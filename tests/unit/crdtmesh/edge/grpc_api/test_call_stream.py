@@ -6,11 +6,11 @@ from types import SimpleNamespace
 from typing import Any
 
 from crdtmesh.edge.grpc_api.call_stream import CallStream
-from crdtmesh.runtime.messages import UNHEARD_TIMEOUT_MS
+from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
 
 def test_a_caller_that_waits_for_ever_is_not_taken_for_nobody() -> None:
     anything: Any = SimpleNamespace(write=None)
-    batch = actors_pb2.CallBatch(id=[1, 2], timeout_ms=[UNHEARD_TIMEOUT_MS, 50])
-    assert [UNHEARD_TIMEOUT_MS - 1, 50] == [call[5] for call in CallStream(anything, anything, anything)._calls(batch)]
+    batch = actors_pb2.CallBatch(id=[1, 2], timeout_ms=[ONE_WAY_TIMEOUT_MS, 50])
+    assert [ONE_WAY_TIMEOUT_MS - 1, 50] == [call[5] for call in CallStream(anything, anything, anything)._calls(batch)]

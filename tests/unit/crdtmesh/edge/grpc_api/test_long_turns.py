@@ -16,7 +16,7 @@ from crdtmesh.edge.grpc_api.host_stream import HostStream
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
 from crdtmesh.persistence.base import Record
-from crdtmesh.replication.long_updates import LongUpdate
+from crdtmesh.replication.offloaded_updates import OffloadedUpdate
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
@@ -142,13 +142,13 @@ async def test_what_a_turn_does_much_is_worked_out_in_a_thread_and_in_the_order_
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     workers: list[int] = []
-    usual = LongUpdate.work
+    usual = OffloadedUpdate.work
 
-    def work(update: LongUpdate) -> None:
+    def work(update: OffloadedUpdate) -> None:
         workers.append(threading.get_ident())
         usual(update)
 
-    monkeypatch.setattr(LongUpdate, "work", work)
+    monkeypatch.setattr(OffloadedUpdate, "work", work)
     calls = [bench.call(LIST) for _ in range(4)]
     turns, _ = await bench.turns(4)
     done = (added("first"), added(*ELEMENTS), [Operation("clear", ())], added("last"))

@@ -14,8 +14,8 @@ import pytest
 from google.protobuf import descriptor_pool
 
 from crdtmesh.edge.access import Access
+from crdtmesh.edge.grpc_api.call_guard import GuardedServer
 from crdtmesh.edge.grpc_api.errors import abort
-from crdtmesh.edge.grpc_api.intake import GuardedServer
 from crdtmesh.edge.grpc_api.multiplex import APART_CALLS_MIN, IN_FLIGHT_MAX, PIECE_BYTES_MAX, _UnaryStream
 from crdtmesh.edge.grpc_api.server import GrpcServer, Service
 from crdtmesh.runtime.errors import ErrorCode, Outcome

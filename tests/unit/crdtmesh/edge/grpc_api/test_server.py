@@ -17,7 +17,7 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 
 from crdtmesh.edge.access import Access
 from crdtmesh.edge.grpc_api.failures import Failed, answering
-from crdtmesh.edge.grpc_api.server import LOOK_S, LOOKS_MAX, GrpcServer, Service
+from crdtmesh.edge.grpc_api.server import POLL_S, POLLS_MAX, GrpcServer, Service
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc, state_pb2, state_pb2_grpc
 
@@ -73,7 +73,7 @@ async def test_the_end_waits_for_calls_and_not_for_streams(tmp_path: Path) -> No
 
         stopped = asyncio.create_task(server.stop(grace_s=600))
         await dismissed.wait()
-        done, _ = await asyncio.wait({stopped}, timeout=LOOKS_MAX * LOOK_S)
+        done, _ = await asyncio.wait({stopped}, timeout=POLLS_MAX * POLL_S)
         assert not done
         slow.may_answer.set()
         assert (await call).found

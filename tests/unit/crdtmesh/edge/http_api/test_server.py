@@ -16,8 +16,8 @@ from crdtmesh.edge.http_api.request import Reply, Request
 from crdtmesh.edge.http_api.server import (
     CONNECTIONS_MAX,
     IDLE_MAX_S,
-    STRANGERS_BODY_SIZE_BYTES_MAX,
     SWEEP_INTERVAL_S,
+    UNAUTHENTICATED_BODY_BYTES_MAX,
     Connections,
     HttpServer,
 )
@@ -125,7 +125,7 @@ async def test_where_not_everyone_may_enter_a_long_body_is_left_to_who_asks_firs
     transport = Transport()
     connection = connections()
     connection.connection_made(transport)
-    connection.data_received(post(bytes(STRANGERS_BODY_SIZE_BYTES_MAX + 1))[:1_000])
+    connection.data_received(post(bytes(UNAUTHENTICATED_BODY_BYTES_MAX + 1))[:1_000])
 
     assert isinstance(transport.protocol, web.RequestHandler)
     await connections.shutdown(1.0)

@@ -7,10 +7,10 @@ import random
 from crdtmesh.crdts.dots import ReplicaTable
 from crdtmesh.crdts.operations import Operation
 from crdtmesh.replication import messages
-from crdtmesh.replication.aside import Aside
 from crdtmesh.replication.explain.messages import Answer, encode_answer, read_answer
 from crdtmesh.replication.explain.peers import ASKED_MAX
-from crdtmesh.replication.options import LONG_BYTES_MIN, ReplicationOptions
+from crdtmesh.replication.offload import OffloadedWork
+from crdtmesh.replication.options import OFFLOAD_BYTES_MIN, ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey, Explanation, PeerExplained, Rejected
 from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, remove
 
@@ -126,7 +126,7 @@ def test_any_bytes_in_place_of_an_answer_are_refused_or_read() -> None:
 
 
 def test_long_entry_is_explained_beside_the_loop_as_it_was() -> None:
-    mesh = Mesh("ab", options=ReplicationOptions(apart_bytes_min=LONG_BYTES_MIN))
+    mesh = Mesh("ab", options=ReplicationOptions(apart_bytes_min=OFFLOAD_BYTES_MIN))
     mesh.update("b", LIST, *(add(f"{number:05} and a text") for number in range(2_000)))
     mesh["b"].sync()
     known = mesh["b"].replica.explain(LIST)
@@ -138,7 +138,7 @@ def test_long_entry_is_explained_beside_the_loop_as_it_was() -> None:
         mesh.deliver("a", sent)
     mesh.update("b", LIST, Operation("clear"))
     mesh["b"].flush()
-    [job] = mesh["b"].of(Aside)
+    [job] = mesh["b"].of(OffloadedWork)
     job.work()
     assert [] == answers(mesh)
     job.use()

@@ -8,7 +8,13 @@ from crdtmesh.crdts.operations import Operation
 from crdtmesh.crdts.scalars import pack_scalar
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.outputs import EntryKey, SendTo
-from crdtmesh.replication.push.compression import COMPRESSED_BYTES_MAX, MODELS_MAX, Compressor, Incoming, UnknownModel
+from crdtmesh.replication.push.compression import (
+    COMPRESSED_BYTES_MAX,
+    REFERENCES_MAX,
+    Compressor,
+    Incoming,
+    UnknownReference,
+)
 from crdtmesh.replication.push.fragments import WHOLE, MalformedFragment
 from tests.unit.crdtmesh.replication.mesh import LIST, PRICE, STOCK, Mesh, add, increment, kind_of
 
@@ -133,9 +139,9 @@ def test_restarted_peer_gets_models_of_its_own() -> None:
 def test_both_sides_forget_the_same_models() -> None:
     """Updates of more shapes than are kept, some of them now and then: none ever lacks its model."""
     mesh = connected()
-    for turn in range(4 * MODELS_MAX):
+    for turn in range(4 * REFERENCES_MAX):
         deliver(mesh, push(mesh, LIST, add("often")) if turn % 3 else [])
-        mesh.update("a", LIST, *(add(f"{turn}-{number}") for number in range(turn % (MODELS_MAX + 5))), add("x"))
+        mesh.update("a", LIST, *(add(f"{turn}-{number}") for number in range(turn % (REFERENCES_MAX + 5))), add("x"))
         mesh["a"].sync()
         deliver(mesh, mesh.take_sent("a"))
     mesh["b"].flush()
@@ -184,7 +190,7 @@ def test_a_peer_that_gets_other_pushes_than_the_next_lacks_no_model() -> None:
             assert message == frames[-1].message
 
     send(whole(0), "b", "c")
-    for count in range(2, MODELS_MAX + 3):
+    for count in range(2, REFERENCES_MAX + 3):
         send(whole(*range(count)), "b")
         send(whole(count), "c")
     send(whole(1), "b", "c")
@@ -208,5 +214,5 @@ def test_changes_that_fit_no_push_are_refused(changes: bytes) -> None:
     (name,) = incoming._models
     with pytest.raises(MalformedFragment):
         incoming.receive(changes + name)
-    with pytest.raises(UnknownModel):
+    with pytest.raises(UnknownReference):
         incoming.receive(changes + b"none")

@@ -17,7 +17,7 @@ from crdtmesh.replication.state.operation_ids import (
     OPERATION_ID_CHARS_MAX,
     OPERATION_ID_MS,
     OPERATION_IDS_PER_KEY_MAX,
-    TIDIED_EVERY,
+    PRUNE_EVERY,
     beside,
 )
 from crdtmesh.replication.update import Update
@@ -149,19 +149,19 @@ def test_retry_shows_an_entry_that_is_gone_as_nothing_and_leaves_none() -> None:
 
 def test_ids_of_a_key_are_bounded() -> None:
     mesh = Mesh("a")
-    count = OPERATION_IDS_PER_KEY_MAX + TIDIED_EVERY
+    count = OPERATION_IDS_PER_KEY_MAX + PRUNE_EVERY
     for number in range(count + 5):
         once(mesh, "a", f"{number}", after_ms=number)
         kept = mesh.value("a", beside(STOCK))
         assert isinstance(kept, tuple)
         assert min(number + 1, OPERATION_IDS_PER_KEY_MAX) <= len(kept) <= count
-    assert once(mesh, "a", f"{5 + TIDIED_EVERY}", after_ms=count).event is None, "fewer came after it"
+    assert once(mesh, "a", f"{5 + PRUNE_EVERY}", after_ms=count).event is None, "fewer came after it"
     assert once(mesh, "a", "0", after_ms=count).event is not None, "the oldest was pushed out"
 
 
 def test_update_under_an_id_takes_no_longer_for_those_that_are_kept(monkeypatch: pytest.MonkeyPatch) -> None:
     mesh = Mesh("a")
-    mesh.update("a", beside(STOCK), *(add((f"{number}", mesh.wall_ms + 1)) for number in range(TIDIED_EVERY + 1)))
+    mesh.update("a", beside(STOCK), *(add((f"{number}", mesh.wall_ms + 1)) for number in range(PRUNE_EVERY + 1)))
 
     def read_out(_: object) -> NoReturn:
         raise AssertionError("all ids are read out")
@@ -205,7 +205,7 @@ def test_ids_that_came_together_from_many_nodes_hold_up_no_update_and_are_bounde
         once(mesh, "a", f"{number}")
     kept = mesh.value("a", beside(STOCK))
     assert isinstance(kept, tuple)
-    assert OPERATION_IDS_PER_KEY_MAX <= len(kept) <= OPERATION_IDS_PER_KEY_MAX + TIDIED_EVERY
+    assert OPERATION_IDS_PER_KEY_MAX <= len(kept) <= OPERATION_IDS_PER_KEY_MAX + PRUNE_EVERY
     assert 50 == mesh.value("a", STOCK)
 
 

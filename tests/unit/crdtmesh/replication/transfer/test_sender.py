@@ -15,7 +15,7 @@ from crdtmesh.replication.options import SECOND_NS, ReplicationOptions
 from crdtmesh.replication.outputs import Changed, EntryKey, SendTo
 from crdtmesh.replication.state.fingerprints import bucket_of
 from crdtmesh.replication.transfer.messages import read_stage
-from crdtmesh.replication.transfer.sender import Handover
+from crdtmesh.replication.transfer.sender import OutgoingTransfer
 from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, increment, kind_of, remove
 
 ONE_SHARD = ReplicationOptions(shards=1)
@@ -199,7 +199,7 @@ def test_bucket_shares_no_chunk_with_a_part_of_another(each: int) -> None:
         mesh.update("a", key, add("an element of some length " * 8))
     shard = mesh.shard("a", keys[0])
     options = ReplicationOptions(repair_chunk_bytes=2_000)
-    handover = Handover(shard, CausalContext(shard.table), 1, options=options, wants_return=False)
+    handover = OutgoingTransfer(shard, CausalContext(shard.table), 1, options=options, wants_return=False)
     assert handover.offer()
     handover.want(tuple(range(6)))
     stages = []

@@ -13,11 +13,11 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import FOLD_ACTION
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.history import blocks, reading
+from crdtmesh.runtime.history.archiving import CHECK_MS_MIN
 from crdtmesh.runtime.history.blocks import BLOCK, beginnings_key, block_key, open_key, open_parts, packed, unpacked
 from crdtmesh.runtime.history.events import Event
-from crdtmesh.runtime.history.moving import LOOK_MS_MIN
 from crdtmesh.runtime.history.reading import beginning_of, events_after, place_before, tail_in
-from crdtmesh.runtime.history.recording import EVENT_BYTES_MAX, UPDATED, Beginning, Emitted
+from crdtmesh.runtime.history.recording import EVENT_BYTES_MAX, UPDATED, BaseSnapshot, Emitted
 from crdtmesh.runtime.history.tail import PART, Tail
 from crdtmesh.runtime.messages import TurnEffects
 from crdtmesh.runtime.opaque_state import OpaqueState
@@ -129,7 +129,7 @@ def test_events_that_are_over_are_cut() -> None:
     node, host = keeping()
     for number in range(BLOCK + PART + 3):
         put(node, host, number, str(number + 1))
-    node.advance(LOOK_MS_MIN + 1)
+    node.advance(CHECK_MS_MIN + 1)
     for number in range(4):
         put(node, host, -number, "new")
     page = events_after(node.replica, CART_KEY, 0)
@@ -145,11 +145,11 @@ def test_a_host_folds_the_events_of_its_state_before_they_are_cut() -> None:
     node, host = keeping(actions=frozenset({"add", FOLD_ACTION}))
     for number in range(3):
         put(node, host, number, "old")
-    node.wall_ms += LOOK_MS_MIN + 1
+    node.wall_ms += CHECK_MS_MIN + 1
     put(node, host, 7, "new")
     turn = one(host)
     assert FOLD_ACTION == turn.action
-    host.answer([(turn.number, "", b"", TurnEffects(beginning=Beginning(3, "t", b"folded")))], [])
+    host.answer([(turn.number, "", b"", TurnEffects(beginning=BaseSnapshot(3, "t", b"folded")))], [])
     assert [4] == [place for place, _ in names(node, after=3)]
     put(node, host, 8, "new")
     page = events_after(node.replica, CART_KEY, 0)
@@ -161,7 +161,7 @@ def test_a_client_cannot_have_events_cut() -> None:
     node, host = keeping()
     put(node, host, 1, "ItemPut")
     node.call(CART, "add")
-    did = TurnEffects(state=OpaqueState("t", b"x"), beginning=Beginning(1, "t", b""))
+    did = TurnEffects(state=OpaqueState("t", b"x"), beginning=BaseSnapshot(1, "t", b""))
     host.answer([(one(host).number, TYPE_URL, b"", did)], [])
     put(node, host, 2, "ItemPut")
     assert 0 == events_after(node.replica, CART_KEY, 0).begin
@@ -276,10 +276,10 @@ def test_events_of_an_actor_that_nobody_calls_go_in_time(actions: set[str]) -> N
     assert beside(node)
     state = node.value(CART_KEY)
     for _ in range(8):
-        node.advance(2 * LOOK_MS_MIN)
+        node.advance(2 * CHECK_MS_MIN)
         for turn in host.take():
             assert FOLD_ACTION == turn.action
-            folded = Beginning(BLOCK + PART + 3, "t", b"folded")
+            folded = BaseSnapshot(BLOCK + PART + 3, "t", b"folded")
             host.answer([(turn.number, "", b"", TurnEffects(beginning=folded))], [])
     page = events_after(node.replica, CART_KEY, 0)
     assert (BLOCK + PART + 3, []) == (page.begin, page.events)

@@ -9,10 +9,10 @@ from crdtmesh.crdts.operations import Operation
 from crdtmesh.runtime.definition import Kind
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.jobs import submissions
-from crdtmesh.runtime.jobs.jobs import ANSWER_BYTES_MAX, LOST_MAX
+from crdtmesh.runtime.jobs.jobs import ANSWER_BYTES_MAX, HOST_LOSSES_MAX
 from crdtmesh.runtime.jobs.records import Job, JobPhase
-from crdtmesh.runtime.messages import STATE_CHANGED, UNHEARD_TIMEOUT_MS, CallExtra, TurnEffects
-from crdtmesh.runtime.schedule.scheduled_calls import AGAIN_NS
+from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, STATE_CHANGED, CallExtra, TurnEffects
+from crdtmesh.runtime.schedule.scheduled_calls import RECHECK_NS
 from crdtmesh.runtime.workflow import Invocation, Workflow
 from tests.unit.crdtmesh.runtime.mesh import (
     CALLER,
@@ -29,7 +29,7 @@ from tests.unit.crdtmesh.runtime.mesh import (
 )
 from tests.unit.crdtmesh.runtime.schedule.test_call_commands import asked, listed
 
-AGAIN_MS = AGAIN_NS // MS_NS
+AGAIN_MS = RECHECK_NS // MS_NS
 
 
 def node_with_host(**changes: Any) -> tuple[Node, Host]:
@@ -177,7 +177,7 @@ def test_a_job_that_fails_is_told_and_can_be_retried_under_its_id() -> None:
 def test_a_job_whose_host_is_lost_begins_again_until_it_has_ended_three() -> None:
     node, host = node_with_host()
     submit(node)
-    for _ in range(LOST_MAX):
+    for _ in range(HOST_LOSSES_MAX):
         assert 1 == len(host.take())
         node.lose(host)
         host = node.connect(definition(ECHO))
@@ -395,7 +395,7 @@ def test_calls_of_a_task_actor_go_on_beside_each_other() -> None:
 
 def test_a_task_nobody_waits_for_has_no_deadline() -> None:
     node, host = node_with_host(kind=Kind.TASK)
-    node.call(ECHO, "echo", timeout_ms=UNHEARD_TIMEOUT_MS)
+    node.call(ECHO, "echo", timeout_ms=ONE_WAY_TIMEOUT_MS)
     (turn,) = host.take()
     node.advance(24 * 3_600_000)
     host.take()

@@ -6,7 +6,7 @@ from crdtmesh.crdts.operations import Operation
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import ActorDefinition, Channel, Kind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.events import UnheardFailure
+from crdtmesh.runtime.events import OneWayCallFailed
 from crdtmesh.runtime.messages import CallExtra, TurnEffects
 from crdtmesh.runtime.messaging.workflow_runner import HOPS_MAX
 from crdtmesh.runtime.opaque_state import OpaqueState
@@ -238,13 +238,13 @@ def test_failure_of_an_effect_is_told_and_that_of_a_route_is_the_caller_s() -> N
     node.call(ECHO, "echo")
     answer(host, one(host), after=workflow(effects=(effect(nobody), effect(NEXT))))
     answer(host, one(host))
-    (told,) = (event for event in node.events if isinstance(event, UnheardFailure))
+    (told,) = (event for event in node.events if isinstance(event, OneWayCallFailed))
     assert (nobody, "echo", ErrorCode.UNKNOWN_ACTOR) == (told.actor, told.action, told.failure.code)
 
     call = node.call(ECHO, "echo")
     answer(host, one(host), after=route(RouteKind.FORWARD, nobody))
     assert ErrorCode.UNKNOWN_ACTOR is node.failure(call).code
-    assert 1 == sum(isinstance(event, UnheardFailure) for event in node.events)
+    assert 1 == sum(isinstance(event, OneWayCallFailed) for event in node.events)
 
 
 def test_effects_are_done_when_too_few_voters_answered_in_time() -> None:
@@ -303,7 +303,7 @@ def test_effect_waits_for_long_behind_a_slow_turn_on_another_node_too() -> None:
     deliver(a, b)
     far.answer([(slow.number, TYPE_URL, b"", ())], [])
     assert b"late" == one(far).payload
-    assert not any(isinstance(event, UnheardFailure) for event in a.events)
+    assert not any(isinstance(event, OneWayCallFailed) for event in a.events)
 
 
 def test_an_effect_waits_for_a_host_that_went_away_before_it_began() -> None:
@@ -328,6 +328,6 @@ def test_a_full_mailbox_refuses_callers_before_effects() -> None:
     node.call(ECHO, "echo")
     _, turn = host.take()
     answer(host, turn, after=workflow(effects=(effect(NEXT),) * 5))
-    (lost,) = [event for event in node.events if isinstance(event, UnheardFailure)]
+    (lost,) = [event for event in node.events if isinstance(event, OneWayCallFailed)]
     assert ErrorCode.MAILBOX_FULL == lost.failure.code
     assert ErrorCode.MAILBOX_FULL == node.failure(node.call(NEXT, "echo")).code

@@ -7,7 +7,7 @@ import crdtmesh.runtime.registry.phases as module
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import OffersChanged
-from crdtmesh.runtime.registry.phases import TRANSITIONS, Happening, Phase
+from crdtmesh.runtime.registry.phases import TRANSITIONS, LifecycleEvent, Phase
 from tests.unit.crdtmesh.runtime.mesh import ECHO, LIST, SHOP, STOCK, STOCK_KEY, Node, definition
 
 
@@ -17,7 +17,7 @@ def test_the_drawn_table_is_the_one_that_runs() -> None:
         [cell.strip() for cell in line.split("|")[1:-1]]
         for line in re.findall(r"^\|.*\|$", text.partition("An activation binds")[2], re.MULTILINE)
     ]
-    happenings = [Happening[name.upper()] for name in rows[0][1:]]
+    happenings = [LifecycleEvent[name.upper()] for name in rows[0][1:]]
     drawn = {
         (Phase[row[0]], happening): Phase[cell]
         for row in rows[2:]
@@ -25,7 +25,7 @@ def test_the_drawn_table_is_the_one_that_runs() -> None:
         if cell
     }
     assert dict(TRANSITIONS) == drawn
-    assert set(Happening) == set(happenings)
+    assert set(LifecycleEvent) == set(happenings)
 
 
 def test_idle_actor_is_put_out_of_memory_and_its_next_turn_brings_the_whole_state() -> None:

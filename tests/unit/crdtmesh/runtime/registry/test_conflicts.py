@@ -4,16 +4,16 @@ import pytest
 
 from crdtmesh.runtime.definition import ActorDefinition, Kind
 from crdtmesh.runtime.errors import DefinitionConflict
-from crdtmesh.runtime.events import Conflicted
+from crdtmesh.runtime.events import DefinitionsConflict
 from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, STOCK_KEY, Node, definition, deliver, link
 
 COUNTER = definition(STOCK, "PNCounter")
 SET = definition(STOCK, "ORSet")
 
 
-def conflicts(node: Node) -> list[Conflicted]:
+def conflicts(node: Node) -> list[DefinitionsConflict]:
     """What hosts were told since the last look."""
-    found = [event for event in node.events if isinstance(event, Conflicted)]
+    found = [event for event in node.events if isinstance(event, DefinitionsConflict)]
     node.events.clear()
     return found
 

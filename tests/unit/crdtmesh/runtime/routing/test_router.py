@@ -8,8 +8,8 @@ from crdtmesh.levels import NODE_METADATA
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.events import GivenUp
-from crdtmesh.runtime.messages import UNHEARD_TIMEOUT_MS, Call, CallExtra
+from crdtmesh.runtime.events import TurnAbandoned
+from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, Call, CallExtra
 from crdtmesh.runtime.registry.placement import Place, Placement, Site
 from crdtmesh.runtime.registry.remote_offers import hint
 from crdtmesh.runtime.routing.peer_codec import MESSAGE_BYTES_MAX, TEXT_CHARS_MAX
@@ -146,7 +146,7 @@ def test_calls_that_nobody_waits_for_outlive_the_link_that_they_came_by() -> Non
     host = b.connect()
     link(a, b)
     heard = a.call(ECHO, "echo")
-    unheard = [a.call(STOCK, "increment", amount, timeout_ms=UNHEARD_TIMEOUT_MS) for amount in (b"1", b"20", b"300")]
+    unheard = [a.call(STOCK, "increment", amount, timeout_ms=ONE_WAY_TIMEOUT_MS) for amount in (b"1", b"20", b"300")]
     deliver(a, b)
     first, _ = host.take()
     unlink(a, b)
@@ -165,7 +165,7 @@ def test_a_call_that_nobody_waits_for_any_more_is_given_up_like_others() -> None
     a, b = Node("a"), Node("b", timeout_unheard_ms=10_000)
     host = b.connect()
     link(a, b)
-    a.call(ECHO, "echo", timeout_ms=UNHEARD_TIMEOUT_MS)
+    a.call(ECHO, "echo", timeout_ms=ONE_WAY_TIMEOUT_MS)
     deliver(a, b)
     (turn,) = host.take()
     unlink(a, b)
@@ -173,7 +173,7 @@ def test_a_call_that_nobody_waits_for_any_more_is_given_up_like_others() -> None
     host.take()
     assert [turn.number] == host.cancelled
     b.advance(30_000)
-    assert [GivenUp] == [type(event) for event in b.events if isinstance(event, GivenUp)]
+    assert [TurnAbandoned] == [type(event) for event in b.events if isinstance(event, TurnAbandoned)]
 
 
 def test_calls_not_sent_when_the_link_is_lost_go_elsewhere() -> None:

@@ -6,13 +6,13 @@ from zoneinfo import available_timezones
 from crdtmesh.cron_times import parse_cron
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.agreed_values import found_in
 from crdtmesh.runtime.definition import OPAQUE_TYPE, Kind
-from crdtmesh.runtime.events import UnheardFailure
+from crdtmesh.runtime.events import OneWayCallFailed
+from crdtmesh.runtime.linearizable_registers import found_in
 from crdtmesh.runtime.opaque_state import current
-from crdtmesh.runtime.schedule.cron_schedules import GONE_NS, CronSchedule
-from crdtmesh.runtime.schedule.scheduled_calls import AGAIN_NS
-from crdtmesh.runtime.schedule.ticks import BOOKS, CRON_MARK, book_of, is_book, name_in_book, read_book
+from crdtmesh.runtime.schedule.cron_progress import CRON_BUCKETS, CRON_MARK, book_of, is_book, name_in_book, read_book
+from crdtmesh.runtime.schedule.cron_schedules import ORPHAN_TIMEOUT_NS, CronSchedule
+from crdtmesh.runtime.schedule.scheduled_calls import RECHECK_NS
 from tests.unit.crdtmesh.runtime.mesh import CALLER, ECHO, MS_NS, SYSTEM, TYPE_URL, Host, Node, definition
 
 MINUTE_MS = 60_000
@@ -74,7 +74,7 @@ def test_of_missed_ticks_the_latest_runs() -> None:
     node.lose(host)
     after(node, 10 * MINUTE_MS)
     host = node.connect(reporting())
-    after(node, AGAIN_NS // MS_NS)
+    after(node, RECHECK_NS // MS_NS)
     assert 1 == ticks(host)
     after(node, MINUTE_MS // 2)
     assert 0 == ticks(host)
@@ -103,7 +103,7 @@ def test_without_a_majority_no_tick_runs_and_that_is_told() -> None:
     for _ in range(4):
         after(node, MINUTE_MS)
     assert 0 == ticks(host)
-    failures = [event for event in node.events if isinstance(event, UnheardFailure)]
+    failures = [event for event in node.events if isinstance(event, OneWayCallFailed)]
     assert [REPORT] == [event.actor for event in failures], "once, not at each tick"
     (told,) = node.runtime.crons.problems.values()
     assert "2" in told
@@ -134,7 +134,7 @@ def test_a_declared_schedule_of_an_actor_that_nobody_offers_ends_after_a_day() -
     after(node, MINUTE_MS)
     assert 1 == len(list(node.runtime.crons))
     for _ in range(2):
-        after(node, GONE_NS // MS_NS)
+        after(node, ORPHAN_TIMEOUT_NS // MS_NS)
     assert [] == list(node.runtime.crons)
     assert 0 == ticks(host)
 
@@ -150,14 +150,14 @@ def scheduled(node: Node, *schedules: CronSchedule) -> None:
 def test_schedules_that_are_due_together_share_writes() -> None:
     node = agreeing()
     host = node.connect(reporting("", kind=Kind.UNNAMED))
-    people = [REPORT._replace(name=f"p{number}", parent="report") for number in range(4 * BOOKS)]
+    people = [REPORT._replace(name=f"p{number}", parent="report") for number in range(4 * CRON_BUCKETS)]
     scheduled(node, *(CronSchedule(person, "echo", parse_cron("* * * * *"), by="anna") for person in people))
     for _ in range(3):
         after(node, MINUTE_MS)
         assert len(people) == ticks(host)
     marked = node.replica.marked(OPAQUE_TYPE, CRON_MARK)
     books = [entry for key in marked if is_book(key) and (entry := node.replica.written(key)) is not None]
-    assert 0 < len(books) <= BOOKS
+    assert 0 < len(books) <= CRON_BUCKETS
     assert max(entry.version for entry in books) <= 3 * 3, "each minute at most a ballot, the ticks, and their calls"
 
 

@@ -9,11 +9,11 @@ from crdtmesh.levels import OPERATION_METADATA
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode
-from crdtmesh.runtime.events import UnheardFailure
+from crdtmesh.runtime.events import OneWayCallFailed
 from crdtmesh.runtime.messages import TurnEffects
 from crdtmesh.runtime.opaque_state import OpaqueState
-from crdtmesh.runtime.schedule.scheduled_calls import AGAIN_NS
-from crdtmesh.runtime.schedule.scheduler import TAKEN_TOGETHER_NS, UPGRADE_MS_MAX
+from crdtmesh.runtime.schedule.scheduled_calls import RECHECK_NS
+from crdtmesh.runtime.schedule.scheduler import CLEAR_BATCH_NS, UPGRADE_MS_MAX
 from tests.unit.crdtmesh.runtime.mesh import ECHO, MS_NS, STOCK, STOCK_KEY, SYSTEM, TYPE_URL, Host, Node, definition
 from tests.unit.crdtmesh.runtime.messaging.test_workflow_runner import answer, effect, one, workflow
 
@@ -93,7 +93,7 @@ def test_a_call_that_its_host_came_to_too_late_is_made_again() -> None:
     turn = one(host)
     node.now_ns += turn.timeout_ms * MS_NS - MS_NS // 2
     host.answer([], [(turn.number, "the caller stopped waiting before the turn started", ErrorCode.HANDLER_ERROR)])
-    node.advance(AGAIN_NS // MS_NS + 1)
+    node.advance(RECHECK_NS // MS_NS + 1)
     assert b"asked" == one(host).payload
 
 
@@ -106,7 +106,7 @@ def test_an_actor_without_a_state_is_told_the_id_of_a_kept_call() -> None:
     ((_, extra),) = columns.extras
     assert extra.metadata[OPERATION_METADATA]
     answer(host, one(host))
-    node.advance(AGAIN_NS // MS_NS)
+    node.advance(RECHECK_NS // MS_NS)
     assert [] == host.take()
 
 
@@ -115,10 +115,10 @@ def test_a_call_whose_action_its_owner_does_not_have_yet_waits_for_the_upgrade()
     node.call(STOCK, "increment")
     answer(host, one(host), after=asks(node, ECHO, action="new"))
     node.advance(UPGRADE_MS_MAX // 2)
-    assert [] == [event for event in node.events if isinstance(event, UnheardFailure)]
+    assert [] == [event for event in node.events if isinstance(event, OneWayCallFailed)]
     node.connect(definition(ECHO, actions=frozenset({"new"})))
     node.lose(host)
-    node.advance(AGAIN_NS // MS_NS)
+    node.advance(RECHECK_NS // MS_NS)
     assert ["new"] == [action for each in node.turns.values() for columns in each for action in columns.actions]
 
 
@@ -128,7 +128,7 @@ def test_a_call_whose_action_nobody_brings_is_given_up_after_a_day() -> None:
     answer(host, one(host), after=asks(node, ECHO, action="new"))
     node.advance(1)
     node.advance(UPGRADE_MS_MAX)
-    (failure,) = [event for event in node.events if isinstance(event, UnheardFailure)]
+    (failure,) = [event for event in node.events if isinstance(event, OneWayCallFailed)]
     assert ErrorCode.UNKNOWN_ACTION == failure.failure.code
 
 
@@ -157,9 +157,9 @@ def test_calls_that_end_one_after_the_other_are_cleared_by_one_event() -> None:
     for turn in turns[:2]:
         answer(host, turn)
     assert 3 == waiting()
-    node.advance(TAKEN_TOGETHER_NS // MS_NS)
+    node.advance(CLEAR_BATCH_NS // MS_NS)
     assert 1 == waiting(), "they don't wait for a call that takes long"
     answer(host, turns[2])
     assert 0 == waiting()
-    node.advance(AGAIN_NS // MS_NS)
+    node.advance(RECHECK_NS // MS_NS)
     assert [] == host.take()

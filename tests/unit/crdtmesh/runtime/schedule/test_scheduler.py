@@ -10,13 +10,13 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Kind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.events import UnheardFailure
+from crdtmesh.runtime.events import OneWayCallFailed
 from crdtmesh.runtime.messages import NOOP_URL, Call, CallExtra
 from crdtmesh.runtime.options import RuntimeOptions
 from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
-from crdtmesh.runtime.schedule.scheduled_calls import AGAIN_NS
-from crdtmesh.runtime.schedule.scheduler import ABREAST_MAX, PERHAPS_MAX
+from crdtmesh.runtime.schedule.scheduled_calls import RECHECK_NS
+from crdtmesh.runtime.schedule.scheduler import IN_FLIGHT_PER_ACTOR_MAX, UNKNOWN_RETRIES_MAX
 from tests.unit.crdtmesh.runtime.mesh import (
     CALLER,
     ECHO,
@@ -350,12 +350,12 @@ def test_call_for_later_that_kills_its_host_again_and_again_is_given_up() -> Non
     node.runtime.register([definition(ECHO)])
     node.call(ECHO, "echo", extra=later(node, 1_000))
     made = 0
-    for _ in range(2 * PERHAPS_MAX):
+    for _ in range(2 * UNKNOWN_RETRIES_MAX):
         host = node.connect(definition(ECHO))
         node.advance(5_000)
         made += len(host.take())
         node.lose(host)
-    assert PERHAPS_MAX + 1 == made
+    assert UNKNOWN_RETRIES_MAX + 1 == made
 
 
 def test_calls_for_later_behind_one_that_takes_all_their_time_are_made_again() -> None:
@@ -370,7 +370,7 @@ def test_calls_for_later_behind_one_that_takes_all_their_time_are_made_again() -
     host.answer([(first.number, TYPE_URL, b"", ())], [])
     node.advance(1)
     host.answer([], [(turn.number, "its time was over", ErrorCode.TIMEOUT) for turn in behind])
-    node.advance(AGAIN_NS // 1_000_000)
+    node.advance(RECHECK_NS // 1_000_000)
     assert ["echo"] * 2 == answer_all(host)
 
 
@@ -402,10 +402,10 @@ def test_call_for_later_whose_caller_is_none_is_made_without_one() -> None:
 
 
 def test_any_number_of_calls_for_later_may_be_due_at_once() -> None:
-    node = Node(mailbox_max=ABREAST_MAX)
+    node = Node(mailbox_max=IN_FLIGHT_PER_ACTOR_MAX)
     host = node.connect()
     other = ActorAddress(SYSTEM, "list")
-    for number in range(3 * ABREAST_MAX):
+    for number in range(3 * IN_FLIGHT_PER_ACTOR_MAX):
         node.call(ECHO, "echo", str(number).encode(), extra=later(node, 1_000))
     node.call(other, "add", b"milk", extra=later(node, 1_001))
     node.advance(1_001)
@@ -413,9 +413,9 @@ def test_any_number_of_calls_for_later_may_be_due_at_once() -> None:
     while turns := host.take():
         made += [turn.payload for turn in turns]
         host.run()
-    assert sorted([b"milk", *(str(number).encode() for number in range(3 * ABREAST_MAX))]) == sorted(made)
+    assert sorted([b"milk", *(str(number).encode() for number in range(3 * IN_FLIGHT_PER_ACTOR_MAX))]) == sorted(made)
     # One that is slow keeps no other waiting.
-    assert made.index(b"milk") < 2 * ABREAST_MAX
+    assert made.index(b"milk") < 2 * IN_FLIGHT_PER_ACTOR_MAX
     assert [] == list(node.replica.entries("_mesh", "schedule"))
 
 
@@ -448,7 +448,7 @@ def test_timer_that_a_new_version_removed_ends_without_a_call() -> None:
     for _ in range(10):
         node.advance(100)
         assert [] == answer_all(new)
-    assert not [event for event in node.events if isinstance(event, UnheardFailure)]
+    assert not [event for event in node.events if isinstance(event, OneWayCallFailed)]
 
 
 def test_timer_of_a_replicated_state_beats_at_its_owner_only() -> None:

@@ -17,8 +17,8 @@ from hypothesis import strategies as st
 from crdtmesh.sdk.client.answer_watch import watched
 from crdtmesh.sdk.client.watch import MapChange, SetChange, WatchEvent, _events, watch_events
 from crdtmesh.sdk.errors import NodeDraining
-from crdtmesh.sdk.transport import paced
-from crdtmesh.sdk.transport.paced import TAKEN_MAX, Paced
+from crdtmesh.sdk.transport import read_coalescing
+from crdtmesh.sdk.transport.read_coalescing import TAKEN_MAX, ReadCoalescer
 from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2
 from crdtmesh.wire.gen.spawn.actors import protocol_pb2
@@ -106,7 +106,7 @@ async def test_reader_that_is_a_little_behind_sees_each_change(busy_s: float) ->
 
 
 async def test_slow_reader_sees_what_is_so_now(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(paced, "BUSY_SHARE", 100.0)  # the machine may be slow too
+    monkeypatch.setattr(read_coalescing, "BUSY_SHARE", 100.0)  # the machine may be slow too
     changes = [[stock(n, n + 1), items(frozenset(range(n)), frozenset(range(n + 1)))] for n in range(TAKEN_MAX)]
     *_, count, listed = await shown(numbered(changes), busy_s=0.2)
     assert (0, TAKEN_MAX, True, "0") == (count.old_value, count.value, count.is_lagged, count.token)
@@ -115,7 +115,7 @@ async def test_slow_reader_sees_what_is_so_now(monkeypatch: pytest.MonkeyPatch) 
 
 
 async def test_slow_reader_of_answers_is_given_the_last_one(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(paced, "BUSY_SHARE", 100.0)
+    monkeypatch.setattr(read_coalescing, "BUSY_SHARE", 100.0)
     responses = [
         protocol_pb2.InvocationResponse(value=AnyMessage(value=b"%d" % number)) for number in range(TAKEN_MAX + 1)
     ]
@@ -174,7 +174,7 @@ async def test_failure_comes_behind_what_came_before_it() -> None:
             raise answer
         return answer
 
-    messages = Paced(read)
+    messages = ReadCoalescer(read)
     assert [1] == await messages.take()
     await asyncio.sleep(0.3)
     assert [2, 3] == await messages.take()

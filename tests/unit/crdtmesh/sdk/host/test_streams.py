@@ -11,7 +11,7 @@ import pytest
 from crdtmesh.sdk import Context, PNCounter, System, action, timer
 from crdtmesh.sdk.actors.binding import BindingError
 from crdtmesh.sdk.errors import DefinitionError
-from crdtmesh.sdk.host.cells import Cell, Route
+from crdtmesh.sdk.host.actor_records import ActorRecord, Route
 from crdtmesh.sdk.host.streams import ANSWERS_MAX, STREAMS_MAX, Streams
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.wire import payloads
@@ -76,7 +76,7 @@ class Desk:
 
 def route(name: str = "clerk", what: str = "count", user: object | None = None) -> Route:
     spec = shop.actors[name]
-    return Route(Cell(spec, ActorRef("shop", name), user or Clerk()), spec.actions[what])
+    return Route(ActorRecord(spec, ActorRef("shop", name), user or Clerk()), spec.actions[what])
 
 
 async def turn(streams: Streams, where: Route, text: str, argument: Any = None) -> tuple[pb.StreamItem, Context]:

@@ -1,0 +1,56 @@
+"""Reports the state of the node to systemd, or to another supervisor that has set `NOTIFY_SOCKET`.
+
+The protocol is that of sd_notify(3): datagrams of `KEY=VALUE` lines. Without the variable nothing is sent.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import socket
+from typing import Final
+
+from crdtmesh.observability import logs
+
+_LOG: Final = logging.getLogger(__name__)
+
+
+class SystemdNotifier:
+    """The supervisor of this process, if it has one."""
+
+    def __init__(self) -> None:
+        # Removed from the environment: the actors' process must not report for the node.
+        path = os.environ.pop("NOTIFY_SOCKET", "")
+        self._address = f"\0{path[1:]}" if path.startswith("@") else path
+        self._beat_s = int(os.environ.pop("WATCHDOG_USEC", "0")) / 2_000_000
+        self._timer: asyncio.TimerHandle | None = None
+
+    def ready(self, status: str) -> None:
+        """Reports that the node serves; from here on the event loop feeds the watchdog, if there is one."""
+        self._tell(f"READY=1\nSTATUS={status}")
+        if self._address and self._beat_s:
+            self._beat()
+
+    def stopping(self) -> None:
+        """Reports that the node drains; the watchdog is still fed."""
+        self._tell("STOPPING=1\nSTATUS=draining")
+
+    def stopped(self) -> None:
+        """Stops feeding the watchdog."""
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _beat(self) -> None:
+        self._tell("WATCHDOG=1")
+        self._timer = asyncio.get_running_loop().call_later(self._beat_s, self._beat)
+
+    def _tell(self, message: str) -> None:
+        if not self._address:
+            return
+        try:
+            with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as connection:
+                connection.connect(self._address)
+                connection.send(message.encode())
+        except OSError as error:
+            logs.event(_LOG, logging.WARNING, "supervisor.not_told", reason=error.strerror)

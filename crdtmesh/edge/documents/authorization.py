@@ -1,0 +1,72 @@
+"""Access to documents: the right to open or write one, by tickets, tokens, or as an operator on this machine."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import AbstractContextManager
+from typing import Final
+
+from crdtmesh.edge.access import METHODS, Access, Forbidden, current
+from crdtmesh.edge.documents.presence_exchange import Name
+from crdtmesh.edge.http_api import guard
+from crdtmesh.edge.http_api.request import Request
+from crdtmesh.entry_keys import MESH_SYSTEM
+from crdtmesh.identity.tickets import is_ticket
+from crdtmesh.replication.options import KEY_BYTES_MAX
+from crdtmesh.replication.state.operation_ids import SEPARATOR
+
+METHOD: Final = "documents"
+
+
+class DocumentAuthorizer:
+    """Judges one connection's requests for documents."""
+
+    def __init__(self, access: Access, request: Request) -> None:
+        self._access = access
+        self._request = request
+        self._foreign = "" if access.is_public else guard.proxy_field(request)
+        if not self._foreign:
+            try:
+                guard.check_origin(request)
+            except guard.Forbidden:
+                self._foreign = "Origin" if "Origin" in request.headers else "Host"
+
+    def admit(self, name: Name, shown: str = "") -> bool:
+        """Lets somebody open a document; whether to write.
+
+        Args:
+            shown: a ticket or a token; empty for the credentials of the request itself.
+
+        Raises:
+            Forbidden: not at all.
+        """
+        if not (name.system and name.key) or SEPARATOR in name.key or len(name.key.encode()) > KEY_BYTES_MAX:
+            raise Forbidden(f"a document is called SYSTEM/ROOM, got {'/'.join(name)[:64]!r}")
+        shown = shown or self._request.query.get("ticket", "")
+        # A ticket counts on this machine too, so that an application can be tried where it is written.
+        foreign = self._foreign or ("ticket" if is_ticket(shown) else "")
+        try:
+            guard.enter_as(self._access, METHOD, self._request, foreign=foreign, shown=shown)
+        except Forbidden as refused:
+            if refused.is_anonymous and shown and not refused.is_expired:
+                what = (
+                    "ticket is not of this cluster"
+                    if is_ticket(shown)
+                    else "token is not of this cluster, or has expired"
+                )
+                raise Forbidden(f"the {what}", is_anonymous=True) from None
+            raise
+        principal, (system, key) = current(), name
+        ticket = principal.ticket
+        may_write = (
+            principal.role in METHODS["crdtmesh.v1.State/Update"]
+            if ticket is None
+            else ticket.allows("write", system, key)
+        )
+        if system == MESH_SYSTEM or not (ticket is None or may_write or ticket.allows("read", system, key)):
+            raise Forbidden(f"the ticket is not for the document {system}/{key}"[:256])
+        return may_write
+
+    def lasting(self, end: Callable[[], object]) -> AbstractContextManager[None]:
+        """While the document that was admitted last is open: `end` is called when its token counts no more."""
+        return self._access.lasting(end)

@@ -1,0 +1,127 @@
+"""The door for Yjs editors: WebSockets in the protocols of y-websocket and of Hocuspocus, on the same documents.
+
+    /mesh/y/SYSTEM/ROOM     y-websocket: a document for each connection; a room may have slashes
+    /mesh/hocuspocus        Hocuspocus: documents called SYSTEM/ROOM, many on one connection
+
+Editors in browsers see nothing of an HTTP error. So each connection is taken, and one that may not stay is told why and
+closed with a code that providers know.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from typing import Final
+from urllib.parse import unquote
+
+from aiohttp import web
+
+from crdtmesh.edge.access import Access, Forbidden
+from crdtmesh.edge.documents import messages
+from crdtmesh.edge.documents.authorization import DocumentAuthorizer
+from crdtmesh.edge.documents.awareness import pack_states
+from crdtmesh.edge.documents.connection import Connection
+from crdtmesh.edge.documents.documents import Documents
+from crdtmesh.edge.documents.presence_exchange import Name
+from crdtmesh.edge.documents.reconnect_throttle import ReconnectThrottle
+from crdtmesh.edge.documents.session import AUTH_TIMEOUT_S, EditorSession
+from crdtmesh.edge.grpc_api.call_guard import OnRejected
+from crdtmesh.edge.http_api.request import Reply, Request
+from crdtmesh.edge.http_api.routes import Route, Routes, text
+
+Y_WEBSOCKET: Final = "/mesh/y/"
+HOCUSPOCUS: Final = "/mesh/hocuspocus"
+
+# Editors keep a connection each for as long as a page is open; the server takes others for SDKs beyond them.
+SOCKETS_MAX: Final = 512
+
+# Hocuspocus shows its ticket on the open connection. Until then it may hold a message of the greatest size.
+UNAUTHENTICATED_MAX: Final = 64
+
+
+class EditorEndpoint:
+    """Serves editors.
+
+    Args:
+        access: decides which editor may read or write which document.
+        on_rejected: hears of messages that can't be read, by reason and detail.
+        others: routes of other paths.
+    """
+
+    def __init__(self, documents: Documents, access: Access, *, on_rejected: OnRejected, others: Routes) -> None:
+        self._documents = documents
+        self._access = access
+        self._on_rejected = on_rejected
+        self._others = others
+        self._refusals = ReconnectThrottle()
+        self._visits: dict[EditorSession, None] = {}
+
+    def routes(self, raw_path: str) -> Mapping[str, Route]:
+        """The routes of a path for a request that asks for no WebSocket: at ours a word on how to use it."""
+        return {"GET": _HINT} if _is_ours(raw_path.partition("?")[0]) else self._others.routes(raw_path)
+
+    @staticmethod
+    def serves(request: web.BaseRequest) -> bool:
+        """Whether a request asks for a WebSocket at one of the paths."""
+        return _is_ours(request.path) and request.headers.get("Upgrade", "").lower() == "websocket"
+
+    async def serve(self, request: web.BaseRequest) -> web.StreamResponse:
+        """Serves one connection until it ends."""
+        is_keyed = not request.path.startswith(Y_WEBSOCKET)
+        entrance = DocumentAuthorizer(self._access, request)
+        refusal = self._refusal(entrance, None if is_keyed else _name_of(request.raw_path))
+        if refusal is not None:
+            return refusal
+        offered = [name.strip() for name in request.headers.get("Sec-WebSocket-Protocol", "").split(",")]
+        handshake = web.WebSocketResponse(compress=False, protocols=offered)
+        await handshake.prepare(request)
+        if request.transport is None:
+            return handshake
+        still_here = messages.STILL_HERE if is_keyed else messages.presence(pack_states(()))
+        connection = Connection(request.transport, request.protocol, still_here=still_here)
+        visit = EditorSession(self._documents, entrance, connection, self._refusals, self._on_rejected)
+        self._visits[visit] = None
+        try:
+            if is_keyed:
+                asyncio.get_running_loop().call_later(AUTH_TIMEOUT_S, visit.be_known)
+                connection.read(visit.take_keyed)
+            else:
+                await visit.enter(None, _name_of(request.raw_path))
+                connection.read(visit.take_plain)
+            await connection.ended()
+        finally:
+            del self._visits[visit]
+            visit.end()
+            connection.close(1000, "")
+        return handshake
+
+    def _refusal(self, entrance: DocumentAuthorizer, name: Name | None) -> web.Response | None:
+        """The answer to an editor that is not let in at all; providers wait the longer, the more often they get one."""
+        strangers = 0 if name is not None else sum(each.is_stranger for each in self._visits)
+        if len(self._visits) >= SOCKETS_MAX or strangers >= UNAUTHENTICATED_MAX:
+            words = "too many editors are connected to this node; ask another one"
+            return web.Response(status=503, text=words, headers={"Retry-After": "1"})
+        if name is not None and self._refusals.are_many:
+            try:
+                entrance.admit(name)
+            except Forbidden as refused:
+                return web.Response(status=403, text=str(refused))
+        return None
+
+
+def _is_ours(path: str) -> bool:
+    return path.startswith(Y_WEBSOCKET) or path.rstrip("/") == HOCUSPOCUS
+
+
+async def _serve_hint(_: Request) -> Reply:
+    said = text(426, "WebSockets of Yjs editors are served here: by y-websocket at /mesh/y, by Hocuspocus at its path")
+    return said._replace(fields=(*said.fields, ("Upgrade", "websocket")))
+
+
+_HINT: Final = Route("/mesh/y/", _serve_hint)
+
+
+def _name_of(raw_path: str) -> Name:
+    """The document that a path of y-websocket names."""
+    system, _, room = raw_path.partition("?")[0].removeprefix(Y_WEBSOCKET).partition("/")
+    return Name(unquote(system), unquote(room))

@@ -1,0 +1,221 @@
+"""A visit: one editor's connection opens, writes and leaves documents, in the protocol of y-websocket or Hocuspocus."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import Final
+
+from crdtmesh.crdts.errors import CodecError
+from crdtmesh.edge.access import Forbidden
+from crdtmesh.edge.documents import messages
+from crdtmesh.edge.documents.authorization import DocumentAuthorizer
+from crdtmesh.edge.documents.connection import INTERNAL_ERROR, TRY_AGAIN, Connection, Wait
+from crdtmesh.edge.documents.documents import Documents, NotOpened
+from crdtmesh.edge.documents.encoding import Malformed
+from crdtmesh.edge.documents.frames import PROTOCOL_ERROR
+from crdtmesh.edge.documents.open_document import OpenDocument
+from crdtmesh.edge.documents.participant import FORBIDDEN, RESET, TOO_LATE, UNAUTHORIZED, Participant
+from crdtmesh.edge.documents.presence_exchange import Name
+from crdtmesh.edge.documents.reconnect_throttle import ReconnectThrottle
+from crdtmesh.edge.grpc_api.call_guard import MALFORMED, OnRejected
+
+AUTH_TIMEOUT_S: Final = 15.0
+"""How long a provider of Hocuspocus may take to show its ticket."""
+
+PARTING_S: Final = 5.0
+"""An editor that has a document open answers the node's question within this time."""
+
+# Documents of one connection, as Hocuspocus has it.
+DOCUMENTS_EACH_MAX: Final = 100
+
+NO_LIBRARY: Final = "this node lacks a library for documents: pip install 'crdtmesh[text]', then start it again"
+
+
+class EditorSession:
+    """The documents that one connection has open.
+
+    Attributes:
+        is_stranger: the editor has not identified itself yet.
+    """
+
+    def __init__(
+        self,
+        documents: Documents,
+        entrance: DocumentAuthorizer,
+        connection: Connection,
+        refusals: ReconnectThrottle,
+        on_rejected: OnRejected,
+    ) -> None:
+        self._documents = documents
+        self._entrance = entrance
+        self._connection = connection
+        self._on_rejected = on_rejected
+        # By the key of Hocuspocus; the one document of y-websocket has None.
+        self._open: dict[str | None, tuple[Participant, OpenDocument]] = {}
+        # Keys of documents that were refused here; further messages for them don't identify the editor.
+        self._refused: set[str] = set()
+        # Keys of documents that one editor has left, each with the end of the time in which another one may speak.
+        self._parting: dict[str | None, asyncio.TimerHandle] = {}
+        # Keys of documents that are not open, for which a change has come.
+        self._early: set[str] = set()
+        self._rights = contextlib.ExitStack()
+        self._refusals = refusals
+        self._is_let_in = self._was_refused = False
+        self.is_stranger = True
+
+    def be_known(self) -> None:
+        """The editor has had its time to identify itself."""
+        if not self._is_let_in:
+            self._connection.close(TOO_LATE, "a document expected on this connection")
+
+    def end(self) -> None:
+        """The connection has ended."""
+        self._rights.close()
+        for key in [*self._open]:
+            self._leave(key)
+
+    def _leave(self, key: str | None) -> None:
+        self._stay(key)
+        if key in self._open:
+            participant, document = self._open.pop(key)
+            self._documents.leave(document, participant)
+
+    def _part(self, key: str) -> None:
+        """An editor leaves a document. Another one may have it open under the same key, and is asked to say so.
+
+        A page that makes its editor twice, as React does, sends the first one's farewell behind the second one's token.
+        """
+        if key in self._open and key not in self._parting:
+            participant, document = self._open[key]
+            document.greet(participant)
+            self._parting[key] = asyncio.get_running_loop().call_later(PARTING_S, self._leave, key)
+
+    def _stay(self, key: str | None) -> None:
+        timer = self._parting.pop(key, None)
+        if timer is not None:
+            timer.cancel()
+
+    async def enter(self, key: str | None, name: Name, token: str = "") -> bool:
+        """Opens a document, or tells why not; whether it is open."""
+        try:
+            self.is_stranger = False
+            may_write = self._entrance.admit(name, token)
+            self._is_let_in = True
+            self._rights.enter_context(self._entrance.lasting(self._revoke))
+            participant = Participant(self._connection, key, may_write)
+            document = await self._documents.join(name, participant)
+        except Forbidden as refused:
+            code = UNAUTHORIZED if refused.is_anonymous else TRY_AGAIN if refused.is_too_often else FORBIDDEN
+            self._refuse(key, code, str(refused))
+        except NotOpened as error:
+            self._refuse(key, TRY_AGAIN, str(error))
+        except ImportError:
+            self._refuse(key, INTERNAL_ERROR, NO_LIBRARY)
+        else:
+            self._open[key] = participant, document
+            if key is not None:
+                participant.send(messages.let_in(may_write=may_write))
+            document.greet(participant)
+            return True
+        return False
+
+    def _revoke(self) -> None:
+        self._connection.close(UNAUTHORIZED, "the token that opened this counts no more")
+
+    def _refuse(self, key: str | None, code: int, reason: str) -> None:
+        refusal = messages.denied(reason, is_keyed=key is not None)
+        Participant(self._connection, key, may_write=False).send(refusal)
+        if key is not None and len(self._refused) < DOCUMENTS_EACH_MAX:
+            self._refused.add(key)
+        if key is None or not (self._is_let_in or self._was_refused):
+            self._was_refused = True
+            asyncio.get_running_loop().call_later(self._refusals.add(), self._connection.close, code, reason)
+
+    def take_plain(self, data: bytes) -> Wait | None:
+        """Takes a message of y-websocket."""
+        wait = None
+        try:
+            for message in messages.read_all(data):
+                wait = self._take(None, message) or wait
+        except Malformed as error:
+            self._reject(error)
+        return wait
+
+    def take_keyed(self, data: bytes) -> Wait | None:
+        """Takes a message of Hocuspocus."""
+        try:
+            found = messages.read_keyed(data)
+            return None if found is None else self._take_one(*found)
+        except Malformed as error:
+            self._reject(error)
+            return None
+
+    def _take_one(self, key: str, message: messages.Message) -> Wait | None:
+        if isinstance(message, messages.Token):
+            self._leave(key)
+            return self._begin(key, message)
+        if isinstance(message, messages.Closed):
+            self._part(key)
+            return None
+        self._stay(key)
+        if isinstance(message, messages.SyncRequest) and not (key in self._open or key in self._refused):
+            # Providers before version 3 that have no token say nothing of it, and begin with their question.
+            return self._begin(key, messages.Token(""), message)
+        return self._take(key, message)
+
+    def _begin(self, key: str, token: messages.Token, question: messages.SyncRequest | None = None) -> Wait | None:
+        """Opens a document of Hocuspocus, and answers the question that came with the opening."""
+        if len(self._open) >= DOCUMENTS_EACH_MAX:
+            self._refuse(key, FORBIDDEN, f"{DOCUMENTS_EACH_MAX} documents are open on this connection")
+            return None
+        system, _, room = key.partition("\0")[0].partition("/")
+
+        async def begin() -> None:
+            if await self.enter(key, Name(system, room), token.text) and question is not None:
+                wait = self._take(key, question)
+                if wait is not None:
+                    await wait()
+
+        return begin
+
+    def _take(self, key: str | None, message: messages.Message) -> Wait | None:
+        if key not in self._open:
+            if key is not None and isinstance(message, messages.Update):
+                self._take_early(key)
+            return None
+        participant, document = self._open[key]
+        if isinstance(message, messages.Update):
+            try:
+                if participant.may_write:
+                    return document.write(participant, message.update)
+                document.drop(participant, message.update)
+            except CodecError as error:
+                self._connection.close(FORBIDDEN, str(error))
+        elif isinstance(message, messages.Presence):
+            self._documents.take_presence(document, participant, message.update)
+        elif isinstance(message, messages.SyncRequest):
+            return document.answer(participant, message.state_vector)
+        elif isinstance(message, messages.PresenceRequest):
+            document.show_presence(participant)
+        return None
+
+    def _take_early(self, key: str) -> None:
+        """A change has come for a document that is not open.
+
+        A provider that is about to show its token says it again behind that, by the sync that it begins then. One that
+        takes the document for open is told to begin anew: its text would look saved, and be lost with the page.
+        """
+        if key not in self._refused and key not in self._early:
+            self._early.add(key)
+            wait_s = AUTH_TIMEOUT_S if len(self._early) < DOCUMENTS_EACH_MAX else 0.0
+            asyncio.get_running_loop().call_later(wait_s, self._expect_open, key)
+
+    def _expect_open(self, key: str) -> None:
+        self._early.discard(key)
+        if key not in self._open and key not in self._refused:
+            self._connection.close(RESET, "the document is not open; begin with a token")
+
+    def _reject(self, error: Malformed) -> None:
+        self._on_rejected(MALFORMED, f"editor: {error}")
+        self._connection.close(PROTOCOL_ERROR, str(error))

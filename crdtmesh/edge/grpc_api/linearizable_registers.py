@@ -1,0 +1,121 @@
+"""Values that all voters agree on, for the service `State`: their changes, and their reads above `local`."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from typing import Final, TypeAlias
+
+from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.values import PlainValue
+from crdtmesh.edge.unary_calls import PendingCalls
+from crdtmesh.engine.engine import Engine
+from crdtmesh.engine.ports import LevelUnreached
+from crdtmesh.replication.agreement.registers import VERSION_BYTES
+from crdtmesh.replication.levels import MAJORITY, Level
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.update import Update
+from crdtmesh.runtime.definition import OPAQUE_TYPE
+from crdtmesh.runtime.linearizable_registers import current
+from crdtmesh.runtime.messages import STATE_CHANGED, STATE_UNCHANGED, CallFailure
+from crdtmesh.wire import values
+from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2, values_pb2
+
+SwapRequest: TypeAlias = state_pb2.CompareAndSetRequest | state_pb2.SwapRequest
+
+_MS_NS: Final = 1_000_000
+
+
+def swap_of(key: EntryKey, request: SwapRequest, *, timeout_ms: int) -> Update:
+    """The write of a value: unconditional, or only if the present value is the one that the request expects.
+
+    Raises:
+        InvalidValue: a value is none that the mesh can hold.
+    """
+    new = values.plain_from_data(request.value)
+    if isinstance(request, state_pb2.SwapRequest):
+        operation = Operation("swap", (new,))
+    else:
+        operation = Operation("compare_and_set", (values.plain_from_data(request.expected), new))
+    return Update(
+        key,
+        (operation,),
+        operation_id=request.operation_id,
+        ttl_ms=request.ttl_ms if request.HasField("ttl_ms") else None,
+        timeout_ms=timeout_ms,
+    )
+
+
+def swapped(request: SwapRequest, kind: str, payload: bytes) -> state_pb2.SwapResponse:
+    """The response to such a write, of the runtime's reply."""
+    found = values_pb2.Value.FromString(payload[VERSION_BYTES:]).data
+    response = state_pb2.SwapResponse(
+        applied=kind != STATE_UNCHANGED,
+        value=request.value if kind == STATE_CHANGED else found,
+        version=int.from_bytes(payload[:VERSION_BYTES], "big"),
+    )
+    if kind == STATE_CHANGED:
+        response.previous.CopyFrom(found)
+    return response
+
+
+async def read_confirmed(
+    engine: Engine, pending: PendingCalls, key: EntryKey, level: Level, *, timeout_ms: int
+) -> PlainValue:
+    """The value of a register after it was joined from a level; None for nothing.
+
+    A value that was written under a ballot is told only if so many voters have promised no higher one: else another
+    node may write without it. Then the value is written again.
+
+    Raises:
+        CommitLost, LevelUnreached: nothing can be told.
+    """
+    found, ballot = current(engine.replica.written(key))
+    if ballot is None:
+        return found
+    try:
+        await engine.questions.confirm(key, ballot, level, timeout_ns=timeout_ms * _MS_NS)
+    except LevelUnreached as error:
+        written = await written_again(engine, pending, key, error, timeout_ms=timeout_ms)
+        return values.plain_from_value(values_pb2.Value.FromString(written))[1]
+    return found
+
+
+async def written_again(
+    engine: Engine, pending: PendingCalls, key: EntryKey, error: LevelUnreached, *, timeout_ms: int
+) -> bytes:
+    """Has a value written again that was not confirmed since its ballot is overtaken; gives it as a `Value`.
+
+    The owner of the value's actor writes it, else this node under a ballot of its own. This node has it afterwards.
+
+    Raises:
+        CommitLost, LevelUnreached: nothing can be told.
+    """
+    if not error.is_overtaken:
+        raise error
+    reply = await pending.update(Update(key, (), timeout_ms=timeout_ms))
+    if isinstance(reply, CallFailure):
+        raise LevelUnreached(error.acks, error.needed) from None
+    await engine.questions.read_at(key, MAJORITY, timeout_ns=timeout_ms * _MS_NS)
+    return reply[1]
+
+
+async def confirmed_page(
+    engine: Engine, pending: PendingCalls, entries: Sequence[state_pb2.StateEntry], level: Level, *, timeout_ms: int
+) -> list[state_pb2.StateEntry]:
+    """Entries that were just joined from a level; its registers are told as `read_confirmed` tells one.
+
+    Raises:
+        CommitLost, LevelUnreached: nothing can be told.
+    """
+
+    async def confirmed(entry: state_pb2.StateEntry) -> state_pb2.StateEntry | None:
+        key = EntryKey(entry.key.system, entry.key.key, entry.key.type)
+        if key.type_name != OPAQUE_TYPE or current(engine.replica.written(key))[1] is None:
+            return entry
+        value = await read_confirmed(engine, pending, key, level, timeout_ms=timeout_ms)
+        if value is None and engine.replica.read(key) is None:
+            return None
+        return state_pb2.StateEntry(key=entry.key, value=values.value_from_plain(key.type_name, value))
+
+    return [entry for entry in await asyncio.gather(*map(confirmed, entries)) if entry is not None]

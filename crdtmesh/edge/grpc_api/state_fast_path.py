@@ -1,0 +1,331 @@
+"""Requests to `State` that come in columns: served where they are read, without a task for each.
+
+A task with a context of its own costs as much as an update itself. So a request that asks for nothing that has to be
+waited for in between goes without one: one entry, no session, nothing long. All other requests, also unreadable ones
+and those that their caller may not make, take the way of all unary calls, which judges and answers in the same words.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+from google.protobuf.message import DecodeError
+
+from crdtmesh.crdts import registry
+from crdtmesh.crdts.errors import CrdtError
+from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.removals import removal_of
+from crdtmesh.edge.access import LOCAL, Access, current
+from crdtmesh.edge.grpc_api.context import node_part_ms
+from crdtmesh.edge.grpc_api.errors import STATUS, shorten_status, trailers
+from crdtmesh.edge.grpc_api.linearizable_registers import swap_of, swapped
+from crdtmesh.edge.grpc_api.offloaded_values import is_long
+from crdtmesh.engine.engine import Engine
+from crdtmesh.engine.ports import CommitLost
+from crdtmesh.levels import LevelInvalid
+from crdtmesh.replication.levels import MESH_SYSTEM, Level
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.state.expiry import NO_EXPIRY_MS
+from crdtmesh.replication.state.operation_ids import SEPARATOR
+from crdtmesh.replication.update import Update
+from crdtmesh.runtime.definition import OPAQUE_TYPE
+from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure, ReplyColumns
+from crdtmesh.wire import values
+from crdtmesh.wire.gen.crdtmesh.v1 import shortcuts_pb2, state_pb2
+from crdtmesh.wire.levels import level_from_proto
+from crdtmesh.wire.payloads import field
+
+REST_BYTES_MAX: Final = 1_024
+"""A request of so many bytes behind its head is read in some 10 µs."""
+
+_REMEMBERED_MAX: Final = 2_048
+_REMEMBERED_BYTES_MAX: Final = 96
+"""Short requests' operations are remembered, as by `values.mutations_from_bytes`: many repeat for different keys."""
+
+Take = Callable[[int, bytes, int], bool]
+"""Takes a call: its number, the rest of its request behind the head, and its timeout in milliseconds. False if the call
+is none for here; then nothing was done."""
+
+
+class Answers(NamedTuple):
+    """Answers that go out together: numbers of calls with the responses to them, and those that stand by themselves."""
+
+    ids: list[int]
+    responses: list[bytes]
+    others: list[shortcuts_pb2.UnaryAnswer]
+
+
+Asked = tuple[Sequence[Operation], str]
+"""The operations of a request, and its operation id."""
+
+Finish = Callable[[str, bytes], bytes]
+"""Makes the response to a call of the runtime's reply: its kind, and the entry's value."""
+
+_GET: Final = "crdtmesh.v1.State/Get"
+_UPDATE: Final = "crdtmesh.v1.State/Update"
+_DELETE: Final = "crdtmesh.v1.State/Delete"
+_YES: Final = state_pb2.UpdateStateResponse(changed=True).SerializeToString()
+_SWAPS: Final[dict[str, Any]] = {
+    "crdtmesh.v1.State/CompareAndSet": state_pb2.CompareAndSetRequest,
+    "crdtmesh.v1.State/Swap": state_pb2.SwapRequest,
+}
+
+
+class StateFastPath:
+    """The short requests of one stream: a caller towards the runtime."""
+
+    def __init__(self, engine: Engine, access: Access, system: str, tell: Callable[[Answers], None]) -> None:
+        self._engine = engine
+        self._replica = engine.replica
+        self._access = access
+        self._system = system
+        self._tell = tell
+        self._caller = engine.open_caller(self)
+        if (principal := current()) is not LOCAL:
+            engine.caller_names.note(self._caller, str(principal))
+        # By number; reads that wait for the disk have a response already.
+        self._waiting: dict[int, Finish] = {}
+        self._read = Answers([], [], [])
+        self._reads: set[asyncio.Task[None]] = set()
+        self._remembered: dict[bytes, Asked] = {}
+
+    def __len__(self) -> int:
+        return len(self._waiting)
+
+    def __contains__(self, number: int) -> bool:
+        return number in self._waiting
+
+    def begin(self, path: str, request: bytes) -> Take | None:
+        """The function that takes the calls with this head; None if none of them is for here.
+
+        Args:
+            path: of the method, as gRPC has it.
+            request: the common beginning of their requests.
+        """
+        method = path.removeprefix("/")
+        try:
+            if method == _UPDATE:
+                return self._updates(state_pb2.UpdateStateRequest.FromString(request))
+            if method == _GET:
+                return self._gets(state_pb2.GetStateRequest.FromString(request))
+            if method == _DELETE:
+                return self._deletes(state_pb2.DeleteStateRequest.FromString(request))
+            if method in _SWAPS:
+                return self._swaps(method, request)
+        except (DecodeError, CrdtError, LevelInvalid):
+            pass
+        return None
+
+    def _key(self, name: state_pb2.StateKey, type_name: str = "") -> EntryKey | None:
+        """The entry that requests are for; None if they have to be refused, or its type to be found."""
+        key = EntryKey(name.system or self._system, name.key, name.type or type_name)
+        if key.system == MESH_SYSTEM or not key.key or SEPARATOR in key.key or not key.type_name:
+            return None
+        registry.get(key.type_name)
+        return key
+
+    # --- reads
+
+    def _gets(self, head: state_pb2.GetStateRequest) -> Take | None:
+        key, level = self._key(head.key), level_from_proto(head.level, head.level_options)
+        if key is None or head.after or not head.without_token or not (level is None or level.is_local):
+            return None
+        name = state_pb2.StateKey(system=key.system, key=key.key, type=key.type_name)
+        found = state_pb2.GetStateResponse(found=True, key=name).SerializeToString()
+        return partial(self._get, key, found, state_pb2.GetStateResponse(key=head.key).SerializeToString())
+
+    def _get(self, key: EntryKey, found: bytes, missing: bytes, number: int, rest: bytes, timeout_ms: int) -> bool:
+        del timeout_ms
+        view = self._replica.read(key)
+        if rest or is_long(view) or not self._access.lets(_GET):
+            return False
+        response = missing
+        if view is not None:
+            response = found + field(3, values.value_from_plain(key.type_name, view.value()).SerializeToString())
+            if (expires_ms := self._replica.expires_ms(key)) is not None:
+                response += state_pb2.GetStateResponse(expires_at_ms=expires_ms).SerializeToString()
+        self._read.ids.append(number)
+        self._read.responses.append(response)
+        return True
+
+    def settle(self) -> None:
+        """Answers the reads since the last time, together, when all that they saw is on disk."""
+        read = self._read
+        if not read.ids:
+            return
+        self._read = Answers([], [], [])
+        if self._engine.is_settled:
+            self._tell(read)
+            return
+        self._waiting.update(dict.fromkeys(read.ids, _no_finish))
+        task = asyncio.get_running_loop().create_task(self._tell_later(read))
+        self._reads.add(task)
+        task.add_done_callback(self._reads.discard)
+
+    async def _tell_later(self, read: Answers) -> None:
+        failure = ""
+        try:
+            await self._engine.committed()
+        except CommitLost as error:
+            failure = str(error)
+        answers = Answers([], [], [])
+        for number, response in zip(read.ids, read.responses, strict=True):
+            if self._waiting.pop(number, None) is None:
+                continue
+            if failure:
+                answers.others.append(_failed(CallFailure(number, ErrorCode.STORAGE_FAILED, Outcome.UNKNOWN, failure)))
+            else:
+                answers.ids.append(number)
+                answers.responses.append(response)
+        self._tell(answers)
+
+    # --- changes
+
+    def _updates(self, head: state_pb2.UpdateStateRequest) -> Take | None:
+        key = self._key(head.key)
+        if key is None or head.others or head.mutations.operations or head.operation_id or not head.without_token:
+            return None
+        level = level_from_proto(head.level, head.level_options)
+        ttl_ms = head.ttl_ms if head.HasField("ttl_ms") else None
+        return partial(self._update, key, level, ttl_ms, not head.without_value)
+
+    def _update(
+        self,
+        key: EntryKey,
+        level: Level | None,
+        ttl_ms: int | None,
+        wants_value: bool,
+        number: int,
+        rest: bytes,
+        timeout_ms: int,
+    ) -> bool:
+        asked = self._remembered.get(rest) or self._asked(rest)
+        if asked is None or (wants_value and is_long(self._replica.read(key))):
+            return False
+        operations, operation_id = asked
+        update = Update(
+            key,
+            operations,
+            operation_id=operation_id,
+            ttl_ms=ttl_ms,
+            level=level,
+            timeout_ms=node_part_ms(timeout_ms),
+            wants_value=wants_value,
+        )
+        return self._apply(_UPDATE, number, update, _updated if wants_value else _changed)
+
+    def _deletes(self, head: state_pb2.DeleteStateRequest) -> Take | None:
+        key = self._key(head.key)
+        removal = None if key is None else removal_of(key.type_name)
+        if key is None or removal is None or not head.without_token:
+            return None
+        return partial(self._delete, key, removal, level_from_proto(head.level, head.level_options))
+
+    def _delete(
+        self, key: EntryKey, removal: Operation, level: Level | None, number: int, rest: bytes, timeout_ms: int
+    ) -> bool:
+        if rest:
+            return False
+        update = Update(
+            key,
+            (removal,),
+            ttl_ms=NO_EXPIRY_MS,
+            level=level,
+            timeout_ms=node_part_ms(timeout_ms),
+            wants_value=False,
+        )
+        return self._apply(_DELETE, number, update, _changed)
+
+    def _swaps(self, method: str, head: bytes) -> Take | None:
+        asked = _SWAPS[method].FromString(head)
+        key = self._key(asked.key, OPAQUE_TYPE)
+        if key is None or key.type_name != OPAQUE_TYPE or not asked.without_token:
+            return None
+        return partial(self._swap, method, key, head)
+
+    def _swap(self, method: str, key: EntryKey, head: bytes, number: int, rest: bytes, timeout_ms: int) -> bool:
+        if len(rest) > REST_BYTES_MAX:
+            return False
+        try:
+            request = _SWAPS[method].FromString(head + rest)
+            update = swap_of(key, request, timeout_ms=node_part_ms(timeout_ms))
+        except (DecodeError, CrdtError):
+            return False
+        return self._apply(method, number, update, lambda *reply: swapped(request, *reply).SerializeToString())
+
+    def _apply(self, method: str, number: int, update: Update, finish: Finish) -> bool:
+        if self._replica.takes_long([(update.key, update.operations)]) or not self._access.lets(method):
+            return False
+        self._waiting[number] = finish
+        self._engine.woken().update(self._caller, number, update)
+        return True
+
+    def _asked(self, rest: bytes) -> Asked | None:
+        """The operations and operation id behind a request's head; None if it says more than is done here."""
+        if len(rest) > REST_BYTES_MAX:
+            return None
+        try:
+            said = state_pb2.UpdateStateRequest.FromString(rest)
+            operations = values.operations_from_mutations(said.mutations)
+        except (DecodeError, CrdtError):
+            return None
+        if {field.name for field, _ in said.ListFields()} - {"mutations", "operation_id"}:
+            return None
+        asked = operations, said.operation_id
+        if len(rest) <= _REMEMBERED_BYTES_MAX and not said.operation_id:
+            if len(self._remembered) >= _REMEMBERED_MAX:
+                self._remembered.clear()
+            self._remembered[rest] = asked
+        return asked
+
+    def cancel(self, number: int) -> None:
+        """Nobody waits for the answer any more."""
+        if self._waiting.pop(number, None) is not None:
+            self._engine.woken().cancel(self._caller, (number,))
+
+    def close(self) -> None:
+        """The stream has ended."""
+        self._waiting.clear()
+        for task in self._reads:
+            task.cancel()
+        self._engine.close_caller(self._caller)
+
+    def deliver_replies(self, columns: ReplyColumns) -> None:
+        """Answers the calls that are done."""
+        answers = Answers([], [], [])
+        for number, kind, payload in zip(columns.ids, columns.type_urls, columns.payloads, strict=True):
+            finish = self._waiting.pop(number, None)
+            if finish is not None:
+                answers.ids.append(number)
+                answers.responses.append(finish(kind, payload))
+        for failure in columns.failures:
+            if self._waiting.pop(failure.id, None) is not None:
+                answers.others.append(_failed(failure))
+        self._tell(answers)
+
+
+def _changed(kind: str, payload: bytes) -> bytes:
+    """`UpdateStateResponse` without a value, and `DeleteStateResponse`: whether there was something to do."""
+    del payload
+    return _YES if kind == STATE_CHANGED else b""
+
+
+def _updated(kind: str, payload: bytes) -> bytes:
+    return _changed(kind, payload) + field(2, payload)
+
+
+def _no_finish(kind: str, payload: bytes) -> bytes:
+    raise AssertionError((kind, payload))  # a read is no call of the runtime's
+
+
+def _failed(failure: CallFailure) -> shortcuts_pb2.UnaryAnswer:
+    return shortcuts_pb2.UnaryAnswer(
+        id=failure.id,
+        status=STATUS[failure.code].value[0],
+        message=shorten_status(failure.message),
+        trailers=dict(trailers(failure.code, failure.outcome, failure.refusal)),
+    )

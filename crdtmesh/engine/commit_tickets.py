@@ -1,0 +1,83 @@
+"""Tickets of the tasks that wait for the replica: for a commit on disk, or for the answers of voters."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Hashable, Iterator, Sequence
+from contextlib import contextmanager
+from typing import TypeAlias
+
+from crdtmesh.engine.ports import CommitLost, LevelUnreached
+from crdtmesh.replication.outputs import Committed, Explanation, LevelTimeout, PeerExplained, ReadAt, TicketEvent
+
+Ticket: TypeAlias = tuple[str, int]
+Answer: TypeAlias = ReadAt | Explanation | None
+"""The results of a wait."""
+
+
+class CommitTickets:
+    """The tickets of an engine's own tasks. Its runtime and its watches have tickets of their own."""
+
+    def __init__(self) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._last = 0
+        self._waiting: dict[Hashable, asyncio.Future[Answer]] = {}
+
+    def new(self) -> Ticket:
+        """A fresh ticket."""
+        self._last += 1
+        ticket = ("engine", self._last)
+        self._waiting[ticket] = self._loop.create_future()
+        return ticket
+
+    @contextmanager
+    def asking(self) -> Iterator[Ticket]:
+        """One for a question; forgotten when that is refused, since no event follows then."""
+        ticket = self.new()
+        try:
+            yield ticket
+        except BaseException:
+            del self._waiting[ticket]
+            raise
+
+    async def wait(self, ticket: Ticket) -> Answer:
+        """Waits for the event of a ticket.
+
+        Raises:
+            CommitLost: this node's disk failed.
+            LevelUnreached: too few voters answered in time.
+        """
+        try:
+            return await self._waiting[ticket]
+        finally:
+            self._waiting.pop(ticket, None)
+
+    async def wait_for_all(self, tickets: Sequence[Ticket]) -> None:
+        """Waits for the events of all of these.
+
+        Raises:
+            CommitLost, LevelUnreached: as `wait`, for one of them; the others have ended too.
+        """
+        answers = await asyncio.gather(*map(self.wait, tickets), return_exceptions=True)
+        for answer in answers:
+            if isinstance(answer, BaseException):
+                raise answer
+
+    def take(self, event: TicketEvent | PeerExplained) -> bool:
+        """Wakes the task that waits for an event; False if the event's ticket is not one of these."""
+        future = self._waiting.get(event.ticket)
+        if future is None:
+            return False
+        if future.done():
+            return True
+        if isinstance(event, ReadAt):
+            future.set_result(event)
+        elif isinstance(event, PeerExplained):
+            future.set_result(event.explanation)
+        elif isinstance(event, Committed):
+            future.set_result(None)
+        elif isinstance(event, LevelTimeout):
+            future.set_exception(LevelUnreached(event.acks, event.needed, is_overtaken=event.is_overtaken))
+        else:
+            future.set_exception(CommitLost(event.reason))
+        return True

@@ -1,0 +1,116 @@
+"""Rewriting of Yjs documents by their owner, the node on which the hash that places actors puts them.
+
+Writers merge their own updates. The rest, updates of nodes that are gone and contents that others have deleted, is
+written anew some seconds after a change, in steps that each take a bounded part of the document. The owner is chosen
+among the voters that can be reached: a node that is away for weeks does not hold the rewriting up, and gets the
+rewritten document when it comes back. Two owners at once, on both sides of a cut, do no harm.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Any, Final
+
+from crdtmesh.crdts.errors import CrdtError
+from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.yjs_rewriting import STEP_BYTES_MAX
+from crdtmesh.engine.engine import Engine, wall_clock_ms
+from crdtmesh.replication.errors import ReplicationError, SnapshotInUse
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.state.entry_sizes import length_of
+from crdtmesh.replication.state.large_pieces import DOCUMENT_TYPE
+from crdtmesh.replication.update import Update
+from crdtmesh.runtime.address import address_of
+from crdtmesh.runtime.registry.placement import owner
+
+DELAY_S: Final = 10.0
+"""From a change to the first look, and from one look to the next: changes in between are rewritten together."""
+
+STEP_S: Final = 0.5
+"""Between two steps in a document that takes several, each of up to 0.2 s in a thread."""
+
+_REWRITE: Final = Operation("rewrite")
+
+
+class DocumentCompaction:
+    """Looks after the documents that have changed.
+
+    Args:
+        placement_key: of the cluster.
+        later: has something called after so many seconds.
+    """
+
+    def __init__(
+        self, engine: Engine, node: str, placement_key: bytes, later: Callable[[float, Callable[[], None]], Any]
+    ) -> None:
+        self._engine = engine
+        self._node = node
+        self._placement_key = placement_key
+        self._later = later
+        self._waiting: set[EntryKey] = set()
+        self._working: set[asyncio.Task[None]] = set()
+        self._is_closed = False
+
+    def changed(self, key: EntryKey) -> None:
+        """An entry has changed."""
+        if key.type_name == DOCUMENT_TYPE and key not in self._waiting:
+            self._waiting.add(key)
+            self._later(DELAY_S, lambda: self._look(key))
+
+    def close(self) -> None:
+        """Ends the rewriting."""
+        self._is_closed = True
+
+    def _look(self, key: EntryKey) -> None:
+        replica = self._engine.replica
+        entry = replica.read(key)
+        if self._is_closed or not self._is_owner(key) or entry is None:
+            self._waiting.discard(key)
+        elif replica.is_long(entry):
+            working = asyncio.create_task(self._rewrite_long(key))
+            self._working.add(working)
+            working.add_done_callback(self._working.discard)
+        else:
+            self._rewrite(Update(key, [_REWRITE]))
+
+    async def _rewrite_long(self, key: EntryKey) -> None:
+        update = Update(key, [_REWRITE])
+        await self._engine.questions.work_out(update)
+        if not self._is_closed:
+            self._rewrite(update)
+
+    def _rewrite(self, update: Update) -> None:
+        key = update.key
+        try:
+            done = self._engine.replica.apply(update, wall_ms=wall_clock_ms())
+        except SnapshotInUse:  # an action of its actor runs
+            self._later(STEP_S, lambda: self._look(key))
+            return
+        except (CrdtError, ReplicationError):  # the disk has failed; the node says so
+            self._waiting.discard(key)
+            return
+        if done.touched:
+            self._engine.wake()
+            delay_s = STEP_S if length_of(done.entry) > STEP_BYTES_MAX else DELAY_S
+            self._later(delay_s, lambda: self._look(key))
+        else:
+            self._waiting.discard(key)
+
+    def _is_owner(self, key: EntryKey) -> bool:
+        voters = self._engine.replica.voters(key.system) or [self._node]
+        present = [voter for voter in voters if voter == self._node or self._engine.runtime.reaches(voter)]
+        return owner(address_of(key.system, key.key), present, self._placement_key) == self._node
+
+
+def start(engine: Engine, node: str, placement_key: bytes) -> Callable[[], None]:
+    """Begins to look after documents; returns the function that ends it. The present hook for changes goes on."""
+    rewriting = DocumentCompaction(engine, node, placement_key, asyncio.get_running_loop().call_later)
+    before = engine.hooks.changed
+
+    def changed(key: EntryKey) -> None:
+        before(key)
+        rewriting.changed(key)
+
+    engine.hooks.changed = changed
+    return rewriting.close

@@ -1,0 +1,263 @@
+"""Outlet of a replica: writes events as rows of the log and as messages to peers, and closes groups of records.
+
+Local events wait here until the group is closed. Then they become PUSH messages, which are the log rows at the same
+time. Driven by `Replica` and the parts that apply events.
+"""
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final
+
+from crdtmesh.crdts.base import WHOLE
+from crdtmesh.durations import NEVER_MS, SYNC_MS
+from crdtmesh.persistence.base import LogRecord, Record
+from crdtmesh.replication import messages
+from crdtmesh.replication.kernel import Kernel
+from crdtmesh.replication.levels import MESH_SYSTEM
+from crdtmesh.replication.log.checkpoint import Checkpoints, clock_record, counted_bytes
+from crdtmesh.replication.log.durability import Durability
+from crdtmesh.replication.options import POSTPONED_BYTES_MAX, PUSHES_GATHERED_MS
+from crdtmesh.replication.outputs import Changed, EntryKey, Persist
+from crdtmesh.replication.push.outbox import FrameEncoder
+from crdtmesh.replication.push.recent_frames import RecentFrames
+from crdtmesh.replication.push.tree import Relay, RelayBatch
+from crdtmesh.replication.state.events import EntryName, Event
+from crdtmesh.replication.state.expiry import Expiry
+from crdtmesh.replication.state.shard import Change, Shard
+from crdtmesh.replication.task_kinds import FlushStep, Timer
+
+_MILLISECOND_NS: Final = 1_000_000
+
+
+class EventWriter:
+    """Logs events, and sends them on.
+
+    Args:
+        expiry: is told when a peer has changed an expiry, or an entry that has expired.
+
+    Attributes:
+        relay: gathers events to pass them on later, if the options say so.
+        checkpoints: write state rows beside the log.
+        changes: the last ones of all entries; it is told the time and the size of each event.
+    """
+
+    def __init__(self, kernel: Kernel, expiry: Expiry) -> None:
+        options = kernel.options
+        self.relay: Final = Relay(options, kernel.node, kernel.timers)
+        self.checkpoints: Final = Checkpoints(options)
+        self.changes: Final = kernel.systems.recent
+        self._kernel: Final = kernel
+        self._expiry: Final = expiry
+        self._frames: Final = FrameEncoder()
+        self._recent: Final[dict[str, RecentFrames]] = {}
+        # Local events that are applied but not yet encoded, by system and shard, until the group is closed.
+        self._unsent: dict[str, dict[int, list[Event]]] = {}
+        self._durability: Final = Durability(options.durability_rules)
+        self._postponed_bytes = 0
+        # Records for which nobody waits are to be written now.
+        self._is_settling = False
+        # Rows of the log in the open group; a checkpoint cuts the log where a group begins.
+        self._log_rows = self._log_bytes = 0
+
+    # --- events of this replica
+
+    def queue(self, shard: Shard, event: Event, *, push: bytes = b"") -> None:
+        """Takes a local event, to be logged and pushed.
+
+        Args:
+            shard: where it was applied.
+            event: its dots and deltas.
+            push: the body of a PUSH with this event alone, if it is encoded already.
+        """
+        self._kernel.due.add(FlushStep.OUTLET)
+        if shard.system == MESH_SYSTEM:
+            self._kernel.look_again()
+        if push:
+            self.encode_unsent()
+            self._expect(shard.system, event)
+            head = messages.header(messages.Kind.PUSH, self._kernel.systems.shards, shard.system)
+            self._depart(shard.system, head + push, [(shard.number, [event])])
+            self._keep_bound()
+            return
+        sections = self._unsent.get(shard.system)
+        if sections is None:
+            self._unsent[shard.system] = {shard.number: [event]}
+        else:
+            events = sections.get(shard.number)
+            if events is None:
+                sections[shard.number] = [event]
+            else:
+                events.append(event)
+        self._expect(shard.system, event)
+
+    def _expect(self, system: str, event: Event) -> None:
+        """Has all later tickets and messages wait for the disk, if the event has to be there first."""
+        interval_ms = self._durability.of(system, (event,))
+        if interval_ms == SYNC_MS:
+            self._kernel.barrier.expect()
+        else:
+            self._postpone(interval_ms)
+
+    # --- the log
+
+    def log(self, message: bytes, events: int = 0) -> None:
+        """Has a message written to the log with the open group; one of so many events, if that is known."""
+        self._kernel.barrier.record(LogRecord(message))
+        self._logged(message, events)
+
+    def log_push(self, message: bytes, system: str, events: Sequence[Event]) -> None:
+        """Has a push of a peer written to the log: as soon as something waits for it, or later if its entries allow it.
+
+        Its sender has it on disk, so it may share the commit of others. A node that is sent one update after the other
+        would else spend a third of its time on commits that nobody waits for.
+        """
+        interval_ms = self._durability.of(system, events)
+        if interval_ms == SYNC_MS and self.relay.is_on:  # it is passed on from the disk
+            self.log(message, len(events))
+        elif interval_ms == SYNC_MS:
+            self._postpone(PUSHES_GATHERED_MS)
+            self._log_later(message, len(events), self._kernel.barrier.defer)
+        else:
+            self._postpone(interval_ms)
+            self._log_later(message, len(events), self._kernel.barrier.postpone)
+
+    def _log_later(self, message: bytes, events: int, put: Callable[[Record], None]) -> None:
+        put(LogRecord(message))
+        self._postponed_bytes += len(message)
+        self._logged(message, events)
+
+    def _logged(self, message: bytes, events: int) -> None:
+        counted = counted_bytes(len(message), events)
+        self._log_rows += 1
+        self._log_bytes += counted
+        self.checkpoints.logged(counted)
+        self._kernel.due.add(FlushStep.OUTLET)
+
+    def _postpone(self, interval_ms: int) -> None:
+        if interval_ms != NEVER_MS:
+            kernel = self._kernel
+            kernel.timers.arm_by((Timer.WRITE, None), kernel.turn_ns + interval_ms * _MILLISECOND_NS)
+
+    def settle(self) -> None:
+        """Has all postponed records written with the next flush."""
+        self._is_settling = True
+        self._kernel.due.add(FlushStep.OUTLET)
+
+    def give_up(self) -> None:
+        """The disk has failed: drops the events that wait to be written or sent."""
+        self._kernel.timers.cancel((Timer.WRITE, None))
+        self._unsent.clear()
+        self.relay.clear()
+
+    # --- what was applied
+
+    def announce(self, changes: Sequence[Change], size_bytes: int) -> None:
+        """Reports changes, and counts their share of a message of this size as growth of their entries."""
+        for entry, _ in changes:
+            entry.size_bytes += size_bytes // len(changes)
+            self._expiry.noted(entry)
+        if changes:
+            self._kernel.events.extend(
+                [Changed(entry.key, touched, False, entry.version) for entry, touched in changes]
+            )
+            if changes[0][0].key.system == MESH_SYSTEM:
+                self._kernel.look_again()
+
+    def announce_rows(self, system: str, names: Iterable[EntryName]) -> None:
+        """Reports entries that came as rows, without decoding them."""
+        self._kernel.events.extend([Changed(EntryKey(system, *name), WHOLE, False, 1) for name in names])
+        if system == MESH_SYSTEM:
+            self._kernel.look_again()
+
+    def recent(self, system: str) -> RecentFrames:
+        """The frames of a system seen lately."""
+        return self._recent.setdefault(system, RecentFrames())
+
+    # --- before the driver takes it
+
+    def flush(self) -> None:
+        """Closes the open group if it is awaited or its time has come; then passes on the gathered events."""
+        kernel = self._kernel
+        if not kernel.is_tainted:
+            kernel.group = self._close_group()
+            if self.checkpoints.is_running:
+                kernel.due.add(FlushStep.OUTLET)
+            else:
+                kernel.due.discard(FlushStep.OUTLET)  # the records logged meanwhile are in the group
+        if self.relay.is_on:
+            gathered = self.relay.take(kernel.now_ns)
+            if gathered is not None:
+                kernel.wait(gathered)
+
+    def _close_group(self) -> Persist | None:
+        if self._unsent:
+            self.encode_unsent()
+        barrier = self._kernel.barrier
+        is_due = self._is_settling or self._postponed_bytes >= POSTPONED_BYTES_MAX
+        if not (is_due or barrier.is_open_awaited or self.checkpoints.is_running):
+            return None
+        for record in self.checkpoints.records(self._kernel.systems, self._log_rows, self._log_bytes):
+            barrier.postpone(record)
+        self._log_rows = self._log_bytes = self._postponed_bytes = 0
+        self._is_settling = False
+        self._kernel.timers.cancel((Timer.WRITE, None))
+        return barrier.close_group()
+
+    def encode_unsent(self) -> None:
+        """Logs and sends the local events since the last call."""
+        if not self._unsent:
+            return
+        systems = self._kernel.systems
+        for name, sections in self._unsent.items():
+            system = systems.get(name)
+            assert system is not None
+            head = messages.header(messages.Kind.PUSH, systems.shards, name)
+            for body, batch in self._frames.encode(system.table, systems.clock.time, sorted(sections.items())):
+                self._depart(name, head + body, batch)
+        self._unsent = {}
+        self._keep_bound()
+
+    def _keep_bound(self) -> None:
+        """Has the bound of the clock on disk with the events whose stamps it covers."""
+        bound_ms = self._kernel.systems.clock.renew_bound(now_ms=self._kernel.wall_ms)
+        if bound_ms is not None:
+            self._kernel.barrier.postpone(clock_record(bound_ms))
+
+    def _depart(self, system: str, message: bytes, sections: list[messages.ShardEvents]) -> None:
+        """Logs and sends a push."""
+        self.recent(system).remember(message, sections)
+        barrier, events = self._kernel.barrier, sum([len(events) for _, events in sections])
+        if barrier.is_open_awaited:
+            self.log(message, events)
+        else:
+            self._log_later(message, events, barrier.postpone)
+        if self.relay.is_on:
+            self.relay.add(system, sections, len(message), None)
+        elif not barrier.hold(None, message):
+            self._kernel.outbox.push(message)
+
+    # --- passing on
+
+    def gather(self, system: str, sections: Iterable[messages.ShardEvents], size_bytes: int, peer: str) -> None:
+        """Gathers the events that a peer has pushed, for the neighbours."""
+        self.relay.add(system, sections, size_bytes, peer)
+        self._kernel.due.add(FlushStep.OUTLET)
+
+    def hurry(self) -> None:
+        """From now on nothing is held for the neighbours: this node is about to stop."""
+        self.relay.hurry()
+        self._kernel.outbox.hurry()
+        self._kernel.due.add(FlushStep.OUTLET)
+
+    def pass_on(self, gathered: RelayBatch, error: str | None) -> None:
+        """Sends the neighbours the events that were gathered for them, now that these are on disk."""
+        if error is not None:
+            return
+        systems, outbox = self._kernel.systems, self._kernel.outbox
+        for name in gathered.systems:
+            system = systems.get(name)
+            assert system is not None
+            head = messages.header(messages.Kind.PUSH, systems.shards, name)
+            for peer in self.relay.neighbours(outbox.peers):
+                for sections in self.relay.pushes(gathered, system, peer):
+                    for body, _ in self._frames.encode_apart(system.table, systems.clock.time, sections):
+                        outbox.push(head + body, peer)

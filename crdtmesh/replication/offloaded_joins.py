@@ -1,0 +1,94 @@
+"""Long joins: deltas are joined with copies of their entries beside the loop.
+
+This is the second step of a long message. If the entries are still the same when the deltas are to be applied, the
+results take their place; else the deltas are joined once more.
+"""
+
+from collections.abc import Iterable
+from typing import Any, Final, NamedTuple, Self
+
+from crdtmesh.crdts.base import Delta
+from crdtmesh.persistence.errors import CorruptRecord
+from crdtmesh.replication import messages as wire
+from crdtmesh.replication.state.entry import Entry
+from crdtmesh.replication.state.events import EntryName, KeyDelta, are_applied, spoken_by
+from crdtmesh.replication.state.large_pieces import DOCUMENT_TYPE
+from crdtmesh.replication.state.shard import Ready, Shard
+from crdtmesh.replication.state.systems import System
+
+
+class _Part(NamedTuple):
+    """A delta, and the entry as it was noted: a copy of its store, and its version; none for one that was not there."""
+
+    delta: KeyDelta
+    store: Any
+    version: int | None
+
+
+class OffloadedJoin:
+    """The join of deltas of one shard, each of another entry.
+
+    Attributes:
+        ready: the results, by entry; empty before `work`.
+    """
+
+    __slots__ = ("_known", "_parts", "_shard", "ready")
+
+    def __init__(self, shard: Shard, deltas: Iterable[KeyDelta]) -> None:
+        self._shard: Final = shard
+        self._known: Final = shard.known.copy()
+        self._parts: Final = [_noted(shard.entries.find(delta.name), delta) for delta in deltas]
+        self.ready: dict[EntryName, Ready] = {}
+
+    @classmethod
+    def of(cls, message: wire.Push | wire.Repair, system: System) -> Self | None:
+        """The join of a message's deltas; None for a message that is better applied at once.
+
+        That is one whose events are applied already, that changes an entry several times, or that changes a Yjs
+        document, whose library keeps to its thread.
+        """
+        if isinstance(message, wire.Push):
+            if len(message.sections) != 1:
+                return None
+            [(number, events)] = message.sections
+            shard = system.shard(number)
+            deltas = [part for event in events if not shard.has_applied(event) for part in event.parts]
+        else:
+            shard = system.shard(message.shard)
+            if are_applied(message.entries, shard.applied):
+                return None
+            spoken = spoken_by(message.base, message.entries)
+            deltas = [KeyDelta(each.name, each.data_type, Delta(each.store, spoken)) for each in message.entries]
+        names = {delta.name for delta in deltas}
+        if not deltas or len(names) < len(deltas) or any(name.type_name == DOCUMENT_TYPE for name in names):
+            return None
+        try:
+            return cls(shard, deltas)
+        except CorruptRecord:
+            return None  # the error is raised when the message is applied
+
+    def work(self) -> None:
+        """Works it out; changes nothing that others see."""
+        known = self._known
+        self.ready = {delta.name: delta.data_type.absorb(store, known, delta.delta) for delta, store, _ in self._parts}
+
+    @property
+    def is_current(self) -> bool:
+        """Whether it was worked out, and nothing has changed that it builds on."""
+        news = self._shard.known.difference(self._known)
+        return bool(self.ready) and all(
+            _is_same(self._shard.entries.find(delta.name), version) and news.isdisjoint(delta.delta.context)
+            for delta, _, version in self._parts
+        )
+
+
+def _noted(entry: Entry | None, delta: KeyDelta) -> _Part:
+    if entry is None or entry.is_bottom:
+        return _Part(delta, delta.data_type.bottom(), None)
+    return _Part(delta, delta.data_type.copy(entry.store), entry.version)
+
+
+def _is_same(entry: Entry | None, version: int | None) -> bool:
+    if version is None:
+        return entry is None or entry.is_bottom
+    return entry is not None and entry.version == version

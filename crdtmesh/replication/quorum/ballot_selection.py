@@ -1,0 +1,67 @@
+"""Outbidding: the next ballot that a question asks for, and the promises of this node as a voter."""
+
+from random import Random
+from typing import Final
+
+from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
+from crdtmesh.replication.agreement.promises import Promises
+from crdtmesh.replication.kernel import Kernel
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.quorum.requests import Batch, QuorumRead
+from crdtmesh.replication.quorum.voter_lists import VoterLists
+
+# An activation that was refused twice waits for up to 4 ms, some round trips of a LAN; after each further refusal for
+# up to twice as long, and half a second at most.
+_PAUSE_NS: Final = 1_000_000
+_PAUSE_DOUBLINGS: Final = 9
+
+
+class BallotSelection:
+    """The ballots of one node's questions.
+
+    Args:
+        rng: for the time after which an activation outbids another.
+    """
+
+    def __init__(self, kernel: Kernel, voters: VoterLists, promises: Promises, *, rng: Random) -> None:
+        self._kernel = kernel
+        self._voters = voters
+        self._promises = promises
+        self._rng = rng
+
+    def first(self, key: EntryKey, ballot: Ballot, above: Ballot) -> Ballot:
+        """The ballot that was promised before if it still stands, else a new one; promised here."""
+        highest = max(above, self._promises.of(key))
+        if ballot == NO_BALLOT or not (ballot == highest or ballot.outbids(highest)):
+            ballot = self._next(key, above)
+        self._promise(key, ballot)
+        return ballot
+
+    def has_promised(self, key: EntryKey) -> bool:
+        """Whether this node has promised a ballot for an entry."""
+        return self._promises.of(key) > NO_BALLOT
+
+    def above(self, key: EntryKey, ballot: Ballot, *, is_asked: bool = True) -> Ballot:
+        """A new ballot above this one; promised here, if it is asked for at once."""
+        higher = self._next(key, ballot)
+        if is_asked:
+            self._promise(key, higher)
+        return higher
+
+    def pause_ns(self, gathering: QuorumRead) -> int:
+        """How long a question rests after a further refusal."""
+        return self._rng.randrange(1, _PAUSE_NS << min(gathering.refusals, _PAUSE_DOUBLINGS))
+
+    def weigh(self, batch: Batch) -> None:
+        """Has this node refuse the claims of its own questions by the rule for voters."""
+        for claim in batch.claims:
+            if self._promises.of(EntryKey(batch.shard.system, *claim.name)) > claim.ballot:
+                batch.refused.setdefault(claim, {})[self._kernel.node] = None
+
+    def _next(self, key: EntryKey, ballot: Ballot) -> Ballot:
+        return self._promises.next(self._kernel.systems.clock.replica_id, max(ballot, self._promises.of(key)))
+
+    def _promise(self, key: EntryKey, ballot: Ballot) -> None:
+        is_alone = self._voters.of(key.system) <= {self._kernel.node}
+        is_bounded = ballot.counter < self._kernel.systems.clock.bound_ms
+        self._promises.promise(key, ballot, is_kept=not (is_alone and is_bounded))

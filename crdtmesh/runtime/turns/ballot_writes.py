@@ -1,0 +1,150 @@
+"""Writes of opaque states: each value with its stamp, and once more a value that an activation only found."""
+
+from collections.abc import Mapping, Sequence
+
+from crdtmesh.crdts.operations import Operation
+from crdtmesh.replication.outputs import EntryKey, EventRun
+from crdtmesh.replication.replica import Replica
+from crdtmesh.replication.state import operation_ids
+from crdtmesh.replication.state.entry import EntryView
+from crdtmesh.replication.state.operation_ids import NO_ANSWER, Answer
+from crdtmesh.replication.update import Part, Update
+from crdtmesh.runtime import opaque_state as opaque
+from crdtmesh.runtime.durable_calls import DurableCall, parts_beside
+from crdtmesh.runtime.history.archiving import ArchiveProgress
+from crdtmesh.runtime.history.offsets import OffsetProgress
+from crdtmesh.runtime.linearizable_registers import is_nothing
+from crdtmesh.runtime.opaque_state import OpaqueState
+from crdtmesh.runtime.registry.records import Activation
+from crdtmesh.runtime.state_lineage import Lineage, stamp
+
+
+def write_state(  # noqa: PLR0913 - options by name
+    replica: Replica,
+    activation: Activation,
+    state: OpaqueState,
+    history: Lineage,
+    *,
+    operation_id: str = "",
+    until_ms: int | None = None,
+    moved: Sequence[DurableCall] = (),
+    answer: Answer = NO_ANSWER,
+    wall_ms: int,
+) -> EventRun | None:
+    """Puts a state into the view, if one is open, and the entry of an activation.
+
+    Args:
+        replica: that holds the entry.
+        activation: whose state it is.
+        state: to be kept.
+        history: of the value that it replaces, with the calls that come with this one.
+        operation_id: under which it came about; empty for none.
+        until_ms: when it is over, in milliseconds since 1970, 0 for never; None: as the one that it replaces.
+        moved: calls that leave the value, and are put beside it.
+        answer: that is kept with the operation id.
+
+    Raises:
+        CrdtError, ReplicationError: nothing was changed.
+    """
+    assert activation.key is not None
+    written = activation.claim.stamp
+    beside: list[Part] = []
+    if activation.claim.is_agreed:
+        written = stamp(activation.claim.ballot_bytes, activation.claim.write_count)
+        history = history.written(written)
+        if operation_id:
+            ids_ms = replica.ids_until_ms(wall_ms)
+            history = history.noting(operation_id, wall_ms=wall_ms, until_ms=ids_ms)
+            if any(answer):
+                ids = operation_ids.beside(activation.key)
+                answer = answer._replace(stamp=written)
+                kept = replica.read(ids)
+                note = operation_ids.noting(kept, operation_id, answer=answer, wall_ms=wall_ms, until_ms=ids_ms)
+                beside.append((ids, note))
+            operation_id = ""
+    elif history.stamps:
+        history = history.following()  # an actor that has changed its level, say
+    if until_ms is not None:
+        history = history._replace(until_ms=until_ms)
+    if history.calls:
+        if not activation.claim.is_agreed:
+            moved = history.calls  # there is no majority to wait for
+        history = history._replace(calls=tuple(call for call in history.calls if call not in moved))
+    if history.events.last and activation.claim.is_agreed:
+        if activation.moving is None or activation.moving.life != history.events.life:
+            activation.moving = ArchiveProgress(history.events.life)
+        events, copied = activation.moving.step(replica, activation.key, history.events)
+        if events is not history.events:
+            history = history.with_events(events)
+        beside += copied
+    if history.places:
+        activation.places = activation.places or OffsetProgress()
+        places, copied_places = activation.places.step(activation.key, history.places)
+        history = history._replace(places=places)
+        beside += copied_places
+    update = Update(
+        activation.key,
+        [Operation("set", (opaque.to_plain(state, history),))],
+        operation_id=operation_id,
+        view=activation.view,
+        is_agreed=activation.claim.is_agreed,
+        inside=(activation.key,) if until_ms else (),
+        beside=[*beside, *parts_beside(activation.key, moved)],
+        answer=answer,
+    )
+    result = replica.apply(update, wall_ms=wall_ms)
+    activation.inside = history.calls
+    version = result.entry.version
+    activation.wrote(written, version)
+    activation.latest = None if activation.view is None else (version, state, history)
+    return result.event
+
+
+def is_newest(activations: Mapping[EntryKey, Activation], activation: Activation, history: Lineage) -> bool:
+    """Whether nobody has gone on from an activation's last write: it may still write, even if it has just ended."""
+    assert activation.key is not None
+    return activations.get(activation.key, activation) is activation and history.stamp == activation.claim.stamp
+
+
+def write_calls_out(replica: Replica, activation: Activation, calls: Sequence[DurableCall], *, wall_ms: int) -> None:
+    """Writes the state as it is, with calls beside it that were inside.
+
+    Raises:
+        CrdtError, ReplicationError: nothing was changed.
+    """
+    assert activation.key is not None
+    entry = activation.view or replica.written(activation.key)
+    assert entry is not None
+    _write_again(replica, activation, entry, moved=calls, wall_ms=wall_ms)
+
+
+def write_found(replica: Replica, activation: Activation, *, wall_ms: int) -> None:
+    """Writes the state that an activation found under its own ballot, before it is shown to anybody.
+
+        B finds at n0 a value that A wrote there, and tells it. C was promised a higher ballot by n1 and n2 meanwhile,
+        and never sees it: the value that B told is gone.
+
+    Raises:
+        CrdtError, ReplicationError: nothing was changed.
+    """
+    assert activation.key is not None
+    if not activation.claim.is_agreed or activation.claim.write_count:
+        return
+    entry = activation.view or replica.read(activation.key)
+    kept = None if entry is None or entry.is_hidden else opaque.current(entry.store)
+    if entry is None or is_nothing(kept):
+        return
+    _write_again(replica, activation, entry, wall_ms=wall_ms)
+
+
+def _write_again(
+    replica: Replica, activation: Activation, entry: EntryView, *, moved: Sequence[DurableCall] = (), wall_ms: int
+) -> None:
+    """Writes the entry's present state under the ballot of an activation; its host's copy is as good as before."""
+    kept = opaque.current(entry.store)
+    is_host_equal = activation.view is None and activation.copy_version == entry.version
+    activation.unconfirmed = write_state(
+        replica, activation, opaque.from_plain(kept), opaque.lineage_of(kept), moved=moved, wall_ms=wall_ms
+    )
+    if is_host_equal:
+        activation.copy_version = activation.seen_version

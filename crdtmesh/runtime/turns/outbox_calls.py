@@ -1,0 +1,131 @@
+"""Left calls: finds the effects and the message of a turn that are kept, and names them (`runtime.durable_calls`)."""
+
+from collections.abc import Callable, Iterable
+from typing import Final
+
+from crdtmesh.call_metadata import JOB_METADATA, ONE_CALL
+from crdtmesh.crdts.errors import InvalidOperation
+from crdtmesh.levels import OPERATION_METADATA
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.state.durable_calls import BLOCK_TYPE
+from crdtmesh.replication.state.operation_ids import ANSWER_BYTES_MAX, Answer
+from crdtmesh.replication.update import Update
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.durable_calls import DurableCall, call_name, parts_beside, plain, turn_name
+from crdtmesh.runtime.history.offsets import told_in
+from crdtmesh.runtime.messages import STATE_REPEATED, CallExtra, Operations, TurnEffects
+from crdtmesh.runtime.registry.instances import Instances
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.records import Turn
+from crdtmesh.runtime.workflow import Broadcast, Invocation, Workflow
+
+# Of a turn's metadata, what its effects don't get: two effects on one actor are two operations.
+_OWN: Final = ONE_CALL | {OPERATION_METADATA}
+
+
+Messages = Callable[[Broadcast, ActorAddress, str, EntryKey], Iterable[DurableCall]]
+"""The calls that a message is, to be kept beside a state: see `messaging.durable_messages`."""
+
+
+class OutboxCalls:
+    """The calls that turns ask to be made when they have had their effect.
+
+    Attributes:
+        are_kept: all nodes that could drop them understand calls that are kept in states.
+    """
+
+    def __init__(self, kernel: Kernel, instances: Instances, messages: Messages) -> None:
+        self._kernel = kernel
+        self._instances = instances
+        self._messages = messages
+        self.are_kept = False
+
+    def take(self, turn: Turn, workflow: Workflow, state: EntryKey) -> Workflow | None:
+        """Notes in a turn the calls that are to be written with its state; the rest of its workflow, or None."""
+        has_message = workflow.broadcast is not None and workflow.broadcast.is_kept
+        if not self.are_kept or not (has_message or any(effect.scheduled_ms for effect in workflow.effects)):
+            return workflow
+        if not turn.left:
+            kept = [pair for pair in enumerate(workflow.effects) if pair[1].scheduled_ms]
+            self._kernel.replica.note_kept_calls()
+            left = [self._kept(turn, number, effect) for number, effect in kept]
+            if workflow.broadcast is not None and has_message:
+                left += self._message(turn, workflow.broadcast, state)
+            turn.left = tuple(left)
+        rest = workflow._replace(effects=[effect for effect in workflow.effects if not effect.scheduled_ms])
+        return rest if rest.effects or rest.broadcast or rest.route else None
+
+    def keep_message(self, turn: Turn, broadcast: Broadcast) -> None:
+        """Keeps the message of a turn, unless it was written with the state.
+
+        Raises:
+            CrdtError, ReplicationError: nothing was changed.
+        """
+        if turn.activation is not None and turn.activation.key is not None:
+            return
+        # Those of a topic lie in one shard, so that they have an order.
+        beside = EntryKey(turn.call[1].system, broadcast.channel, BLOCK_TYPE)
+        parts = parts_beside(beside, self._message(turn, broadcast, beside))
+        if parts:
+            (key, operations), *others = parts
+            self._kernel.replica.note_kept_calls()
+            self._kernel.replica.apply(Update(key, operations, beside=others), wall_ms=self._kernel.wall_ms)
+
+    def _message(self, turn: Turn, broadcast: Broadcast, state: EntryKey) -> Iterable[DurableCall]:
+        return self._messages(broadcast, turn.call[1], self.turn_name(turn), state)
+
+    def refusal(self, workflow: Workflow | None) -> InvalidOperation | None:
+        """Why a turn may not ask for this now: an older node would lose it."""
+        if workflow is None or self._kernel.keeps_work:
+            return None
+        has_message = workflow.broadcast is not None and workflow.broadcast.is_kept
+        if not has_message and all(JOB_METADATA not in effect.metadata for effect in workflow.effects):
+            return None
+        return InvalidOperation(
+            "not all nodes are known to keep messages and jobs; call again, or upgrade those that crdtmesh status names"
+        )
+
+    def note_answer(self, turn: Turn, type_url: str, payload: bytes, did: Operations) -> None:
+        """Has the answer of a turn with an operation id kept with the turn's changes, unless another actor gives it."""
+        if turn.operation_id and self.are_kept and told_in(turn.operation_id) is None:
+            workflow = did.workflow if isinstance(did, TurnEffects) else None
+            is_own = workflow is None or workflow.route is None
+            is_short = len(type_url) + len(payload) <= ANSWER_BYTES_MAX
+            turn.answer = Answer(type_url, payload) if is_own and is_short else Answer(STATE_REPEATED)
+
+    def _kept(self, turn: Turn, number: int, effect: Invocation) -> DurableCall:
+        name = self._name(turn, number, effect)
+        actor, extra = self.called(turn, number, effect, name)
+        call = plain(actor, effect.action, effect.type_url, effect.payload, extra.metadata, extra.caller)
+        return DurableCall(effect.scheduled_ms, name, call)
+
+    def called(self, turn: Turn, number: int, effect: Invocation, name: str = "") -> tuple[ActorAddress, CallExtra]:
+        """The actor that an effect of a turn calls, and the extras of the call.
+
+        Args:
+            turn: that asks for it.
+            number: of the effect, among those of the turn.
+            effect: as it was asked for.
+            name: of the call, if it is known already.
+        """
+        source, passed_on = turn.call[1], turn.call[6]
+        named = effect.actor if effect.actor.system else effect.actor._replace(system=source.system)
+        actor = self._instances.spawned(named, effect.templates)
+        metadata = {}
+        if passed_on is not None:
+            metadata = {name: text for name, text in passed_on.metadata.items() if name not in _OWN}
+        if effect.scheduled_ms and self.takes_ids(actor):
+            metadata[OPERATION_METADATA] = name or self._name(turn, number, effect)
+        metadata.update(effect.metadata)
+        return actor, CallExtra(metadata, effect.caller or source, scheduled_ms=effect.scheduled_ms)
+
+    def takes_ids(self, actor: ActorAddress) -> bool:
+        """Whether calls of an actor may have an operation id: older nodes take none for an actor without a state."""
+        return self.are_kept or self._instances.has_state(actor)
+
+    def _name(self, turn: Turn, number: int, effect: Invocation) -> str:
+        return call_name(self.turn_name(turn), number, effect.actor, effect.action, effect.payload)
+
+    def turn_name(self, turn: Turn) -> str:
+        """The prefix of the names of all calls that a turn leaves."""
+        return turn_name(turn.call[1], turn.operation_id or f"{self._kernel.replica.replica_id.hex()}/{turn.number}")

@@ -1,0 +1,148 @@
+"""Effects that a turn asks for, such as calls and broadcasts, in Spawn's messages. `Context` documents each."""
+
+from __future__ import annotations
+
+import math
+import secrets
+import time
+from collections.abc import Mapping
+from datetime import datetime
+from typing import Any
+
+from crdtmesh.call_metadata import ANSWERED_SEPARATOR, JOB_METADATA, JOB_TIMEOUT_METADATA, JOB_TTL_METADATA
+from crdtmesh.durations import duration_ms
+from crdtmesh.sdk.transport.refs import ActorRef
+from crdtmesh.sdk.transport.times import scheduled_ms, seconds
+from crdtmesh.wire import payloads
+from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
+from crdtmesh.wire.tags import EFFECTS_MAX
+
+
+class RequestedEffects:
+    """Effects, a broadcast, and a pipe or a forward.
+
+    Attributes:
+        workflow: all of it.
+        keeps_broadcast, answers: of `Context.broadcast`.
+    """
+
+    __slots__ = ("answers", "keeps_broadcast", "workflow")
+
+    def __init__(self) -> None:
+        self.workflow = protocol_pb2.Workflow()
+        self.keeps_broadcast = False
+        self.answers = ""
+
+    @property
+    def hands_on(self) -> bool:
+        """Whether another actor is to answer."""
+        return self.workflow.HasField("pipe") or self.workflow.HasField("forward")
+
+    def effect(
+        self,
+        target: ActorRef,
+        action: str,
+        payload: Any,
+        *,
+        at: datetime | None,
+        delay: float | None,
+        metadata: Mapping[str, str] | None,
+    ) -> None:
+        """See `Context.effect`."""
+        _check_target(target.name, action)
+        if len(self.workflow.effects) >= EFFECTS_MAX:
+            raise ValueError(f"at most {EFFECTS_MAX} effects a turn; broadcast, or have each actor call the next ones")
+        request = invocation(target, action, payload, at=at, delay=delay, metadata=metadata)
+        self.workflow.effects.add().request.CopyFrom(request)
+
+    def broadcast(self, topic: str, payload: Any, *, action: str, keep: bool, answers: str, message_id: str) -> None:
+        """See `Context.broadcast`."""
+        if not topic or self.workflow.HasField("broadcast"):
+            raise ValueError(f"expected one broadcast a turn, with a topic, got {topic!r:.64}; use an effect beside it")
+        if answers and not keep:
+            raise ValueError(f"answers={answers!r:.64} needs keep=True")
+        if message_id and not answers:
+            raise ValueError(f"message_id={message_id!r:.64} is for answers, which nobody takes; name the action")
+        self.keeps_broadcast = keep
+        self.answers = f"{answers}{ANSWERED_SEPARATOR}{message_id}" if message_id else answers
+        message = protocol_pb2.Broadcast(channel_group=topic, action_name=action)
+        _set_payload(message, payload)
+        self.workflow.broadcast.CopyFrom(message)
+
+    def pipe(self, actor: str, action: str, parent: str) -> None:
+        """See `Context.pipe`; takes the place of an earlier forward."""
+        _check_target(actor, action)
+        self.workflow.pipe.CopyFrom(protocol_pb2.Pipe(actor=actor, action_name=action, register_ref=parent))
+
+    def forward(self, actor: str, action: str, parent: str) -> None:
+        """See `Context.forward`; takes the place of an earlier pipe."""
+        _check_target(actor, action)
+        self.workflow.forward.CopyFrom(protocol_pb2.Forward(actor=actor, action_name=action, register_ref=parent))
+
+
+def invocation(
+    target: ActorRef,
+    action: str,
+    payload: Any,
+    *,
+    at: datetime | None,
+    delay: float | None,
+    metadata: Mapping[str, str] | None,
+) -> protocol_pb2.InvocationRequest:
+    """A call whose answer nobody waits for, now or later.
+
+    Raises:
+        PayloadError: the payload can't travel.
+        ValueError: the time is none.
+    """
+    system, name, parent = target
+    request = protocol_pb2.InvocationRequest(
+        system=actor_pb2.ActorSystem(name=system),
+        actor=actor_pb2.Actor(id=actor_pb2.ActorId(name=name, system=system, parent=parent)),
+        action_name=action,
+        metadata=metadata,
+        scheduled_to=scheduled_ms(at, delay),
+    )
+    setattr(request, "async", True)
+    _set_payload(request, payload)
+    return request
+
+
+def job_metadata(
+    job: str, result_ttl: str | float | None, timeout: str | float | None, metadata: Mapping[str, str] | None
+) -> dict[str, str]:
+    """The metadata that makes a call for later a job; a job without a name gets one, which begins with the time.
+
+    Raises:
+        ValueError, TypeError: a length of time is none.
+    """
+    named = {JOB_METADATA: job or f"{time.time_ns() // 1_000_000:011x}-{secrets.token_hex(6)}"}
+    for key, name, length in (
+        (JOB_TTL_METADATA, "result_ttl", result_ttl),
+        (JOB_TIMEOUT_METADATA, "timeout", timeout),
+    ):
+        if length is not None:
+            named[key] = str(_ms(name, length))
+    return {**(metadata or {}), **named}
+
+
+def _ms(name: str, length: str | float) -> int:
+    if isinstance(length, str):
+        try:
+            return duration_ms(length)
+        except ValueError as error:
+            raise ValueError(f"{name}: {error}") from None
+    if not 0 < seconds(name, length) < math.inf:
+        raise ValueError(f"{name}: expected more than 0 s, got {length}")
+    return max(1, round(1_000 * length))
+
+
+def _check_target(actor: str, action: str) -> None:
+    if not actor or not action:
+        raise ValueError(f"expected the names of an actor and an action, got {actor!r:.64} and {action!r:.64}")
+
+
+def _set_payload(message: protocol_pb2.InvocationRequest | protocol_pb2.Broadcast, payload: Any) -> None:
+    type_url, data = payloads.encode(payload)
+    if type_url:
+        message.value.type_url, message.value.value = type_url, data

@@ -1,0 +1,127 @@
+"""Calls of an actor by its class: which actor is meant, and how the arguments and the answer of each action travel."""
+
+from __future__ import annotations
+
+import functools
+import inspect
+import typing
+from collections.abc import Callable
+from typing import Any, NamedTuple, Protocol
+
+from crdtmesh.sdk.actors.checks import check_for
+from crdtmesh.sdk.actors.context import Context
+from crdtmesh.sdk.actors.decorators import declarations_of, marks_of
+from crdtmesh.sdk.actors.proxy import ActorProxy, Invoker
+from crdtmesh.sdk.errors import DefinitionError
+from crdtmesh.sdk.names import nearest
+from crdtmesh.sdk.transport.refs import ActorRef
+from crdtmesh.wire import payloads
+
+
+def proxy_of(client: Invoker, system: Any, name: str, parent: str, timeout: float | None) -> Any:
+    """An actor as an object: by the class that declares it in place of the system, or by its names; see `Client.actor`.
+
+    Raises:
+        DefinitionError: as `declared_ref`.
+    """
+    if isinstance(system, type):
+        return DeclaredProxy(client, system, declared_ref(system, name, parent), timeout)
+    return ActorProxy(client, ActorRef(system, name, parent), timeout)
+
+
+def declared_ref(actor_class: type, name: str, parent: str = "") -> ActorRef:
+    """The actor of a name that a class was declared as, or the instance of that name of its template.
+
+    Raises:
+        DefinitionError: the class was declared as no such actor, or as several.
+    """
+    declared = declarations_of(actor_class)
+    found = {ActorRef(each.system, name) for each in declared if not each.is_template and each.name == name}
+    if parent or not found:
+        templates = (each for each in declared if each.is_template and parent in {"", each.name})
+        found = {ActorRef(each.system, name, each.name) for each in templates}
+    if len(found) == 1:
+        return found.pop()
+    words = f"{actor_class.__name__} is declared as {len(found) or 'no'} actors called {name!r:.64}"
+    if found:
+        raise DefinitionError(f"{words}; name the system in place of the class, and the template as parent")
+    raise DefinitionError(f"{words}; {nearest(name, {each.name for each in declared})}")
+
+
+class Caller(Protocol):
+    """The part of either client that calls an action: to wait for its answer, or with it."""
+
+    @property
+    def invoke(self) -> Callable[..., Any]:
+        """Calls an action."""
+        ...
+
+
+class DeclaredProxy:
+    """An actor whose methods are the actions of its class; see `Client.actor`."""
+
+    __slots__ = ("_actor_class", "_client", "_ref", "_timeout")
+
+    def __init__(self, client: Caller, actor_class: type, ref: ActorRef, timeout: float | None) -> None:
+        self._client = client
+        self._actor_class = actor_class
+        self._ref = ref
+        self._timeout = timeout
+
+    def __getattr__(self, attribute: str) -> Callable[..., Any]:
+        action = _action_of(self._actor_class, attribute)
+
+        def call(*values: Any, **named: Any) -> Any:
+            system, name, parent = self._ref
+            argument = action.argument(values, named)
+            return self._client.invoke(
+                system, name, action.name, argument, parent=parent, timeout=self._timeout, returns=action.returns
+            )
+
+        call.__name__ = attribute
+        return call
+
+    def __repr__(self) -> str:
+        return f"<{self._actor_class.__name__} {self._ref}>"
+
+
+class _Action(NamedTuple):
+    name: str
+    signature: inspect.Signature
+    returns: Any
+
+    def argument(self, values: tuple[Any, ...], named: dict[str, Any]) -> Any:
+        """The payload of a call: the value of an action's only parameter, else an object of all that are given.
+
+        Raises:
+            TypeError: as Python says it of a call.
+        """
+        given = self.signature.bind(*values, **named).arguments
+        if len(self.signature.parameters) != 1 or not given:
+            return given or None
+        (value,) = given.values()
+        return payloads.NULL if value is None else value
+
+
+@functools.lru_cache(maxsize=4_096)  # of the classes of a program, each with its actions
+def _action_of(actor_class: type, attribute: str) -> _Action:
+    method = inspect.getattr_static(actor_class, attribute, None)
+    marks = marks_of(method)
+    if marks is None or not callable(method):
+        known = [each for each in dir(actor_class) if marks_of(inspect.getattr_static(actor_class, each))]
+        raise AttributeError(f"{actor_class.__name__} has no action {attribute!r:.64}; {nearest(attribute, known)}")
+    signature = inspect.signature(method)
+    parameters = list(signature.parameters.values())[2:]
+    returns = typing.get_type_hints(method, localns={"Context": Context}).get("return", Any)
+    return _Action(marks.name or attribute, signature.replace(parameters=parameters), _readable(returns))
+
+
+def _readable(annotation: Any) -> Any:
+    """The class that the answer is made of; Any where the annotation says nothing of the payload."""
+    if annotation in (None, type(None)):
+        return Any
+    try:
+        check_for(annotation)
+    except DefinitionError:
+        return Any
+    return annotation

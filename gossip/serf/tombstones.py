@@ -1,0 +1,61 @@
+"""Tombstones of the Serf layer: members that failed or left, for as long as its tools show them.
+
+The machine below forgets them after half a minute, so that a name is soon free again. An operator who looks in the
+morning still sees which members failed at night.
+"""
+
+from collections.abc import Iterable
+from dataclasses import replace
+
+from gossip.identity import NodeName
+from gossip.members import Member
+from gossip.messages import MemberState
+
+
+class Tombstones:
+    """The last entry of each member that is gone.
+
+    Args:
+        life_ns: how long one is kept.
+        members_max: how many are kept; those gone longest make room.
+    """
+
+    def __init__(self, *, life_ns: int, members_max: int) -> None:
+        self._life_ns = life_ns
+        self._members_max = members_max
+        self._members: dict[NodeName, Member] = {}
+
+    def add(self, member: Member) -> None:
+        """A member failed or left."""
+        self._members.pop(member.name, None)
+        if len(self._members) >= self._members_max:
+            del self._members[next(iter(self._members))]
+        self._members[member.name] = member
+
+    def set_left(self, name: NodeName) -> None:
+        """Somebody said for a failed member that it is to count as left."""
+        if name in self._members:
+            self._members[name] = replace(self._members[name], state=MemberState.LEFT)
+
+    def remove(self, name: NodeName) -> None:
+        """Removes the entry of a member that is back, or was pruned."""
+        self._members.pop(name, None)
+
+    def get(self, name: NodeName) -> Member | None:
+        """The last entry of a member that is gone."""
+        return self._members.get(name)
+
+    def joined(self, known: Iterable[Member], *, local: NodeName) -> list[Member]:
+        """The table of the machine below, with these entries for the members that are gone."""
+        return [*(m for m in known if m.is_present or m.name == local), *self._members.values()]
+
+    def expire(self, *, now_ns: int) -> None:
+        """Forgets those whose time is over.
+
+        Complexity: O(those forgotten).
+        """
+        while self._members:
+            oldest = next(iter(self._members.values()))
+            if now_ns - oldest.changed_ns < self._life_ns:
+                return
+            del self._members[oldest.name]

@@ -1,0 +1,77 @@
+"""Who may open which document."""
+
+from __future__ import annotations
+
+import contextvars
+from typing import Any
+
+import pytest
+from aiohttp.test_utils import make_mocked_request
+
+from crdtmesh.edge.access import Access, Forbidden
+from crdtmesh.edge.documents.authorization import DocumentAuthorizer
+from crdtmesh.edge.documents.presence_exchange import Name
+from crdtmesh.identity.tickets import Right, Ticket, sign_ticket
+from crdtmesh.identity.tokens import TokenEntry, hash_of
+from tests.unit.crdtmesh.edge.http_api.test_guard import LOOPBACK, Socket
+
+LETTER = Name("notes", "letter")
+PAGE = {"Origin": "http://localhost:5173"}
+OWN_PAGE = {"Origin": "http://127.0.0.1:9001"}
+PROXY = {"X-Forwarded-For": "192.0.2.7"}
+
+
+def ticket(*rights: Right, key: str = "notes/letter", expires_s: int = 100) -> str:
+    return sign_ticket(Ticket((key,), frozenset(rights), expires_s, "local"), b"key")
+
+
+def admitted(shown: str = "", headers: dict[str, str] | None = None, *, query: str = "", **settings: Any) -> bool:
+    entries = [TokenEntry(name=role, role=role, hash=hash_of(role), expires_s=100) for role in ("reader", "client")]
+    access = Access("home", tokens=lambda: {entry.hash: entry for entry in entries}, wall_s=lambda: 10.0, **settings)
+    access.ticket_keys = lambda: (b"key",)
+    fields = {"Host": "127.0.0.1:9001", **(headers or {})}
+    request = make_mocked_request("GET", f"/mesh/y/notes/letter{query}", fields, transport=Socket(LOOPBACK, LOOPBACK))
+    return contextvars.copy_context().run(lambda: DocumentAuthorizer(access, request).admit(LETTER, shown))
+
+
+def test_programs_and_own_pages_of_this_machine_write() -> None:
+    assert admitted()
+    assert admitted(headers=OWN_PAGE)
+    assert admitted("whatever an application calls a token")
+
+
+@pytest.mark.parametrize("headers", [{}, PAGE, PROXY])
+def test_ticket_says_whether_to_write(headers: dict[str, str]) -> None:
+    assert admitted(ticket("write"), headers)
+    assert not admitted(ticket("read"), headers)
+    assert not admitted(headers=headers, query=f"?ticket={ticket('read', key='notes/*')}")
+
+
+def test_role_of_a_token_says_so_too() -> None:
+    assert admitted("client", is_open=False)
+    assert not admitted("reader", is_open=False)
+
+
+@pytest.mark.parametrize("headers", [PAGE, PROXY, {"Host": "rebound.example"}])
+def test_others_need_a_ticket(headers: dict[str, str]) -> None:
+    with pytest.raises(Forbidden, match="a ticket or a token") as refused:
+        admitted(headers=headers)
+    assert refused.value.is_anonymous
+
+
+@pytest.mark.parametrize(
+    ("shown", "words"),
+    [
+        (ticket("write", expires_s=10), "ticket has expired"),
+        (ticket("write") + "x", "ticket is not of this cluster$"),
+    ],
+)
+def test_ticket_that_counts_no_more_opens_nothing_not_even_here(shown: str, words: str) -> None:
+    with pytest.raises(Forbidden, match=words):
+        admitted(shown)
+
+
+@pytest.mark.parametrize("shown", [ticket("call"), ticket("write", key="notes/other")])
+def test_ticket_for_something_else_opens_nothing(shown: str) -> None:
+    with pytest.raises(Forbidden, match="not for the document notes/letter"):
+        admitted(shown)

@@ -1,0 +1,125 @@
+"""What the door says to editors that it can't serve."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from typing import Any, cast
+
+import pytest
+from aiohttp import ClientWebSocketResponse, WSServerHandshakeError, web
+from aiohttp.test_utils import TestClient, TestServer
+
+from crdtmesh.edge.access import Access
+from crdtmesh.edge.documents import endpoint, messages, reconnect_throttle, session
+from crdtmesh.edge.documents.documents import NotOpened
+from crdtmesh.edge.documents.encoding import pack_text
+from crdtmesh.edge.http_api.routes import NoRoutes
+
+Connect = Callable[[str], Awaitable[ClientWebSocketResponse]]
+
+
+class Documents:
+    """Opens none."""
+
+    def __init__(self) -> None:
+        self.error: Exception = ImportError("No module named 'pycrdt'")
+
+    async def join(self, *_: object) -> None:
+        raise self.error
+
+
+@pytest.fixture
+def documents() -> Documents:
+    """Those of the node."""
+    return Documents()
+
+
+@pytest.fixture
+async def connect(documents: Documents) -> AsyncIterator[Connect]:
+    """Opens a WebSocket at a path."""
+    served = endpoint.EditorEndpoint(
+        cast("Any", documents), Access("home"), on_rejected=lambda *_: None, others=NoRoutes()
+    )
+    application = web.Application()
+    application.router.add_get("/{path:.*}", served.serve)
+    async with TestClient(TestServer(application)) as client:
+        yield client.ws_connect
+
+
+@pytest.fixture(autouse=True)
+def keeps_nobody(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Whoever is refused is closed at once."""
+    monkeypatch.setattr(reconnect_throttle, "HOLD_S", 0.0)
+
+
+async def test_node_without_the_library_says_what_to_install(connect: Connect) -> None:
+    socket = await connect("/mesh/y/notes/a")
+
+    assert messages.denied(session.NO_LIBRARY, is_keyed=False) == await socket.receive_bytes()
+    end = await socket.receive()
+    assert (1011, session.NO_LIBRARY) == (end.data, end.extra)
+    assert "pip install 'crdtmesh[text]'" in session.NO_LIBRARY
+
+
+async def test_provider_of_hocuspocus_is_told_by_document_and_stays_connected(
+    connect: Connect, documents: Documents
+) -> None:
+    documents.error = NotOpened("too many")
+    socket = await connect("/mesh/hocuspocus")
+    for key in ("notes/a", "notes/b\0session"):
+        await socket.send_bytes(pack_text(key) + b"\x02\x00" + pack_text("") + pack_text("4.8.0"))
+        assert pack_text(key) + messages.denied("too many", is_keyed=True) == await socket.receive_bytes()
+
+
+async def test_provider_before_version_3_opens_a_document_by_its_first_question(
+    connect: Connect, documents: Documents
+) -> None:
+    documents.error = NotOpened("too many")
+    socket = await connect("/mesh/hocuspocus")
+    for key in ("notes/a", "notes/a", "notes/b"):
+        await socket.send_bytes(pack_text(key) + messages.ask(b"\x00"))
+
+    # One that was refused is not asked for again: a provider with a wrong token goes on asking.
+    for key in ("notes/a", "notes/b"):
+        assert pack_text(key) + messages.denied("too many", is_keyed=True) == await socket.receive_bytes()
+
+
+async def test_stranger_who_opens_nothing_is_sent_away(connect: Connect, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(endpoint, "AUTH_TIMEOUT_S", 0.0)
+    socket = await connect("/mesh/hocuspocus")
+
+    assert 4408 == (await socket.receive()).data
+
+
+async def test_one_stranger_more_than_fits_gets_no_connection_so_that_its_provider_waits(
+    connect: Connect, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(endpoint, "UNAUTHENTICATED_MAX", 1)
+    first = await connect("/mesh/hocuspocus")
+    with pytest.raises(WSServerHandshakeError, match="503"):
+        await connect("/mesh/hocuspocus")
+    await first.close()
+    await (await connect("/mesh/hocuspocus")).close()
+
+
+async def test_refused_editors_are_kept_up_to_a_bound_and_more_of_them_get_no_connection(
+    connect: Connect, documents: Documents, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(reconnect_throttle, "HOLD_S", 3_600.0)
+    monkeypatch.setattr(reconnect_throttle, "HELD_MAX", 1)
+    monkeypatch.setattr(reconnect_throttle, "NOTIFIED_MAX", 2)
+    path = "/mesh/y/notes/a?ticket=crdtmesh-ticket-1.e30.AAAA"
+    reason = "the ticket is not of this cluster"
+
+    kept, told = await connect(path), await connect(path)
+    for socket in (kept, told):
+        assert messages.denied(reason, is_keyed=False) == await socket.receive_bytes()
+    assert (4401, reason) == ((end := await told.receive()).data, end.extra)
+    with pytest.raises(WSServerHandshakeError, match="403"):
+        await connect(path)
+    assert not kept.closed
+
+    # Who has a right to it is let in.
+    assert (
+        messages.denied(session.NO_LIBRARY, is_keyed=False) == await (await connect("/mesh/y/notes/a")).receive_bytes()
+    )

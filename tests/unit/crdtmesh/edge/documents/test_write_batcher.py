@@ -1,0 +1,22 @@
+"""When documents write."""
+
+from __future__ import annotations
+
+import asyncio
+from types import SimpleNamespace
+from typing import Any, cast
+
+from crdtmesh.edge.documents.write_batcher import WriteBatcher
+
+
+async def test_first_writer_is_woken_and_those_behind_it_together() -> None:
+    gathering = WriteBatcher(cast("Any", SimpleNamespace(open_caller=lambda _: 1)))
+    writers = [asyncio.Event() for _ in range(3)]
+    first, second, third = writers
+    gathering.wake(first.set)
+    await first.wait()
+
+    gathering.wake(second.set)
+    gathering.wake(third.set)
+    await second.wait()
+    assert third.is_set()

@@ -1,0 +1,97 @@
+"""Pulled cables of a trial node: the table decides what leaves, and only a supervisor sends one."""
+
+import asyncio
+import contextlib
+import dataclasses
+import json
+import random
+import socket
+from collections.abc import Iterator
+
+import pytest
+
+import gossip
+from crdtmesh.config import NodeConfig
+from crdtmesh.links import Channel, LinkIdentity, LinkManager, LinkOptions, PeerAddress
+from crdtmesh.node.members.injected_partitions import InjectedPartitions
+
+
+@pytest.fixture
+def control() -> Iterator[tuple[socket.socket, InjectedPartitions]]:
+    """The supervisor's end, and the table of the node at the other."""
+    ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    ours.send(b"{}")
+    with ours, theirs:
+        yield ours, InjectedPartitions(theirs)
+
+
+def tell(ours: socket.socket, **table: str) -> None:
+    ours.send(json.dumps(table).encode())
+
+
+class End:
+    """One end of a link, and what has come to it."""
+
+    def __init__(self, name: str, cuts: InjectedPartitions | None = None) -> None:
+        self.identity = LinkIdentity(cluster="c", node=name, start_id=name.encode())
+        self.got: asyncio.Queue[bytes] = asyncio.Queue()
+        self.is_up = asyncio.Event()
+        self.closing = contextlib.AsyncExitStack()
+        self.is_orphaned = asyncio.Event()
+        make = LinkManager if cuts is None else cuts.links(self.closing, self.is_orphaned.set)
+        self.manager = make(
+            LinkOptions(),
+            self.identity,
+            rng=random.Random(1),
+            on_up=lambda *_: self.is_up.set(),
+            on_down=lambda *_: None,
+            on_message=lambda _, __, payload: self.got.put_nowait(payload),
+        )
+
+
+async def test_nothing_passes_a_cut_and_all_of_it_comes_when_the_cable_is_back(
+    control: tuple[socket.socket, InjectedPartitions],
+) -> None:
+    ours, cuts = control
+    here, there = End("a", cuts), End("b")
+    places = {end.identity.node: (await end.manager.start("127.0.0.1", 0))[1] for end in (here, there)}
+    peers = {name: PeerAddress("127.0.0.1", port, name.encode()) for name, port in places.items()}
+    for end in (here, there):
+        end.manager.set_peers(peers)
+    await asyncio.gather(here.is_up.wait(), there.is_up.wait())
+
+    tell(ours, b="127.0.0.1:1")
+    while cuts.names != {"b"}:  # noqa: ASYNC110
+        await asyncio.sleep(0)
+    assert here.manager.send("b", Channel.CONTROL, b"one")
+    assert there.manager.send("a", Channel.CONTROL, b"two")
+    await asyncio.sleep(0.05)  # only time could bring what must not come
+    assert here.got.empty()
+    assert there.got.empty()
+
+    tell(ours)
+    assert (b"one", b"two") == (await there.got.get(), await here.got.get())
+    await asyncio.gather(here.manager.aclose(), there.manager.aclose())
+    await here.closing.aclose()
+
+
+async def test_a_node_hears_that_its_supervisor_has_gone(control: tuple[socket.socket, InjectedPartitions]) -> None:
+    ours, cuts = control
+    end = End("a", cuts)
+    ours.close()
+
+    await end.is_orphaned.wait()
+    await end.closing.aclose()
+
+
+def test_gossip_sends_nothing_to_who_is_cut_off(control: tuple[socket.socket, InjectedPartitions]) -> None:
+    ours, cuts = control
+    tell(ours, b="127.0.0.1:7946")
+    cuts._receive(lambda: None)
+
+    assert {gossip.Endpoint("127.0.0.1", 7946)} == cuts.addresses
+    assert "_PartitionedTransport" == type(cuts.transport(gossip.Endpoint("127.0.0.1", 0))).__name__
+
+
+def test_no_setting_pulls_a_cable() -> None:
+    assert not [field.name for field in dataclasses.fields(NodeConfig) if "cut" in field.name]

@@ -1,0 +1,78 @@
+"""Whom a node may have a link to yet, by what both say of their meshes."""
+
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from crdtmesh.node.voting.bootstrapper import Bootstrapper
+from crdtmesh.node.voting.invitation import Invitation
+from crdtmesh.replication.quorum.bootstrap_status import INVITED, NEW, BootstrapStatus, founded_by
+from tests.unit.crdtmesh.replication.mesh import Mesh
+
+OLD = founded_by("old", 20, "01234567")
+
+
+def founder_of(mesh: Mesh, name: str, invitation: Invitation | None = None) -> Bootstrapper:
+    """That of a node whose engine gives way at once."""
+    replica = mesh[name].replica
+    engine: Any = SimpleNamespace(
+        replica=replica,
+        found=lambda: replica.founding.found(wall_ms=mesh.wall_ms),
+        give_way=lambda: replica.founding.give_way(wall_ms=mesh.wall_ms),
+    )
+    return Bootstrapper(engine, name, relink=lambda: None, invitation=invitation, look_s=0.0)
+
+
+@pytest.fixture
+def invitation(tmp_path: Path) -> Invitation:
+    (tmp_path / "b.inviter").write_text("a")
+    return Invitation(tmp_path / "b.inviter")
+
+
+async def test_an_invited_node_joins_no_single_one_but_that_which_invited_it(invitation: Invitation) -> None:
+    founder = founder_of(Mesh("b"), "b", invitation)
+    founder.begin(list)
+    assert INVITED == founder.standing, "it has founded nothing"
+    assert "invited it" in founder.meets("c", OLD.capabilities())
+    assert "" == founder.meets("d", INVITED.capabilities())
+    assert "" == founder.meets("e", BootstrapStatus().capabilities())
+    assert "" == founder.meets("a", OLD.capabilities())
+    founder.close()
+
+
+async def test_an_invitation_ends_when_its_node_has_a_mesh_with_others_or_an_operator_says_so(
+    invitation: Invitation, tmp_path: Path
+) -> None:
+    founder = founder_of(Mesh("b"), "b", invitation)
+    founder.begin(list)
+    founder.go_on_without("c")
+    assert NEW.is_new
+    assert INVITED == founder.standing
+
+    founder.go_on_without("a")
+
+    assert not (tmp_path / "b.inviter").exists()
+    assert not founder.standing.is_new
+
+
+async def test_a_node_that_was_alone_gives_way_before_it_has_a_link() -> None:
+    founder = founder_of(Mesh("b"), "b")
+    founder.begin(list)
+    assert not founder.standing.is_new
+    assert "first" in founder.meets("a", OLD.capabilities())
+    assert "" == founder.meets("c", NEW.capabilities())
+
+
+async def test_who_has_the_state_of_a_single_node_leaves_it_to_that_one_to_give_way() -> None:
+    mesh = Mesh("ab")
+    mesh["a"].replica.founding.found(wall_ms=mesh.wall_ms)
+    mesh.connect_all()
+    mesh.settle()
+    laptop = founder_of(mesh, "b")
+    assert "a" == laptop.standing.founder.partition(".")[0]
+    assert "first" in laptop.meets("old", OLD.capabilities())
+    assert "" == laptop.meets("c", BootstrapStatus().capabilities()), "the mesh of a may have grown"
+    assert "" == laptop.meets("a", mesh["a"].replica.founding.standing().capabilities())
+    assert "first" in laptop.meets("d", BootstrapStatus().capabilities()), "a is here, and will say so"

@@ -1,0 +1,28 @@
+"""What an operator hears of a node that finds nobody."""
+
+import pytest
+
+from crdtmesh.node.warnings.failed_joins import LOGGED_AFTER_S, FailedJoins
+
+
+def test_a_node_that_nobody_lets_in_says_where_and_why_and_logs_it_once_when_it_lasts(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    contacts = FailedJoins()
+    assert [] == contacts.shown(now_s=0.0), "the first node of a mesh has nobody to look for"
+    for second in range(int(LOGGED_AFTER_S) + 20):
+        contacts.finished("192.0.2.1:7946", "Connection refused", is_alone=True, now_s=second)
+        (text,) = contacts.shown(now_s=second)
+        assert "192.0.2.1:7946 (Connection refused)" in text
+        assert (second >= LOGGED_AFTER_S) is ("discovery.unanswered" in caplog.text)
+    assert 1 == caplog.text.count("discovery.unanswered")
+
+    contacts.finished("192.0.2.1:7946", None, is_alone=False, now_s=50.0)
+    assert [] == contacts.shown(now_s=50.0)
+
+
+def test_a_member_that_is_gone_while_others_are_there_is_no_reason_to_log(caplog: pytest.LogCaptureFixture) -> None:
+    contacts = FailedJoins()
+    for second in range(int(LOGGED_AFTER_S) + 20):
+        contacts.finished("192.0.2.1:7946", "Connection refused", is_alone=False, now_s=second)
+    assert "" == caplog.text

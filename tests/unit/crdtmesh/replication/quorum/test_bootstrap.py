@@ -1,0 +1,121 @@
+"""A node founds a mesh, is alone for a while, and gives that up again."""
+
+from crdtmesh.crdts.operations import Operation
+from crdtmesh.replication.agreement.ballots import Ballot
+from crdtmesh.replication.agreement.registers import STAMPS_TAG, UNTIL_TAG, current
+from crdtmesh.replication.levels import MAJORITY
+from crdtmesh.replication.options import ReplicationOptions
+from crdtmesh.replication.outputs import EntryKey, LevelTimeout, Persist
+from crdtmesh.replication.quorum.bootstrap_status import NEW, BootstrapStatus
+from tests.unit.crdtmesh.replication.mesh import LIST, Mesh, add
+
+SEAT = EntryKey("home", "seat", "LWWRegister")
+LATER = Ballot(9, bytes(16))
+
+
+def agreed(person: str, **tags: int) -> Operation:
+    """A write as an activation makes it."""
+    return Operation("set", (["url", person.encode(), {**tags, STAMPS_TAG: LATER.encode() + bytes(8)}],))
+
+
+def named(standing: BootstrapStatus) -> tuple[int, str]:
+    """How long a node was alone, and its name."""
+    return standing.step, standing.founder.partition(".")[0]
+
+
+def founded(names: str = "a") -> Mesh:
+    """Nodes of which the first has founded a mesh."""
+    mesh = Mesh(names, options=ReplicationOptions(checkpoint_log_rows=1))
+    mesh["a"].replica.founding.found(wall_ms=mesh.wall_ms)
+    mesh.drain()
+    return mesh
+
+
+def test_a_new_node_counts_once_it_has_founded_a_mesh() -> None:
+    mesh = Mesh("a")
+    replica = mesh["a"].replica
+    assert NEW == replica.founding.standing()
+    mesh.acknowledge("a", LIST, add("milk"), level="majority", ticket="early")
+    mesh.drain()
+    assert [] == mesh["a"].committed
+
+    replica.founding.found(wall_ms=mesh.wall_ms)
+    mesh.drain()
+
+    assert ["early"] == mesh["a"].committed
+    assert (0, "a") == named(replica.founding.standing())
+
+
+def test_how_long_it_is_alone_counts_in_steps_that_double_and_outlives_a_restart() -> None:
+    mesh = founded()
+    steps = []
+    for _ in range(7):
+        mesh.advance(1)
+        mesh.drain()
+        steps.append(mesh["a"].replica.founding.standing().step)
+    assert [1, 1, 2, 2, 2, 2, 3] == steps
+
+    mesh.restart("a")
+    assert (3, "a") == named(mesh["a"].replica.founding.standing())
+
+
+def test_a_node_whose_disk_has_failed_notes_no_more_how_long_it_is_alone() -> None:
+    mesh = founded()
+    replica = mesh["a"].replica
+    mesh.update("a", LIST, add("milk"))
+    (group,) = replica.take_outgoing()
+    assert isinstance(group, Persist)
+    replica.persist_failed(group.seq, "disk full")
+
+    for _ in range(3):  # it would raise, and its driver would stop
+        mesh.advance(1)
+
+    assert (0, "a") == named(replica.founding.standing())
+
+
+def test_a_mesh_that_had_a_second_voter_gives_way_no_more_though_that_is_gone() -> None:
+    mesh = founded("ab")
+    mesh.connect_all()
+    mesh.enlist("b")
+    assert BootstrapStatus() == mesh["a"].replica.founding.standing()
+
+    mesh.update("a", EntryKey("_mesh", "voters/_mesh", "ORSet"), Operation("remove", ("b",)))
+    mesh.drain()
+
+    assert BootstrapStatus() == mesh["a"].replica.founding.standing()
+
+
+def test_who_gives_way_keeps_its_values_without_their_ballots_and_is_new() -> None:
+    mesh = founded()
+    mesh.update("a", SEAT, agreed("bert", **{UNTIL_TAG: 10**15}))
+    mesh.update("a", SEAT._replace(key="plain"), Operation("set", ("x",)))
+    mesh.drain()
+    mesh.restart("a")  # rows that nobody has looked at are found as well
+    assert mesh.shard("a", SEAT).entries.packed(0) is not None
+    replica = mesh["a"].replica
+
+    assert 1 == replica.founding.give_way(wall_ms=mesh.wall_ms)
+    mesh.drain()
+
+    entry = replica.read(SEAT)
+    assert entry is not None
+    assert ["url", b"bert", {UNTIL_TAG: 10**15}] == list(current(entry.store))
+    assert "x" == mesh.value("a", SEAT._replace(key="plain"))
+    assert NEW == replica.founding.standing()
+    assert not replica.voters("home")
+
+
+def test_a_write_that_is_under_way_ends_and_a_turn_under_way_cannot_go_on_from_what_it_saw() -> None:
+    mesh = founded()
+    replica = mesh["a"].replica
+    run = mesh.update("a", SEAT, agreed("bert")).event
+    replica.acknowledge("write", SEAT, run, level=MAJORITY, timeout_ns=10**9, now_ns=mesh.now_ns, ballots={SEAT: LATER})
+    view = replica.snapshot(SEAT, is_agreed=True)
+    empty = replica.snapshot(SEAT._replace(key="door"), is_agreed=True)
+
+    replica.founding.give_way(wall_ms=mesh.wall_ms)
+    mesh.drain()
+
+    assert ["write"] == [event.ticket for event in mesh["a"].of(LevelTimeout)]
+    assert view.is_detached
+    assert empty.is_detached

@@ -1,0 +1,33 @@
+"""Calls beside a state: one event brings both, and readers see the state alone."""
+
+import pytest
+
+from crdtmesh.crdts.operations import Operation
+from crdtmesh.replication.errors import LimitExceeded
+from crdtmesh.replication.options import ENTRY_BYTES_MAX
+from crdtmesh.replication.state.durable_calls import beside
+from crdtmesh.replication.update import Update
+from tests.unit.crdtmesh.replication.mesh import STOCK, Mesh, increment
+
+CALL = beside(STOCK, "call")
+
+
+def test_a_state_and_the_calls_that_its_turn_left_are_one_event() -> None:
+    mesh = Mesh("a")
+    replica = mesh["a"].replica
+    update = Update(STOCK, [increment()], beside=[(CALL, [Operation("set", ("ring",))])])
+    run = replica.apply(update, wall_ms=mesh.wall_ms).event
+    assert run is not None
+    assert 2 == run.last - run.first + 1
+    assert [CALL] == list(replica.kept_calls())
+    assert [STOCK] == [view.key for view in replica.entries(STOCK.system)]
+
+
+def test_calls_that_no_message_can_carry_refuse_the_whole_event() -> None:
+    mesh = Mesh("a")
+    replica = mesh["a"].replica
+    left = [(beside(STOCK, name), [Operation("set", (bytes(ENTRY_BYTES_MAX // 2),))]) for name in ("one", "two")]
+    with pytest.raises(LimitExceeded, match="split it"):
+        replica.apply(Update(STOCK, [increment()], beside=left), wall_ms=mesh.wall_ms)
+    assert replica.read(STOCK) is None
+    assert [] == list(replica.kept_calls())

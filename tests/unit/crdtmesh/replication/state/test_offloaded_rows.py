@@ -1,0 +1,177 @@
+"""Rows of long entries are written elsewhere: checkpoints and fingerprints wait for them, and nobody else does."""
+
+from __future__ import annotations
+
+import itertools
+
+from crdtmesh.persistence.base import StateRecord
+from crdtmesh.replication.log.checkpoint import ENTRY_KIND
+from crdtmesh.replication.options import OFFLOAD_BYTES_MIN, ReplicationOptions
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.state.offloaded_rows import OffloadedRow
+from tests.unit.crdtmesh.replication.mesh import Mesh, add
+
+LONG = EntryKey("shop", "long", "ORSet")
+ELEMENTS = tuple(add(f"element {number}, a text as people write them") for number in range(600))
+APART = ReplicationOptions(apart_bytes_min=OFFLOAD_BYTES_MIN, checkpoint_log_rows=1)
+
+
+OTHER = EntryKey("shop", "{long}", "ORSet")
+
+
+def watched(*, options: ReplicationOptions | None = None) -> Mesh:
+    """A node with a long entry, whose first checkpoint has begun."""
+    mesh = Mesh("a", options=options)
+    mesh.update("a", LONG, *ELEMENTS)
+    mesh["a"].sync()
+    return mesh
+
+
+def wanted(mesh: Mesh) -> list[OffloadedRow]:
+    """The rows that were asked for since the last call."""
+    mesh["a"].flush()
+    found = mesh["a"].of(OffloadedRow)
+    mesh["a"].events.clear()
+    return found
+
+
+def written(mesh: Mesh) -> list[StateRecord]:
+    """The rows of entries on the disk."""
+    return [StateRecord(key, data) for key, data in mesh["a"].disk.state.items() if key.startswith(ENTRY_KIND)]
+
+
+def test_checkpoint_writes_the_row_of_a_long_entry_when_it_is_there() -> None:
+    mesh = watched(options=APART)
+    [asked] = wanted(mesh)
+    assert [] == written(mesh)
+
+    asked.work()
+    asked.use()
+    mesh["a"].sync()
+    assert [asked.data] == [row.data for row in written(mesh)]
+    assert not mesh["a"].replica._outlet.checkpoints.is_running
+    mesh.restart("a")
+    assert 600 == len(mesh.value("a", LONG))  # type: ignore[arg-type]
+
+
+def test_entry_that_changed_while_its_row_was_written_is_whole_after_a_restart() -> None:
+    mesh = watched(options=APART)
+    [asked] = wanted(mesh)
+    asked.work()
+    mesh.update("a", LONG, add("later"))
+    asked.use()
+    mesh["a"].sync()
+    assert [asked.data] == [row.data for row in written(mesh)]
+    mesh.restart("a")
+    assert 601 == len(mesh.value("a", LONG))  # type: ignore[arg-type]
+
+
+def test_fingerprint_of_a_long_entry_is_made_of_its_row() -> None:
+    mesh, usual = watched(options=ReplicationOptions(apart_bytes_min=OFFLOAD_BYTES_MIN)), watched()
+    prints = mesh.shard("a", LONG).fingerprints
+    assert not prints.sum_up(9)
+    assert not prints.sum_up(9)
+    [asked] = wanted(mesh)
+    asked.work()
+    asked.use()
+    assert prints.sum_up(9)
+    others = usual.shard("a", LONG).fingerprints
+    assert others.sum_up(9)
+    assert others.sums == prints.sums
+
+
+def test_fingerprint_of_an_entry_that_never_rests_is_made_at_once_in_the_end() -> None:
+    mesh = watched(options=ReplicationOptions(apart_bytes_min=OFFLOAD_BYTES_MIN))
+    prints = mesh.shard("a", LONG).fingerprints
+    tries = 0
+    while not prints.sum_up(9):
+        [asked] = wanted(mesh)
+        asked.work()
+        mesh.update("a", LONG, add(f"meanwhile {tries}"))
+        asked.use()
+        tries += 1
+    assert 4 == tries
+
+
+def test_entries_that_never_rest_do_not_keep_their_shard_from_being_summed_up() -> None:
+    mesh = watched(options=ReplicationOptions(apart_bytes_min=OFFLOAD_BYTES_MIN))
+    mesh.update("a", OTHER, *ELEMENTS)
+    mesh["a"].sync()
+    prints = mesh.shard("a", LONG).fingerprints
+    for turn in range(40):
+        if prints.sum_up(9):
+            break
+        for asked in wanted(mesh):
+            asked.work()
+            mesh.update("a", LONG, add(f"meanwhile {turn}"))
+            if turn > 1:  # so that the two never have their last try together
+                mesh.update("a", OTHER, add(f"meanwhile {turn}"))
+            asked.use()
+    assert prints.is_summed_up
+
+
+def test_entry_that_never_rests_is_hashed_at_once_when_all_others_are() -> None:
+    mesh = watched(options=ReplicationOptions(apart_bytes_min=OFFLOAD_BYTES_MIN))
+    for number in range(40):
+        mesh.update("a", OTHER._replace(key=f"{{long}}/{number}"), add("milk"))
+    mesh["a"].sync()
+    prints, entry = mesh.shard("a", LONG).fingerprints, mesh.shard("a", LONG).entries.find(LONG[1:])
+    assert entry is not None
+    mesh.update("a", LONG, add("at first"))
+    hashed = calls = 0
+    while not prints.sum_up(4):
+        calls += 1
+        hashed += not entry.is_unsummed
+        for asked in wanted(mesh):
+            asked.work()
+            mesh.update("a", LONG, add(f"meanwhile {calls}"))
+            asked.use()
+        mesh.update("a", LONG, add(f"and {calls}"))
+    assert calls >= 10
+    assert 0 == hashed
+
+
+def test_checkpoint_leaves_the_thread_that_writes_rows_to_others_now_and_then() -> None:
+    mesh = Mesh("a", options=APART)
+    keys = [LONG._replace(key=f"long {number}") for number in range(5)]
+    for key in keys:
+        mesh.update("a", key, *ELEMENTS)
+    mesh["a"].sync()
+    batches = []
+    while batch := wanted(mesh):
+        batches.append(len(batch))
+        for asked in batch:
+            asked.work()
+            asked.use()
+        mesh["a"].sync()
+    assert 5 == sum(batches)
+    assert 2 == max(batches)
+    assert not mesh["a"].replica._outlet.checkpoints.is_running
+    mesh.restart("a")
+    assert [600] * 5 == [len(mesh.value("a", key)) for key in keys]  # type: ignore[arg-type]
+
+
+def test_row_that_could_not_be_written_apart_is_written_by_the_checkpoint() -> None:
+    mesh = watched(options=APART)
+    [asked] = wanted(mesh)
+    mesh.update("a", LONG, add("later"))
+    mesh.shard("a", LONG).fingerprints.sum_up(9)
+    [other] = wanted(mesh)
+    other.work()
+    other.use()
+    asked.use()
+    mesh["a"].sync()
+    mesh.restart("a")
+    assert 601 == len(mesh.value("a", LONG))  # type: ignore[arg-type]
+
+
+def test_step_of_sums_takes_fewer_entries_the_larger_they_are() -> None:
+    steps = []
+    for elements in (ELEMENTS[:1], ELEMENTS[:200]):
+        mesh = Mesh("a", options=ReplicationOptions(shards=1))
+        for number in range(100):
+            mesh.update("a", LONG._replace(key=f"list {number}"), *elements)
+        prints = mesh.shard("a", LONG).fingerprints
+        steps.append(next(count for count in itertools.count(1) if prints.sum_up(512)))
+
+    assert [1, 4] == steps

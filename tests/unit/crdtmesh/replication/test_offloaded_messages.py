@@ -1,0 +1,328 @@
+"""Long messages of peers: read and joined apart, they do what they would do in their turn, and hold up nobody."""
+
+from __future__ import annotations
+
+import pytest
+
+from crdtmesh.crdts.map_lww import LWW_MAP
+from crdtmesh.crdts.operations import Operation
+from crdtmesh.persistence.errors import CorruptRecord
+from crdtmesh.replication import offloaded_messages
+from crdtmesh.replication.anti_entropy import missing_parts
+from crdtmesh.replication.log.checkpoint import ENTRY_KIND
+from crdtmesh.replication.offload import OffloadedWork
+from crdtmesh.replication.offloaded_messages import OffloadedMessage
+from crdtmesh.replication.options import OFFLOAD_BYTES_MIN, ReplicationOptions
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.state.shard import Shard
+from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, increment, remove
+
+DOCUMENT = EntryKey("shop", "letter", "JsonDocument")
+APART = ReplicationOptions(apart_bytes_min=OFFLOAD_BYTES_MIN)
+LONG = (Operation("set", (["l"], tuple(range(6_000)))),)
+
+
+def come(mesh: Mesh) -> list[OffloadedMessage]:
+    """The long messages that came to b, and are to be read."""
+    mesh["b"].flush()
+    came = [event for event in mesh["b"].of(OffloadedWork) if isinstance(event, OffloadedMessage)]
+    mesh["b"].events.clear()
+    return came
+
+
+def work_out(mesh: Mesh, name: str) -> None:
+    """Does what a node has given out, and has it take what came of it."""
+    jobs = [event for event in mesh[name].of(OffloadedWork) if not isinstance(event, OffloadedMessage)]
+    mesh[name].events.clear()
+    for job in jobs:
+        job.work()
+        job.use()
+
+
+def give_back(mesh: Mesh, message: OffloadedMessage) -> None:
+    """Does what a long message was given out for."""
+    message.work()
+    mesh["b"].replica.worked(message, now_ns=mesh.now_ns, wall_ms=mesh.wall_ms)
+
+
+def read(mesh: Mesh, *messages: OffloadedMessage) -> None:
+    """Reads and joins long messages, as often as they are given out."""
+    given = [*messages]
+    while given:
+        give_back(mesh, given.pop(0))
+        given += come(mesh)
+
+
+def test_other_messages_of_a_peer_are_taken_while_a_long_one_is_read() -> None:
+    mesh = Mesh("ab", options=APART)
+    mesh.connect_all()
+    mesh.drain()
+    mesh.update("a", DOCUMENT, *LONG)
+    mesh.drain()
+    [message] = come(mesh)
+    mesh.update("a", LIST, add("milk"))
+    mesh.drain()
+    mesh.update("a", DOCUMENT, Operation("set", (["l", 0], "first")))
+    mesh.drain()
+
+    assert ("milk",) == mesh.value("b", LIST)
+    assert mesh.value("b", DOCUMENT) is None  # a change of it waits for what it changes
+    read(mesh, message)
+    assert {"l": ("first", *range(1, 6_000))} == mesh.value("b", DOCUMENT)
+    assert mesh.agree()
+
+
+def test_push_that_came_as_a_change_of_an_earlier_one_is_taken_at_once() -> None:
+    mesh = Mesh("ab", options=ReplicationOptions(apart_bytes_min=1))
+    mesh.connect_all()
+    mesh.drain()
+    for _ in range(3):
+        mesh.update("a", STOCK, increment(1))
+        mesh.drain()
+        read(mesh, *come(mesh))
+
+    assert 3 == mesh.value("b", STOCK)
+
+
+def test_long_messages_of_one_entry_are_applied_one_after_the_other() -> None:
+    mesh = Mesh("ab", options=APART)
+    mesh.connect_all()
+    mesh.drain()
+    for length in (6_000, 7_000, 8_000):
+        mesh.update("a", DOCUMENT, Operation("set", (["l"], tuple(range(length)))))
+        mesh.drain()
+    seen = []
+    for message in come(mesh):
+        read(mesh, message)
+        seen.append(mesh.value("b", DOCUMENT))
+
+    assert [{"l": tuple(range(length))} for length in (6_000, 7_000, 8_000)] == seen
+
+
+def test_long_message_that_meets_a_damaged_row_is_not_taken_for_those_after_it() -> None:
+    mesh = Mesh("ab", options=ReplicationOptions(apart_bytes_min=OFFLOAD_BYTES_MIN, checkpoint_log_rows=1))
+    mesh.connect_all()
+    mesh.update("a", DOCUMENT, Operation("set", (["by"], "a")))
+    mesh.settle()
+    disk = mesh["b"].disk
+    disk.state.update({key: data[:-1] for key, data in disk.state.items() if key.startswith(ENTRY_KIND)})
+    mesh.restart("b")
+    mesh.connect_all()
+    mesh.drain()
+    mesh.update("a", DOCUMENT, *LONG)
+    mesh.drain()
+    [message] = come(mesh)
+    with pytest.raises(CorruptRecord):
+        read(mesh, message)
+    mesh.update("a", LIST, add("milk"))
+    mesh.drain()
+
+    assert ("milk",) == mesh.value("b", LIST)
+
+
+def test_what_is_being_read_is_not_sent_once_more() -> None:
+    mesh = Mesh("ab", options=APART)
+    mesh.connect_all()
+    mesh.drain()
+    mesh.update("a", DOCUMENT, *LONG)
+    mesh.drain()
+    [message] = come(mesh)
+    for _ in range(4):
+        mesh.advance()
+        assert [] == [sent for _, sent in mesh.drain() if len(sent.payload) > 10_000]
+    read(mesh, message)
+    assert mesh.agree()
+
+
+def test_shard_is_repaired_though_long_messages_of_it_come_without_a_pause() -> None:
+    mesh = Mesh("ab", options=APART)
+    mesh.connect_all()
+    mesh.drain()
+    mesh.push_whole("a")
+    mesh.update("a", LIST, add("milk"))
+    mesh["a"].sync()
+    mesh.take_sent("a")
+    given: list[OffloadedMessage] = []
+    for _ in range(12):
+        mesh.update("a", DOCUMENT._replace(key="{list}"), *LONG)
+        mesh.drain()
+        given += come(mesh)
+        assert given
+        mesh.advance()
+        mesh.drain()
+        work_out(mesh, "a")
+        mesh.drain()
+        for _ in range(5):  # as much as is to be done for a push and a repair
+            given += come(mesh)
+            if given:
+                give_back(mesh, given.pop(0))
+
+    assert ("milk",) == mesh.value("b", LIST)
+
+
+@pytest.mark.parametrize("is_repaired", [False, True])
+def test_long_message_is_joined_with_a_long_entry_beside_the_loop(
+    monkeypatch: pytest.MonkeyPatch, *, is_repaired: bool
+) -> None:
+    mesh = Mesh("ab", options=APART)
+    key = EntryKey("shop", "prices", "LWWMap")
+    for text in ("old" * 9, "new" * 9):
+        if is_repaired:
+            mesh.disconnect("a", "b")
+        mesh.update("a", key, *(Operation("put", (f"{n}", text)) for n in range(2_000)))
+        mesh.connect("a", "b")
+        mesh.drain()
+        mesh.advance()
+        mesh.drain()
+        work_out(mesh, "a")
+        mesh.drain()
+        given = come(mesh)
+        while given:
+            given[0].work()
+            with monkeypatch.context() as patch:
+                patch.setattr(type(LWW_MAP), "absorb", None)  # nothing is joined on the loop
+                mesh["b"].replica.worked(given.pop(0), now_ns=mesh.now_ns, wall_ms=mesh.wall_ms)
+            given += come(mesh)
+        mesh.drain()
+
+    assert mesh.agree()
+
+
+def test_long_entry_is_encoded_for_a_peer_beside_the_loop_as_it_was(monkeypatch: pytest.MonkeyPatch) -> None:
+    mesh = Mesh("ab", options=APART)
+    mesh.update("a", DOCUMENT, *LONG)
+    with monkeypatch.context() as patch:
+        patch.setattr(missing_parts, "_lacking", None)  # nothing is encoded on the loop
+        mesh.connect("a", "b")
+        mesh.drain()
+    mesh.update("a", DOCUMENT, Operation("set", (["l"], "short")))
+    work_out(mesh, "a")
+    mesh["a"].sync()
+    repair = next(sent for sent in mesh.take_sent("a") if len(sent.payload) > 10_000)
+    mesh.deliver("a", repair)
+    read(mesh, *come(mesh))
+
+    assert {"l": tuple(range(6_000))} == mesh.value("b", DOCUMENT)
+    for _ in range(3):
+        mesh.advance()
+        mesh.drain()
+        work_out(mesh, "a")
+    mesh.drain()
+    assert {"l": "short"} == mesh.value("b", DOCUMENT)
+
+
+@pytest.mark.parametrize("is_cold", [True, False])
+def test_long_entries_of_a_whole_shard_are_written_and_read_beside_the_loop(
+    monkeypatch: pytest.MonkeyPatch, *, is_cold: bool
+) -> None:
+    mesh = Mesh("ab", options=APART)
+    key = EntryKey("shop", "prices", "LWWMap")
+    mesh.update("a", key, *(Operation("put", (f"{n}", "text" * 9)) for n in range(2_000)))
+    mesh["a"].sync()
+    mesh.forget_all("a")
+    if not is_cold:
+        mesh.update("a", key, Operation("put", ("0", "later")))
+        mesh["a"].sync()
+    mesh.connect_all()
+    given: list[OffloadedMessage] = []
+    for _ in range(20):
+        with monkeypatch.context() as patch:
+            for name in ("encode", "decode", "absorb"):
+                patch.setattr(type(LWW_MAP), name, None)  # nothing of it is done on the loop
+            mesh.drain()
+            jobs = [
+                event
+                for name in "ab"
+                for event in mesh[name].of(OffloadedWork)
+                if not isinstance(event, OffloadedMessage)
+            ]
+            mesh["a"].events.clear()
+            given += come(mesh)
+            mesh.advance(0.1)
+        for job in jobs:
+            job.work()
+            job.use()
+        for message in given:
+            message.work()
+            with monkeypatch.context() as patch:
+                patch.setattr(type(LWW_MAP), "absorb", None)
+                mesh["b"].replica.worked(message, now_ns=mesh.now_ns, wall_ms=mesh.wall_ms)
+        given = []
+
+    assert 1 == mesh["b"].replica.counters()["handover.taken"]
+    assert mesh.value("a", key) == mesh.value("b", key) is not None
+
+
+def test_short_push_that_empties_a_long_entry_is_joined_beside_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+    mesh = Mesh("ab", options=APART)
+    mesh.connect_all()
+    mesh.update("a", LIST, *(add(number) for number in range(2_000)))
+    mesh.drain()
+    read(mesh, *come(mesh))
+    mesh.update("a", LIST, Operation("clear"))
+    with monkeypatch.context() as patch:
+        patch.setattr(Shard, "apply_event", None)  # nothing is joined on the loop
+        mesh["a"].sync()
+        for sent in mesh.take_sent("a"):
+            mesh.deliver("a", sent)
+    assert 2_000 == len(list(mesh.value("b", LIST)))  # type: ignore[arg-type]
+    read(mesh, *come(mesh))
+
+    assert mesh.value("b", LIST) is None
+    assert mesh.agree()
+
+
+def test_pushes_that_would_wait_in_too_great_a_number_are_joined_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    mesh = Mesh("ab", options=APART)
+    mesh.connect_all()
+    keys = [LIST._replace(key=f"list {number}") for number in range(3)]
+    for key in keys:
+        mesh.update("a", key, *(add(number) for number in range(2_000)))
+        mesh.drain()
+        read(mesh, *come(mesh))
+    monkeypatch.setattr(offloaded_messages, "_WAITING_MAX", 2)
+    for key in keys:
+        mesh.update("a", key, Operation("clear"))
+        mesh.drain()
+
+    assert [False, False, True] == [mesh.value("b", key) is None for key in keys]
+    read(mesh, *come(mesh))
+    assert mesh.agree()
+
+
+def test_long_message_is_joined_with_what_its_entry_is_when_it_is_applied() -> None:
+    mesh = Mesh("ab", options=APART)
+    mesh.connect_all()
+    mesh.update("a", LIST, add("milk"))
+    mesh.drain()
+    mesh.update("a", LIST, *(add(f"{number:05} {'text' * 9}") for number in range(2_000)))
+    mesh.drain()
+    [message] = come(mesh)
+    give_back(mesh, message)
+    assert [message] == come(mesh)  # it is to be joined
+    message.work()
+    mesh.update("b", LIST, add("bread"), remove("milk"))
+    mesh["b"].replica.worked(message, now_ns=mesh.now_ns, wall_ms=mesh.wall_ms)
+    read(mesh, *come(mesh))
+
+    found = mesh.value("b", LIST)
+    assert isinstance(found, tuple)
+    assert 2_001 == len(found)
+    assert "milk" not in found
+    mesh.settle()
+
+
+def test_long_message_that_cant_be_read_is_rejected_and_leaves_no_replica_id() -> None:
+    mesh = Mesh("ab", options=APART)
+    mesh.connect_all()
+    mesh.drain()
+    mesh.update("a", DOCUMENT, *LONG)
+    mesh["a"].sync()
+    for sent in mesh.take_sent("a"):
+        is_push = len(sent.payload) > 10_000
+        mesh.deliver("a", sent._replace(payload=sent.payload[:-1]) if is_push else sent)
+    [message] = come(mesh)
+    read(mesh, message)
+    mesh["b"].flush()
+
+    assert mesh["b"].replica.systems() == []
