@@ -17,7 +17,7 @@ endef
 $(USABLE): pyproject.toml
 	$(make_venv)
 	$(BIN)/python -m pip install --no-compile --editable '.[uvloop,text]'
-	@$(BIN)/python -c 'import crdtmesh.cli.up, crdtmesh.node.node, uvloop'  # makes the byte code of what is used
+	@$(BIN)/python -c 'import crdtmesh.cli.node.up, crdtmesh.node.node, uvloop'  # makes the byte code of what is used
 	@touch $@
 	@echo "crdtmesh has plain cores here; compiled ones take less processor time: make wheel && $(BIN)/python -m pip install --force-reinstall --no-deps dist/*.whl"
 

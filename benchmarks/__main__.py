@@ -19,7 +19,7 @@ from benchmarks.compiled import PLAIN, start_compiled
 from benchmarks.harness import PAIRS_MIN, Options, progress
 from benchmarks.measures import Line
 from benchmarks.processes import ChildFailed, Children, filesystem_of
-from crdtmesh.config import nearest
+from crdtmesh.config.settings import nearest
 
 BENCHMARKS: Final = (
     "local_call",

@@ -15,8 +15,8 @@ import time
 from pathlib import Path
 from typing import Final
 
-from crdtmesh.cli import up
 from crdtmesh.cli.main import cli
+from crdtmesh.cli.node import up
 
 VARIABLE: Final = "BENCHMARK_BEATS"
 

@@ -23,13 +23,13 @@ from benchmarks.load import Job, run_client, verify
 from benchmarks.measures import Line, Sample
 from benchmarks.processes import Children
 from crdtmesh.crdts import registry
-from crdtmesh.crdts.base import DataType, Delta
-from crdtmesh.crdts.clock import Stamp
-from crdtmesh.crdts.codec import Writer
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import REPLICA_ID_BYTES, Dot, ReplicaTable, pack_dot
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.values import encode
+from crdtmesh.crdts.core.base import DataType, Delta
+from crdtmesh.crdts.core.clock import Stamp
+from crdtmesh.crdts.core.codec import Writer
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import REPLICA_ID_BYTES, Dot, ReplicaTable, pack_dot
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import encode
 
 CASES: Final = ("apply", "apply_add", "apply_remove", "delta_bytes", "group_bytes")
 

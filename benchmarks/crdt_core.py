@@ -29,8 +29,9 @@ from benchmarks.harness import Options, Side, compare_sides, progress
 from benchmarks.load import Job, run_client, time_repeated, verify
 from benchmarks.measures import Line, Sample
 from benchmarks.processes import Children
-from crdtmesh.crdts import OR_SET, Operation, ReplicaTable, State, deltas, values
-from crdtmesh.crdts.dots import REPLICA_ID_BYTES
+from crdtmesh.crdts import OR_SET, Operation, ReplicaTable, State
+from crdtmesh.crdts.core import deltas, values
+from crdtmesh.crdts.core.dots import REPLICA_ID_BYTES
 
 STEPS: Final = ("operation", "encode", "decode", "join", "floor")
 

@@ -20,8 +20,9 @@ from benchmarks.harness import Options, Side, compare_sides, progress
 from benchmarks.load import Job, run_client, verify
 from benchmarks.measures import Line, Sample
 from benchmarks.processes import Children
-from crdtmesh.crdts import JSON_DOCUMENT, TEXT, DataType, Operation, ReplicaTable, State, deltas
-from crdtmesh.crdts.dots import REPLICA_ID_BYTES
+from crdtmesh.crdts import JSON_DOCUMENT, TEXT, DataType, Operation, ReplicaTable, State
+from crdtmesh.crdts.core import deltas
+from crdtmesh.crdts.core.dots import REPLICA_ID_BYTES
 
 EDITS: Final = 10_000
 POSITIONS: Final = 100_000

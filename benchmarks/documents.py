@@ -29,7 +29,7 @@ from benchmarks.measures import Line, Sample, compare, median_of
 from benchmarks.nodes import start_node
 from benchmarks.processes import ChildFailed, Children, Server
 from benchmarks.systems.base import NODES
-from crdtmesh.demo.local_node import free_ports
+from crdtmesh.trial.local_node import free_ports
 
 CASES: Final = ("typing", "typing_memory_bytes", "seen", "seen_100")
 

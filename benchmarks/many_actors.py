@@ -24,13 +24,13 @@ from benchmarks.harness import Options, alternate
 from benchmarks.load import Job, payload, run_client, verify
 from benchmarks.measures import Line, Sample, compare, median_of
 from benchmarks.processes import Children
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.levels import voters_key
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM, ActorDefinition, Kind
 from crdtmesh.runtime.messages import TurnEffects
-from crdtmesh.runtime.opaque_state import OpaqueState
 from crdtmesh.runtime.registry.placement import owner
+from crdtmesh.runtime.state.opaque_state import OpaqueState
 
 CASES: Final = ("activate", "idle_bytes", "idle_activation_bytes", "spread")
 

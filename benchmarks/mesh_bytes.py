@@ -31,11 +31,11 @@ from benchmarks.load import verify
 from benchmarks.measures import Line, Sample, compare
 from benchmarks.processes import Children
 from crdtmesh.crdts import registry
-from crdtmesh.crdts.base import Delta
-from crdtmesh.crdts.clock import HybridClock
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import ReplicaTable
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.base import Delta
+from crdtmesh.crdts.core.clock import HybridClock
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import ReplicaTable
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.options import SECOND_NS, SHARDS_DEFAULT, ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey, Persist, SendTo

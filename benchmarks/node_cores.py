@@ -19,7 +19,7 @@ from benchmarks.harness import Options, alternate
 from benchmarks.load import ACTORS, Job, payload, run_client, verify
 from benchmarks.measures import Line, Sample, median_of
 from benchmarks.processes import Children
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import ActorDefinition
 from crdtmesh.runtime.messages import Outgoing

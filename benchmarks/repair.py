@@ -18,7 +18,7 @@ from benchmarks.harness import Options, progress
 from benchmarks.load import verify
 from benchmarks.measures import Line, Sample, compare, median_of
 from benchmarks.processes import Children
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.log.checkpoint import entry_records
 from crdtmesh.replication.options import SECOND_NS, ReplicationOptions
 from crdtmesh.replication.outputs import Changed, EntryKey, Persist, SendTo

@@ -30,8 +30,8 @@ from benchmarks.load import Job, run_client, run_loop, verify
 from benchmarks.measures import Line, Sample, percentile
 from benchmarks.nodes import start_node
 from benchmarks.processes import Children
-from crdtmesh.crdts.base import Whole
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.base import Whole
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore
 from crdtmesh.persistence.store_files import DATABASE_NAME
 from crdtmesh.replication.options import SECOND_NS, ReplicationOptions

@@ -17,7 +17,7 @@ from benchmarks.load import Job, drive, run_client, verify
 from benchmarks.measures import Line, Sample
 from benchmarks.nodes import start_node
 from benchmarks.processes import Children
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.sdk import Client
 from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2, state_pb2_grpc

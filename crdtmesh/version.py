@@ -16,7 +16,7 @@ def is_compiled() -> bool:
     """
     from pathlib import Path
 
-    return any((Path(__file__).parent / "crdts").glob("context.*.so"))
+    return any((Path(__file__).parent / "crdts" / "core").glob("context.*.so"))
 
 
 def cores() -> str:

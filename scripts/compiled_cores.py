@@ -26,14 +26,15 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 SOURCES: Final = (
     "gossip/timers.py",
     "crdtmesh/crdts/*.py",
+    "crdtmesh/crdts/*/*.py",
     "crdtmesh/engine/*.py",
     "crdtmesh/links/[cfhost]*.py",
     "crdtmesh/replication/**/*.py",
     "crdtmesh/runtime/**/*.py",
     "crdtmesh/wire/framed.py",
-    "crdtmesh/wire/invocations.py",
+    "crdtmesh/edge/adapters/invocations.py",
     "crdtmesh/wire/payloads.py",
-    "crdtmesh/wire/turn_messages.py",
+    "crdtmesh/edge/adapters/turn_messages.py",
     "crdtmesh/edge/access.py",
     "crdtmesh/wire/columns.py",
     "crdtmesh/edge/grpc_api/pump.py",
@@ -49,7 +50,15 @@ SOURCES: Final = (
 # Long work that is done in a thread lets others go on where it comes to something that is not compiled.
 INTERPRETED: Final = ("gil_yield.py", "offloaded_updates.py")
 EXCLUDED: Final = (
-    *("__init__.py", "errors.py", "operations.py", "crdts/state.py", "watches.py", "differences.py"),
+    *(
+        "__init__.py",
+        "errors.py",
+        "operations.py",
+        "crdts/state.py",
+        "crdts/yjs_merging.py",
+        "watches.py",
+        "differences.py",
+    ),
     *INTERPRETED,
 )
 REQUIRED: Final = (

@@ -22,11 +22,11 @@ EXTRAS: Final = ("otel", "testing", "text", "uvloop")
 TOOLS: Final = ("pytest", "pytest-asyncio", "pytest-xdist", "psutil", "PyYAML")
 
 TESTS: Final = (
-    "tests/unit/crdtmesh/crdts/test_text.py",
-    "tests/unit/crdtmesh/crdts/test_text_updates.py",
-    "tests/unit/crdtmesh/crdts/test_y_document.py",
+    "tests/unit/crdtmesh/crdts/yjs/test_text.py",
+    "tests/unit/crdtmesh/crdts/yjs/test_text_updates.py",
+    "tests/unit/crdtmesh/crdts/yjs/test_y_document.py",
     "tests/unit/crdtmesh/edge/documents",
-    "tests/unit/crdtmesh/text",
+    "tests/unit/crdtmesh/crdts/yjs/library",
     "tests/unit/crdtmesh/observability",
     "tests/e2e/test_tracing.py",
 )

@@ -68,6 +68,7 @@ COMPILED_TESTS=(
     tests/unit/crdtmesh/edge/contracts/test_transcoding.py
     tests/unit/crdtmesh/edge/documents/test_messages.py
     tests/unit/crdtmesh/wire
+    tests/unit/crdtmesh/edge/adapters
     # A TypeError too, in fewer words; and a change of a constant, which is compiled in.
     --deselect tests/unit/crdtmesh/crdts/test_wrong_use.py::test_replica_id_that_is_text_says_how_to_make_bytes
     --deselect tests/property/test_crdts_codec.py::test_positions_that_share_more_than_their_bytes_warrant_are_refused
@@ -112,7 +113,7 @@ try_wheel() (
     fi
     installed=$("$work/venv/bin/python" -c 'import sysconfig; print(sysconfig.get_path("platlib"))')
     export PYTHONPATH=$installed:$PWD PYTHONSAFEPATH=1
-    "$PYTHON" -c 'from crdtmesh.crdts import reader as core; assert core.__file__.endswith(".so"), core.__file__'
+    "$PYTHON" -c 'from crdtmesh.crdts.core import reader as core; assert core.__file__.endswith(".so"), core.__file__'
     pytest -n 2 "${COMPILED_TESTS[@]}"
     "$PYTHON" -m simulations run --seeds 1:2 --seconds 10 --repeat-every 1
 )

@@ -37,7 +37,7 @@ ROWS: Final = (
     Row(
         "How does an `ORSet` decide add against remove?",
         "A removal deletes only the dots that it has seen. A concurrent add has a new dot, so it stays.",
-        "crdtmesh/crdts/set_aw.py",
+        "crdtmesh/crdts/sets/set_aw.py",
         "tests/unit/crdtmesh/crdts/test_anomalies.py::test_add_wins_over_a_concurrent_removal",
     ),
     Row(
@@ -63,9 +63,9 @@ ROWS: Final = (
     Row(
         "Two editors use one client id of Yjs at two nodes: whose text holds?",
         "That of the smaller replica id, on all nodes. The other node sends its editors away.",
-        "crdtmesh/crdts/y_document.py",
+        "crdtmesh/crdts/yjs/y_document.py",
         (
-            "tests/unit/crdtmesh/crdts/test_y_document.py::test_of_two_contents_of_one_client_the_smaller_replica_id_holds_everywhere"
+            "tests/unit/crdtmesh/crdts/yjs/test_y_document.py::test_of_two_contents_of_one_client_the_smaller_replica_id_holds_everywhere"
         ),
     ),
     Row(
@@ -84,7 +84,7 @@ ROWS: Final = (
         "Each is made under a ballot that a majority has promised; voters confirm none of a lower one.",
         "crdtmesh/runtime/turns/register_updates.py",
         (
-            "tests/unit/crdtmesh/runtime/test_linearizable_registers.py::test_write_behind_a_cut_is_tried_again_on_what_the_others_wrote"
+            "tests/unit/crdtmesh/runtime/state/test_linearizable_registers.py::test_write_behind_a_cut_is_tried_again_on_what_the_others_wrote"
         ),
     ),
     Row(
@@ -121,9 +121,9 @@ ROWS: Final = (
             "It is an entry of the system `_mesh`. The actor's owner makes it when its time has come, and again if "
             "the host went away with it."
         ),
-        "crdtmesh/runtime/schedule/scheduler.py",
+        "crdtmesh/runtime/durable/scheduler.py",
         (
-            "tests/unit/crdtmesh/runtime/schedule/test_scheduler.py::test_call_for_later_is_made_by_one_node_and_outlives_the_one_that_took_it"
+            "tests/unit/crdtmesh/runtime/durable/test_scheduler.py::test_call_for_later_is_made_by_one_node_and_outlives_the_one_that_took_it"
         ),
     ),
     Row(
@@ -132,9 +132,9 @@ ROWS: Final = (
             "The actor's owner, also where the actor runs on every node. Which actors have timers stands in the "
             "system `_mesh`, so the next owner goes on."
         ),
-        "crdtmesh/runtime/schedule/timers.py",
+        "crdtmesh/runtime/durable/timers.py",
         (
-            "tests/unit/crdtmesh/runtime/schedule/test_scheduler.py::test_timer_of_a_replicated_state_beats_at_its_owner_only"
+            "tests/unit/crdtmesh/runtime/durable/test_scheduler.py::test_timer_of_a_replicated_state_beats_at_its_owner_only"
         ),
     ),
     Row(
@@ -143,9 +143,9 @@ ROWS: Final = (
             "The actor's owner, once a majority has agreed that it took this tick. The same write leaves the call, so "
             "whoever follows makes it."
         ),
-        "crdtmesh/runtime/schedule/cron_schedules.py",
+        "crdtmesh/runtime/durable/cron_schedules.py",
         (
-            "tests/unit/crdtmesh/runtime/schedule/test_cron_schedules.py::test_without_a_majority_no_tick_runs_and_that_is_told"
+            "tests/unit/crdtmesh/runtime/durable/test_cron_schedules.py::test_without_a_majority_no_tick_runs_and_that_is_told"
         ),
     ),
     Row(
@@ -207,7 +207,7 @@ ROWS: Final = (
     Row(
         "Which of two concurrent writes is the later one?",
         "That with the greater stamp of a hybrid clock, which is ahead of all that it has seen.",
-        "crdtmesh/crdts/clock.py",
+        "crdtmesh/crdts/core/clock.py",
         "tests/unit/crdtmesh/crdts/test_anomalies.py::test_later_write_wins_over_a_clock_that_is_behind",
     ),
     Row(

@@ -15,7 +15,7 @@ from nats.aio.client import Client as NatsClient
 
 from benchmarks.processes import Children, Server
 from benchmarks.systems.base import NODES
-from crdtmesh.demo.local_node import free_ports
+from crdtmesh.trial.local_node import free_ports
 
 NAME = "NATS JetStream"
 PROGRAMS = ("nats-server",)

@@ -16,7 +16,7 @@ from typing import Final
 
 from benchmarks.processes import Children, Server
 from benchmarks.systems.base import NODES
-from crdtmesh.demo.local_node import free_ports
+from crdtmesh.trial.local_node import free_ports
 
 NAME = "Pekko Distributed Data"
 PROGRAMS = ("java", "javac", "mvn")

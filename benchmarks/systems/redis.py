@@ -13,7 +13,7 @@ from redis.asyncio.sentinel import Sentinel
 
 from benchmarks.processes import Children, Server
 from benchmarks.systems.base import NODES
-from crdtmesh.demo.local_node import free_ports
+from crdtmesh.trial.local_node import free_ports
 
 NAME = "Redis"
 PROGRAMS = ("redis-server",)

@@ -32,7 +32,7 @@ class _LazyGroup(click.Group):
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         if args and args[0] not in COMMANDS and not args[0].startswith("-"):
-            from crdtmesh.config import nearest
+            from crdtmesh.config.settings import nearest
 
             ctx.fail(f"no such command {args[0]!r:.64}; {nearest(args[0], list(COMMANDS))}")
         return super().resolve_command(ctx, args)
@@ -75,7 +75,7 @@ def _asks_for_json(args: Sequence[str]) -> bool:
 def _fail(ctx: click.Context, message: str, code: int) -> NoReturn:
     import json
 
-    from crdtmesh.terminal_text import visible_lines
+    from crdtmesh.common.terminal_text import visible_lines
 
     is_json = ctx.meta.get(OUTPUT) == "json"
     click.echo(json.dumps({"error": message}) if is_json else visible_lines(f"error: {message}"), err=True)

@@ -59,16 +59,19 @@ import importlib
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from crdtmesh.crdts.base import WHOLE, DataType, Delta, Mutation, Touched
-    from crdtmesh.crdts.clock import HybridClock, Stamp
-    from crdtmesh.crdts.codec import Reader, Writer
-    from crdtmesh.crdts.context import CausalContext
-    from crdtmesh.crdts.counter_bounded import BOUNDED_COUNTER
-    from crdtmesh.crdts.counter_exact import EXACT_COUNTER
-    from crdtmesh.crdts.counter_g import G_COUNTER
-    from crdtmesh.crdts.counter_pn import PN_COUNTER
-    from crdtmesh.crdts.deltas import decode_delta, encode_delta, encode_store
-    from crdtmesh.crdts.dots import Dot, ReplicaTable
+    from crdtmesh.crdts.core.base import WHOLE, DataType, Delta, Mutation, Touched
+    from crdtmesh.crdts.core.clock import HybridClock, Stamp
+    from crdtmesh.crdts.core.codec import Reader, Writer
+    from crdtmesh.crdts.core.context import CausalContext
+    from crdtmesh.crdts.core.deltas import decode_delta, encode_delta, encode_store
+    from crdtmesh.crdts.core.dots import Dot, ReplicaTable
+    from crdtmesh.crdts.core.mutation import LocalMutation
+    from crdtmesh.crdts.core.operations import Operation
+    from crdtmesh.crdts.core.values import PlainValue
+    from crdtmesh.crdts.counters.counter_bounded import BOUNDED_COUNTER
+    from crdtmesh.crdts.counters.counter_exact import EXACT_COUNTER
+    from crdtmesh.crdts.counters.counter_g import G_COUNTER
+    from crdtmesh.crdts.counters.counter_pn import PN_COUNTER
     from crdtmesh.crdts.errors import (
         CodecError,
         CrdtError,
@@ -80,32 +83,29 @@ if TYPE_CHECKING:
         ReplicaTableMismatch,
         UnknownType,
     )
-    from crdtmesh.crdts.flag_dw import DW_FLAG
-    from crdtmesh.crdts.flag_ew import EW_FLAG
-    from crdtmesh.crdts.json_document import JSON_DOCUMENT
+    from crdtmesh.crdts.flags.flag_dw import DW_FLAG
+    from crdtmesh.crdts.flags.flag_ew import EW_FLAG
+    from crdtmesh.crdts.flags.vote import VOTE, Tally
+    from crdtmesh.crdts.json.json_document import JSON_DOCUMENT
     from crdtmesh.crdts.json_form import JsonValue, json_form, json_text
-    from crdtmesh.crdts.map_counter import PN_COUNTER_MAP
-    from crdtmesh.crdts.map_lww import LWW_MAP
-    from crdtmesh.crdts.map_or import OR_MAP
-    from crdtmesh.crdts.map_rw import RW_MAP
-    from crdtmesh.crdts.map_uw import UW_MAP
-    from crdtmesh.crdts.multimap import OR_MULTI_MAP
-    from crdtmesh.crdts.mutation import LocalMutation
-    from crdtmesh.crdts.operations import Operation
-    from crdtmesh.crdts.register_fww import FWW_REGISTER
-    from crdtmesh.crdts.register_lww import LWW_REGISTER
-    from crdtmesh.crdts.register_max import MAX_REGISTER
-    from crdtmesh.crdts.register_min import MIN_REGISTER
-    from crdtmesh.crdts.register_mv import MV_REGISTER
-    from crdtmesh.crdts.set_2p import TWO_PHASE_SET
-    from crdtmesh.crdts.set_aw import OR_SET
-    from crdtmesh.crdts.set_g import G_SET
-    from crdtmesh.crdts.set_rw import RW_SET
+    from crdtmesh.crdts.maps.map_counter import PN_COUNTER_MAP
+    from crdtmesh.crdts.maps.map_lww import LWW_MAP
+    from crdtmesh.crdts.maps.map_or import OR_MAP
+    from crdtmesh.crdts.maps.map_rw import RW_MAP
+    from crdtmesh.crdts.maps.map_uw import UW_MAP
+    from crdtmesh.crdts.maps.multimap import OR_MULTI_MAP
+    from crdtmesh.crdts.registers.register_fww import FWW_REGISTER
+    from crdtmesh.crdts.registers.register_lww import LWW_REGISTER
+    from crdtmesh.crdts.registers.register_max import MAX_REGISTER
+    from crdtmesh.crdts.registers.register_min import MIN_REGISTER
+    from crdtmesh.crdts.registers.register_mv import MV_REGISTER
+    from crdtmesh.crdts.sets.set_2p import TWO_PHASE_SET
+    from crdtmesh.crdts.sets.set_aw import OR_SET
+    from crdtmesh.crdts.sets.set_g import G_SET
+    from crdtmesh.crdts.sets.set_rw import RW_SET
     from crdtmesh.crdts.state import State
-    from crdtmesh.crdts.text import TEXT
-    from crdtmesh.crdts.values import PlainValue
-    from crdtmesh.crdts.vote import VOTE, Tally
-    from crdtmesh.crdts.y_document import Y_DOCUMENT
+    from crdtmesh.crdts.yjs.text import TEXT
+    from crdtmesh.crdts.yjs.y_document import Y_DOCUMENT
 
 __all__ = [
     "BOUNDED_COUNTER",
@@ -168,14 +168,14 @@ __all__ = [
 ]
 
 _MODULES: Final = {
-    "base": ("WHOLE", "DataType", "Delta", "Mutation", "Touched"),
-    "clock": ("HybridClock", "Stamp"),
-    "codec": ("Reader", "Writer"),
-    "context": ("CausalContext",),
-    "counter_bounded": ("BOUNDED_COUNTER",),
-    "counter_pn": ("PN_COUNTER",),
-    "deltas": ("decode_delta", "encode_delta", "encode_store"),
-    "dots": ("Dot", "ReplicaTable"),
+    "core.base": ("WHOLE", "DataType", "Delta", "Mutation", "Touched"),
+    "core.clock": ("HybridClock", "Stamp"),
+    "core.codec": ("Reader", "Writer"),
+    "core.context": ("CausalContext",),
+    "counters.counter_bounded": ("BOUNDED_COUNTER",),
+    "counters.counter_pn": ("PN_COUNTER",),
+    "core.deltas": ("decode_delta", "encode_delta", "encode_store"),
+    "core.dots": ("Dot", "ReplicaTable"),
     "errors": (
         "CodecError",
         "DataTypeMismatch",
@@ -187,34 +187,34 @@ _MODULES: Final = {
         "ReplicaTableMismatch",
         "UnknownType",
     ),
-    "set_g": ("G_SET",),
-    "counter_g": ("G_COUNTER",),
-    "counter_exact": ("EXACT_COUNTER",),
-    "register_mv": ("MV_REGISTER",),
-    "flag_ew": ("EW_FLAG",),
-    "flag_dw": ("DW_FLAG",),
-    "set_rw": ("RW_SET",),
-    "json_document": ("JSON_DOCUMENT",),
+    "sets.set_g": ("G_SET",),
+    "counters.counter_g": ("G_COUNTER",),
+    "counters.counter_exact": ("EXACT_COUNTER",),
+    "registers.register_mv": ("MV_REGISTER",),
+    "flags.flag_ew": ("EW_FLAG",),
+    "flags.flag_dw": ("DW_FLAG",),
+    "sets.set_rw": ("RW_SET",),
+    "json.json_document": ("JSON_DOCUMENT",),
     "json_form": ("JsonValue", "json_form", "json_text"),
-    "map_or": ("OR_MAP",),
-    "map_rw": ("RW_MAP",),
-    "map_uw": ("UW_MAP",),
-    "map_lww": ("LWW_MAP",),
-    "map_counter": ("PN_COUNTER_MAP",),
-    "multimap": ("OR_MULTI_MAP",),
-    "mutation": ("LocalMutation",),
-    "operations": ("Operation",),
-    "register_fww": ("FWW_REGISTER",),
-    "register_lww": ("LWW_REGISTER",),
-    "register_max": ("MAX_REGISTER",),
-    "register_min": ("MIN_REGISTER",),
-    "set_2p": ("TWO_PHASE_SET",),
-    "set_aw": ("OR_SET",),
+    "maps.map_or": ("OR_MAP",),
+    "maps.map_rw": ("RW_MAP",),
+    "maps.map_uw": ("UW_MAP",),
+    "maps.map_lww": ("LWW_MAP",),
+    "maps.map_counter": ("PN_COUNTER_MAP",),
+    "maps.multimap": ("OR_MULTI_MAP",),
+    "core.mutation": ("LocalMutation",),
+    "core.operations": ("Operation",),
+    "registers.register_fww": ("FWW_REGISTER",),
+    "registers.register_lww": ("LWW_REGISTER",),
+    "registers.register_max": ("MAX_REGISTER",),
+    "registers.register_min": ("MIN_REGISTER",),
+    "sets.set_2p": ("TWO_PHASE_SET",),
+    "sets.set_aw": ("OR_SET",),
     "state": ("State",),
-    "text": ("TEXT",),
-    "values": ("PlainValue",),
-    "vote": ("VOTE", "Tally"),
-    "y_document": ("Y_DOCUMENT",),
+    "yjs.text": ("TEXT",),
+    "core.values": ("PlainValue",),
+    "flags.vote": ("VOTE", "Tally"),
+    "yjs.y_document": ("Y_DOCUMENT",),
 }
 _MODULE_OF: Final = {name: module for module, names in _MODULES.items() for name in names}
 

@@ -10,8 +10,8 @@ import math
 from collections.abc import Mapping
 from typing import TypeAlias, Union
 
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import InvalidValue, shorten
-from crdtmesh.crdts.values import PlainValue
 
 JsonValue: TypeAlias = Union[bool, int, float, str, list["JsonValue"], dict[str, "JsonValue"], None]  # noqa: UP007 - "|" takes no text
 """What `json` writes by the letter."""

@@ -7,45 +7,45 @@ entries name their types, can import it.
 import importlib
 from typing import Any, Final, cast
 
-from crdtmesh.crdts.base import DataType
+from crdtmesh.crdts.core.base import DataType
+from crdtmesh.crdts.core.operations import nearest
 from crdtmesh.crdts.errors import UnknownType
-from crdtmesh.crdts.operations import nearest
 
 AnyType = DataType[Any]
 """A data type whose shape of store is its own business."""
 
 _BUILT_IN: Final[dict[str, tuple[str, str]]] = {
-    "BoundedCounter": ("counter_bounded", "BOUNDED_COUNTER"),
-    "DWFlag": ("flag_dw", "DW_FLAG"),
-    "EWFlag": ("flag_ew", "EW_FLAG"),
-    "ExactCounter": ("counter_exact", "EXACT_COUNTER"),
-    "FWWRegister": ("register_fww", "FWW_REGISTER"),
-    "GCounter": ("counter_g", "G_COUNTER"),
-    "GSet": ("set_g", "G_SET"),
-    "JsonDocument": ("json_document", "JSON_DOCUMENT"),
-    "LWWMap": ("map_lww", "LWW_MAP"),
-    "LWWRegister": ("register_lww", "LWW_REGISTER"),
-    "MVRegister": ("register_mv", "MV_REGISTER"),
-    "MaxRegister": ("register_max", "MAX_REGISTER"),
-    "MinRegister": ("register_min", "MIN_REGISTER"),
-    "ORMap": ("map_or", "OR_MAP"),
-    "ORMultiMap": ("multimap", "OR_MULTI_MAP"),
-    "ORSet": ("set_aw", "OR_SET"),
-    "PNCounter": ("counter_pn", "PN_COUNTER"),
-    "PNCounterMap": ("map_counter", "PN_COUNTER_MAP"),
-    "RWMap": ("map_rw", "RW_MAP"),
-    "RWSet": ("set_rw", "RW_SET"),
-    "Text": ("text", "TEXT"),
-    "TwoPhaseSet": ("set_2p", "TWO_PHASE_SET"),
-    "UWMap": ("map_uw", "UW_MAP"),
-    "Vote": ("vote", "VOTE"),
+    "BoundedCounter": ("counters.counter_bounded", "BOUNDED_COUNTER"),
+    "DWFlag": ("flags.flag_dw", "DW_FLAG"),
+    "EWFlag": ("flags.flag_ew", "EW_FLAG"),
+    "ExactCounter": ("counters.counter_exact", "EXACT_COUNTER"),
+    "FWWRegister": ("registers.register_fww", "FWW_REGISTER"),
+    "GCounter": ("counters.counter_g", "G_COUNTER"),
+    "GSet": ("sets.set_g", "G_SET"),
+    "JsonDocument": ("json.json_document", "JSON_DOCUMENT"),
+    "LWWMap": ("maps.map_lww", "LWW_MAP"),
+    "LWWRegister": ("registers.register_lww", "LWW_REGISTER"),
+    "MVRegister": ("registers.register_mv", "MV_REGISTER"),
+    "MaxRegister": ("registers.register_max", "MAX_REGISTER"),
+    "MinRegister": ("registers.register_min", "MIN_REGISTER"),
+    "ORMap": ("maps.map_or", "OR_MAP"),
+    "ORMultiMap": ("maps.multimap", "OR_MULTI_MAP"),
+    "ORSet": ("sets.set_aw", "OR_SET"),
+    "PNCounter": ("counters.counter_pn", "PN_COUNTER"),
+    "PNCounterMap": ("maps.map_counter", "PN_COUNTER_MAP"),
+    "RWMap": ("maps.map_rw", "RW_MAP"),
+    "RWSet": ("sets.set_rw", "RW_SET"),
+    "Text": ("yjs.text", "TEXT"),
+    "TwoPhaseSet": ("sets.set_2p", "TWO_PHASE_SET"),
+    "UWMap": ("maps.map_uw", "UW_MAP"),
+    "Vote": ("flags.vote", "VOTE"),
 }
 """Name to the module in this package that has the type, and the type's only instance there.
 
 These are the types of the codec's format, which all that read it know."""
 
 _ADDED: Final[dict[str, tuple[str, str]]] = {
-    "YDocument": ("y_document", "Y_DOCUMENT"),
+    "YDocument": ("yjs.y_document", "Y_DOCUMENT"),
 }
 """Types that were added after a release: written sealed (`sealed`), as those are that packages register, until the
 format changes. So a node that does not know them keeps them and passes them on."""

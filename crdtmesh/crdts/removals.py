@@ -3,7 +3,7 @@
 from typing import Final
 
 from crdtmesh.crdts import registry
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 
 # The operation that empties an entry is the first of these that its data type has.
 _REMOVALS: Final = ("clear", "reset", "disable")

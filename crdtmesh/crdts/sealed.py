@@ -14,14 +14,15 @@ them.
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, ClassVar, Final, NamedTuple, cast
 
-from crdtmesh.crdts import deltas, registry
-from crdtmesh.crdts.base import WHOLE, DataType, Delta, Mutation, Touched
-from crdtmesh.crdts.codec import Reader, Writer, require_ascending
-from crdtmesh.crdts.context import CausalContext, require_same_table
-from crdtmesh.crdts.dots import Dot, ReplicaTable
+from crdtmesh.crdts import registry
+from crdtmesh.crdts.core import deltas
+from crdtmesh.crdts.core.base import WHOLE, DataType, Delta, Mutation, Touched
+from crdtmesh.crdts.core.codec import Reader, Writer, require_ascending
+from crdtmesh.crdts.core.context import CausalContext, require_same_table
+from crdtmesh.crdts.core.dots import Dot, ReplicaTable
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.stores import dot_set, dots_of
 from crdtmesh.crdts.errors import CodecError, InvalidOperation, UnknownType
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.stores import dot_set, dots_of
 
 PART_BYTES_MAX: Final = 1024 * 1024
 """A larger store is sealed in several parts: earlier versions open none above 4 MiB."""

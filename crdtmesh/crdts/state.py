@@ -11,15 +11,15 @@ In a mesh a shard holds many stores under one context, and uses the data types d
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, Generic, TypeVar, cast
 
-from crdtmesh.crdts import deltas
-from crdtmesh.crdts.base import DataType, Delta, Touched
-from crdtmesh.crdts.clock import HybridClock
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import ReplicaTable
+from crdtmesh.crdts.core import deltas
+from crdtmesh.crdts.core.base import DataType, Delta, Touched
+from crdtmesh.crdts.core.clock import HybridClock
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import ReplicaTable
+from crdtmesh.crdts.core.mutation import LocalMutation
+from crdtmesh.crdts.core.operations import Operation, require_operation
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import DataTypeMismatch, InvalidOperation, shorten
-from crdtmesh.crdts.mutation import LocalMutation
-from crdtmesh.crdts.operations import Operation, require_operation
-from crdtmesh.crdts.values import PlainValue
 
 S = TypeVar("S")
 

@@ -13,8 +13,8 @@ from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.history.reading import entries_of
 from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
+from crdtmesh.runtime.state.history.reading import entries_of
 
 
 class Removal:

@@ -37,9 +37,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from crdtmesh.common.text_files import UnreadableText, decode
 from crdtmesh.errors import ConfigError
 from crdtmesh.identity.names import ROLES
-from crdtmesh.text_files import UnreadableText, decode
 
 # Each costs a few comparisons for every call.
 POLICIES_MAX: Final = 256

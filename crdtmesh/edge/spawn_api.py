@@ -9,8 +9,10 @@ import asyncio
 import time
 from typing import Final, NamedTuple
 
-from crdtmesh.call_metadata import JOB_METADATA
+from crdtmesh.common.call_metadata import JOB_METADATA
 from crdtmesh.edge.access import Access, current
+from crdtmesh.edge.adapters.invocations import address_from, invocation_from, set_payload
+from crdtmesh.edge.adapters.registration import ACCEPTED
 from crdtmesh.edge.unary_calls import PendingCalls, Reply
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import CommitLost
@@ -21,9 +23,7 @@ from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, CallExtra, CallFailure
 from crdtmesh.runtime.turns.results import refusal
 from crdtmesh.runtime.workflow import Invocation
 from crdtmesh.wire.gen.spawn.actors import protocol_pb2
-from crdtmesh.wire.invocations import address_from, invocation_from, set_payload
 from crdtmesh.wire.payloads import is_json
-from crdtmesh.wire.registration import ACCEPTED
 
 # Spawn's own way to give a call a deadline, in milliseconds.
 TIMEOUT_METADATA: Final = "request-timeout"

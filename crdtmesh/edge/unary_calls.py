@@ -14,10 +14,10 @@ from crdtmesh.engine.engine import Engine
 from crdtmesh.observability import logs, tracing
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.durable.call_commands import CallCommands
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_REPEATED, CallerId, CallExtra, CallFailure, ReplyColumns
 from crdtmesh.runtime.refusals import told
-from crdtmesh.runtime.schedule.call_commands import CallCommands
 from crdtmesh.runtime.workflow import Broadcast
 
 _LOG: Final = logging.getLogger("crdtmesh.edge")

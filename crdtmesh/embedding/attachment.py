@@ -20,7 +20,7 @@ import time
 from pathlib import Path
 from typing import Final
 
-from crdtmesh.config import NodeConfig
+from crdtmesh.config.settings import NodeConfig
 from crdtmesh.errors import ConfigError, StartError
 from crdtmesh.node.data.users_socket import PROTOCOL, Hello, read_hello, start_lock_of, users_socket_of
 from crdtmesh.version import __version__

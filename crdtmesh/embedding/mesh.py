@@ -19,8 +19,8 @@ import os
 from types import TracebackType
 from typing import Any, Final
 
-from crdtmesh.config import NodeConfig
-from crdtmesh.config_sources import load, settings_file, settings_of
+from crdtmesh.config.settings import NodeConfig
+from crdtmesh.config.sources import load, settings_file, settings_of
 from crdtmesh.embedding.attachment import Attachment
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.sdk.client.background import background_loop

@@ -15,9 +15,9 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from crdtmesh.cli.up import load_node, loop_factory, tune_interpreter
-from crdtmesh.config import NodeConfig
-from crdtmesh.config_sources import restored
+from crdtmesh.cli.node.up import load_node, loop_factory, tune_interpreter
+from crdtmesh.config.settings import NodeConfig
+from crdtmesh.config.sources import restored
 from crdtmesh.embedding.attachment import unlock
 from crdtmesh.errors import MeshError
 from crdtmesh.node.data.users_socket import PROTOCOL, Hello, users_socket_of

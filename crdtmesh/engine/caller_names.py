@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from crdtmesh.call_metadata import CALLER_METADATA
+from crdtmesh.common.call_metadata import CALLER_METADATA
 from crdtmesh.runtime.messages import LOCAL_CALLER, CallerId
 from crdtmesh.runtime.turns.results import Cause
 

@@ -17,9 +17,9 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from crdtmesh.common.pem_files import HAS_PASSWORD, pem
 from crdtmesh.identity.errors import IdentityError
 from crdtmesh.identity.names import SERVER_NAME, Name, parse
-from crdtmesh.pem_files import HAS_PASSWORD, pem
 
 AUTHORITY_DAYS: Final = 3_650
 CERTIFICATE_DAYS: Final = 365

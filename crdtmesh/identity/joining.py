@@ -26,15 +26,15 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
+from crdtmesh.common.networks import listening
+from crdtmesh.common.pem_files import load_files, pem
+from crdtmesh.common.text_files import decode
 from crdtmesh.identity.authority import Authority, Request, expiry, fingerprint, node_behind
 from crdtmesh.identity.errors import IdentityError
 from crdtmesh.identity.files import IdentityFolder, append_line, read_secret
 from crdtmesh.identity.invitations import InvitationBook, Refused, Token
 from crdtmesh.identity.names import Name, parse
-from crdtmesh.networks import listening
 from crdtmesh.observability import logs
-from crdtmesh.pem_files import load_files, pem
-from crdtmesh.text_files import decode
 
 _LOG: Final = logging.getLogger("crdtmesh.identity")
 

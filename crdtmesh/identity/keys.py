@@ -15,9 +15,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+from crdtmesh.common.text_files import UnreadableText, decode
 from crdtmesh.identity.errors import IdentityError
 from crdtmesh.identity.files import read_secret
-from crdtmesh.text_files import UnreadableText, decode
 
 KEY_SIZE_BYTES: Final = 32
 # Every key is tried on every packet that does not open. A rotation needs two.

@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from fnmatch import translate
 from typing import Any, Final, Literal, get_args
 
-from crdtmesh.entry_keys import INSTANCE_SEPARATOR, MESH_SYSTEM
+from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR, MESH_SYSTEM
 from crdtmesh.identity.errors import IdentityError, TicketExpired
 
 Right = Literal["call", "read", "write"]

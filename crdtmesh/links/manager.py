@@ -15,6 +15,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Final
 
+from crdtmesh.common.networks import address_failure
 from crdtmesh.links.counters import LinkCounters
 from crdtmesh.links.dialling import dial
 from crdtmesh.links.errors import CloseReason
@@ -27,7 +28,6 @@ from crdtmesh.links.security import LinkSecurity, PlainLinks
 from crdtmesh.links.session import LinkSession
 from crdtmesh.links.states import Closed, LinkStatus
 from crdtmesh.links.tcp import Connection
-from crdtmesh.networks import address_failure
 from crdtmesh.observability.logs import RateLimit, RepeatFilter, event
 
 _LOG: Final = logging.getLogger("crdtmesh.links")

@@ -15,12 +15,12 @@ import ssl
 from pathlib import Path
 from typing import Final
 
+from crdtmesh.common.pem_files import load_files
+from crdtmesh.common.text_files import UnreadableText
 from crdtmesh.identity.errors import IdentityError
 from crdtmesh.identity.names import Name, name_in
 from crdtmesh.links.errors import TlsFailed, bounded
 from crdtmesh.links.options import LinkIdentity
-from crdtmesh.pem_files import load_files
-from crdtmesh.text_files import UnreadableText
 
 # One record holds at most 16 KiB.
 _READ_SIZE_BYTES: Final = 16 * 1024

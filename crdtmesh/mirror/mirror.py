@@ -14,7 +14,7 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from typing import Any, Final
 
-from crdtmesh.entry_keys import page_token, split_entry_key
+from crdtmesh.common.entry_keys import page_token, split_entry_key
 from crdtmesh.mirror.journals import Journals
 from crdtmesh.mirror.tables import Entry, Tables
 from crdtmesh.sdk.client.client import Client

@@ -12,9 +12,9 @@ import sqlite3
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final
 
-from crdtmesh.entry_keys import split_entry_key
-from crdtmesh.json_values import payload_json, shown
-from crdtmesh.terminal_text import json_text
+from crdtmesh.common.entry_keys import split_entry_key
+from crdtmesh.common.terminal_text import json_text
+from crdtmesh.sdk.entries.json_values import payload_json, shown
 
 APPLICATION_ID: Final = 0x6D657368
 """Marks a file as a mirror, so that none is made of another program's database."""

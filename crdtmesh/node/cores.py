@@ -7,7 +7,7 @@ import secrets
 import time
 from typing import Final
 
-from crdtmesh.config import NodeConfig
+from crdtmesh.config.settings import NodeConfig
 from crdtmesh.engine.engine import wall_clock_ms
 from crdtmesh.replication.options import OFFLOAD_BYTES_MIN, PUSHES_GATHERED_NS, ReplicationOptions
 from crdtmesh.replication.replica import Replica

@@ -15,7 +15,7 @@ import sys
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Final
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.edge.grpc_api.cluster import MajorityMissing, MemberAlive
 from crdtmesh.engine.engine import Engine, wall_clock_ms
 from crdtmesh.engine.ports import CommitLost, LevelUnreached

@@ -9,9 +9,9 @@ from crdtmesh.engine.engine import Engine
 from crdtmesh.node.views import named_entry
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
-from crdtmesh.runtime import opaque_state as opaque
 from crdtmesh.runtime.announcements import is_entry_key
 from crdtmesh.runtime.definition import MESH_SYSTEM
+from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.turns import revisions
 from crdtmesh.runtime.turns.results import Cause
 

@@ -19,7 +19,8 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
-from crdtmesh.config import NodeConfig
+from crdtmesh.common.networks import AllowedNetwork, joined
+from crdtmesh.config.settings import NodeConfig
 from crdtmesh.edge.contracts.services import Contracts
 from crdtmesh.edge.documents.documents import Documents
 from crdtmesh.edge.documents.endpoint import EditorEndpoint
@@ -39,7 +40,6 @@ from crdtmesh.edge.user_functions.registrations import Registrations
 from crdtmesh.engine.engine import Engine, wall_clock_ms
 from crdtmesh.engine.ports import CommitLost
 from crdtmesh.links import Channel, CloseReason, LinkIdentity, LinkManager, LinkOptions
-from crdtmesh.networks import AllowedNetwork, joined
 from crdtmesh.node import phases, views
 from crdtmesh.node.actors.announcer import Announcer, log_refusal
 from crdtmesh.node.actors.own_actors import OwnActors

@@ -6,7 +6,8 @@ import asyncio
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final, Protocol
 
-from crdtmesh.config import NodeConfig
+from crdtmesh.common.terminal_text import entry_text
+from crdtmesh.config.settings import NodeConfig
 from crdtmesh.edge.grpc_api.cluster import PeerSilent, TypeUnclear
 from crdtmesh.engine.engine import Engine, wall_clock_ms
 from crdtmesh.links import LinkManager
@@ -22,8 +23,7 @@ from crdtmesh.observability.metrics import VoterGauges
 from crdtmesh.observability.stalls import StallWatch
 from crdtmesh.replication.outputs import EntryKey, Explanation
 from crdtmesh.replication.replica import Replica
-from crdtmesh.runtime.messaging.durable_messages import COUNT_MAX
-from crdtmesh.terminal_text import entry_text
+from crdtmesh.runtime.durable.durable_messages import COUNT_MAX
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import MajorityStatus, PeerStatus, SystemStatus
 
 EXPLAIN_TIMEOUT_NS: Final = 5_000_000_000

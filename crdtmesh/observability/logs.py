@@ -22,7 +22,7 @@ import traceback
 from collections.abc import Callable
 from typing import Any, Final, TextIO
 
-from crdtmesh.terminal_text import visible, visible_lines
+from crdtmesh.common.terminal_text import visible, visible_lines
 
 # A burst of 10,000 records of about 300 bytes is 3 MB; beyond that records are dropped and counted rather than kept.
 RECORDS_QUEUED_MAX: Final = 10_000

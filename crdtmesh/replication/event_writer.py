@@ -7,8 +7,8 @@ time. Driven by `Replica` and the parts that apply events.
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
-from crdtmesh.crdts.base import WHOLE
-from crdtmesh.durations import NEVER_MS, SYNC_MS
+from crdtmesh.common.durations import NEVER_MS, SYNC_MS
+from crdtmesh.crdts.core.base import WHOLE
 from crdtmesh.persistence.base import LogRecord, Record
 from crdtmesh.replication import messages
 from crdtmesh.replication.kernel import Kernel

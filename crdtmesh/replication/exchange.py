@@ -8,8 +8,8 @@ left to `transfer`.
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import ReplicaTable
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.anti_entropy.messages import PackedDigest, Vectors, unpack_digests
 from crdtmesh.replication.anti_entropy.read_repair import NO_SESSION

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
-from crdtmesh.crdts.dots import ReplicaTable
-from crdtmesh.crdts.reader import Reader
-from crdtmesh.crdts.writer import Writer
+from crdtmesh.crdts.core.dots import ReplicaTable
+from crdtmesh.crdts.core.reader import Reader
+from crdtmesh.crdts.core.writer import Writer
 
 M = TypeVar("M")
 

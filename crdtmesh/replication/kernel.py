@@ -8,8 +8,8 @@ the part to call for a timer (`Replica`), a message (`Receiver`), a ticket (`tak
 from collections.abc import Callable, Hashable
 from typing import Any, Final
 
-from crdtmesh.crdts.clock import LOGICAL_BITS
-from crdtmesh.crdts.context import CausalContext
+from crdtmesh.crdts.core.clock import LOGICAL_BITS
+from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.persistence.base import Record
 from crdtmesh.replication import messages
 from crdtmesh.replication.errors import ReplicaIdLost, StorageFailed

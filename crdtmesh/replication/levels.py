@@ -9,8 +9,8 @@ count, both would be a majority.
 
 from typing import Final
 
-from crdtmesh.entry_keys import MESH_SYSTEM
-from crdtmesh.levels import (
+from crdtmesh.common.entry_keys import MESH_SYSTEM
+from crdtmesh.common.levels import (
     LOCAL,
     MAJORITY,
     READ_LEVEL_METADATA,

@@ -1,9 +1,9 @@
 """Codec of replication messages.
 
 A message is a kind, the number of shards of a system at the sender, the name of a system, and a body in the canonical
-codec of `crdts.codec`. Replica ids are written once for a message, and so are the names of keys and types. The rows of
-the log on disk are these same messages. A body is decoded to its end before anything is changed; not even a replica id
-of a refused message is kept.
+codec of `crdts.core.codec`. Replica ids are written once for a message, and so are the names of keys and types. The
+rows of the log on disk are these same messages. A body is decoded to its end before anything is changed; not even a
+replica id of a refused message is kept.
 
 The rooms that have messages of their own have a `messages` module too. Each of these modules says in `FORMS` how its
 kinds are read; the parts that take the messages stand in `receiver`, and for the log in `replay`.
@@ -13,12 +13,12 @@ import enum
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, TypeVar
 
-from crdtmesh.crdts.base import Delta
-from crdtmesh.crdts.codec import Reader, Writer
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import DOT_BITS, N_MAX, REPLICA_ID_BYTES, Dot, ReplicaTable
+from crdtmesh.crdts.core.base import Delta
+from crdtmesh.crdts.core.codec import Reader, Writer
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, REPLICA_ID_BYTES, Dot, ReplicaTable
+from crdtmesh.crdts.core.scalars import Scalar, unpack_message
 from crdtmesh.crdts.errors import CodecError
-from crdtmesh.crdts.scalars import Scalar, unpack_message
 from crdtmesh.replication.errors import shown
 from crdtmesh.replication.fields import Fields, integer
 from crdtmesh.replication.options import (

@@ -7,7 +7,7 @@ results take their place; else the deltas are joined once more.
 from collections.abc import Iterable
 from typing import Any, Final, NamedTuple, Self
 
-from crdtmesh.crdts.base import Delta
+from crdtmesh.crdts.core.base import Delta
 from crdtmesh.persistence.errors import CorruptRecord
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.state.entry import Entry

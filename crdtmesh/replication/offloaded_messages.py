@@ -11,11 +11,11 @@ from typing import Any, Final
 
 import msgpack
 
-from crdtmesh.crdts.codec import Reader, named_replica_ids
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import ReplicaTable
+from crdtmesh.crdts.core.codec import Reader, named_replica_ids
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import ReplicaTable
+from crdtmesh.crdts.core.scalars import HEADER_SIZES, Scalar, unpack_message
 from crdtmesh.crdts.errors import CodecError, CrdtError, ReplicaTableFull
-from crdtmesh.crdts.scalars import HEADER_SIZES, Scalar, unpack_message
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.offload import OffloadedWork
 from crdtmesh.replication.offloaded_joins import OffloadedJoin

@@ -14,12 +14,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
-from crdtmesh.crdts.batches import mutate_all
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import DOT_BITS, N_MAX
+from crdtmesh.crdts.core.batches import mutate_all
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX
+from crdtmesh.crdts.core.mutation import LocalMutation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError
-from crdtmesh.crdts.mutation import LocalMutation
-from crdtmesh.crdts.operations import Operation
 from crdtmesh.replication import messages
 from crdtmesh.replication.offload import OffloadedWork
 from crdtmesh.replication.options import OFFLOAD_BYTES_MIN

@@ -29,7 +29,7 @@ SYSTEMS_KNOWN_MAX: Final = 4096
 SHARDS_DEFAULT: Final = 16
 SHARDS_MAX: Final = 256
 
-# Replica ids of one shard are bounded by `crdts.dots.REPLICA_CAPACITY_MAX`, the capacity of its table.
+# Replica ids of one shard are bounded by `crdts.core.dots.REPLICA_CAPACITY_MAX`, the capacity of its table.
 
 # Buckets of the fingerprints of a shard: at a million keys in 16 shards one holds 15 entries, so a differing entry has
 # the fallback send 15; the sums of all, 64 KiB, are less than a hundredth of the entries.

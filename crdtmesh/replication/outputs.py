@@ -3,8 +3,8 @@
 from collections.abc import Hashable
 from typing import Any, Literal, NamedTuple, TypeAlias
 
-from crdtmesh.crdts.base import Touched
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.core.base import Touched
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.persistence.base import Record
 from crdtmesh.replication.agreement.ballots import Ballot
 from crdtmesh.replication.offload import OffloadedWork

@@ -7,8 +7,8 @@ decoded to its end before anything is changed.
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from crdtmesh.crdts.codec import Reader
-from crdtmesh.crdts.dots import ReplicaTable
+from crdtmesh.crdts.core.codec import Reader
+from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.crdts.errors import CodecError, CrdtError
 from crdtmesh.replication import messages
 from crdtmesh.replication.anti_entropy import messages as anti_entropy

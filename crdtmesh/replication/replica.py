@@ -13,12 +13,12 @@ from typing import Any, Final, TypeVar
 
 from mypy_extensions import mypyc_attr
 
-from crdtmesh.crdts.clock import HybridClock
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.counter_bounded import BOUNDED_COUNTER
-from crdtmesh.crdts.dots import Dot
+from crdtmesh.crdts.core.clock import HybridClock
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import Dot
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.counters.counter_bounded import BOUNDED_COUNTER
 from crdtmesh.crdts.errors import InsufficientRights
-from crdtmesh.crdts.operations import Operation
 from crdtmesh.persistence.base import Loaded, StateRecord
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
 from crdtmesh.replication.anti_entropy.repair import Repairer

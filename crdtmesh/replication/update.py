@@ -3,7 +3,7 @@
 from collections.abc import Collection, Sequence
 from typing import Final
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.levels import Level
 from crdtmesh.replication.offload import OffloadedWork
 from crdtmesh.replication.outputs import EntryKey

@@ -7,14 +7,14 @@ An update may also change two cells beside its entries: their operation ids (`op
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Final
 
+from crdtmesh.common.entry_keys import key_text
 from crdtmesh.crdts import registry
-from crdtmesh.crdts.base import Touched
-from crdtmesh.crdts.dots import N_MAX
+from crdtmesh.crdts.core.base import Touched
+from crdtmesh.crdts.core.dots import N_MAX
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError, UnknownType
-from crdtmesh.crdts.json_document import JSON_DOCUMENT
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.json.json_document import JSON_DOCUMENT
 from crdtmesh.crdts.removals import empties, removal_of, replaces, shrinks
-from crdtmesh.entry_keys import key_text
 from crdtmesh.replication.errors import LimitExceeded, ReplicationError, SnapshotInUse
 from crdtmesh.replication.event_writer import EventWriter
 from crdtmesh.replication.kernel import Kernel

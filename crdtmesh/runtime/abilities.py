@@ -15,7 +15,7 @@ class Ability(enum.Enum):
     BALLOTS = "ballots"
     """The node compares ballots (`crdtmesh.replication.agreement`)."""
     CALLS = "calls"
-    """The node understands calls that are kept in states (`crdtmesh.runtime.durable_calls`)."""
+    """The node understands calls that are kept in states (`crdtmesh.runtime.state.durable_calls`)."""
     WORK = "work"
     """The node does the other work that waits in the mesh: schedules, jobs, kept messages, and histories."""
 

@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from crdtmesh.entry_keys import INSTANCE_SEPARATOR
+from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR
 
 
 class ActorAddress(NamedTuple):

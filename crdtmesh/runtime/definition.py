@@ -10,14 +10,14 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from crdtmesh.cron_times import CronTimes
-from crdtmesh.entry_keys import MESH_SYSTEM
-from crdtmesh.levels import LevelKind
+from crdtmesh.common.cron_times import CronTimes
+from crdtmesh.common.entry_keys import MESH_SYSTEM
+from crdtmesh.common.levels import LevelKind
 from crdtmesh.replication.levels import Level
 from crdtmesh.replication.options import SYSTEM_BYTES_MAX
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import RegistrationRefused
-from crdtmesh.runtime.opaque_state import NO_STATE, OpaqueState
+from crdtmesh.runtime.state.opaque_state import NO_STATE, OpaqueState
 
 __all__ = [
     "INIT_ACTIONS",

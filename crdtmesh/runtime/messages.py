@@ -9,15 +9,15 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple, NewType, TypeAlias
 
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import InvalidOperation
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.values import PlainValue
 from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Channel, Kind, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.history.recording import BaseSnapshot, Emitted
-from crdtmesh.runtime.opaque_state import OpaqueState
+from crdtmesh.runtime.state.history.recording import BaseSnapshot, Emitted
+from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.workflow import Workflow
 
 HostId = NewType("HostId", int)

@@ -13,6 +13,8 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE
+from crdtmesh.runtime.durable.call_commands import CallCommands
+from crdtmesh.runtime.durable.scheduler import Scheduler
 from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, Outcome
 from crdtmesh.runtime.messages import (
     CALLS,
@@ -34,8 +36,6 @@ from crdtmesh.runtime.registry.records import Caller, Turn
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
 from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.routing.router import Router
-from crdtmesh.runtime.schedule.call_commands import CallCommands
-from crdtmesh.runtime.schedule.scheduler import Scheduler
 from crdtmesh.runtime.turns.replies import Replies
 
 # The limit on another node's text about a conflict; a node's own words are far shorter.

@@ -8,7 +8,7 @@ each thing that a driver may tell or ask.
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
 from types import MappingProxyType
 
-from crdtmesh.crdts.base import Touched
+from crdtmesh.crdts.core.base import Touched
 from crdtmesh.replication.agreement.ballots import Ballot
 from crdtmesh.replication.outputs import CommitFailed, Committed, EntryKey, LevelTimeout, ReadAt, TicketEvent
 from crdtmesh.replication.replica import Replica
@@ -16,6 +16,7 @@ from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE, ActorDefinition, check_definitions
+from crdtmesh.runtime.durable.durable_messages import Backlog
 from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, Outcome, ShuttingDown
 from crdtmesh.runtime.events import Event, OffersChanged, PeerRejected
 from crdtmesh.runtime.messages import (
@@ -27,7 +28,6 @@ from crdtmesh.runtime.messages import (
     Outgoing,
     ToPeer,
 )
-from crdtmesh.runtime.messaging.durable_messages import Backlog
 from crdtmesh.runtime.messaging.message_blocks import Group
 from crdtmesh.runtime.messaging.subscribers import Topic
 from crdtmesh.runtime.options import RuntimeOptions

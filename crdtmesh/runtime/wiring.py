@@ -2,11 +2,14 @@
 
 from collections.abc import Callable, Mapping
 
-from crdtmesh.runtime.jobs.jobs import Jobs
-from crdtmesh.runtime.jobs.store import JobStore
-from crdtmesh.runtime.jobs.submissions import Submissions
+from crdtmesh.runtime.durable.call_commands import CallCommands
+from crdtmesh.runtime.durable.durable_messages import DurableMessages
+from crdtmesh.runtime.durable.jobs.jobs import Jobs
+from crdtmesh.runtime.durable.jobs.store import JobStore
+from crdtmesh.runtime.durable.jobs.submissions import Submissions
+from crdtmesh.runtime.durable.outbox_relay import OutboxRelay
+from crdtmesh.runtime.durable.scheduler import Scheduler
 from crdtmesh.runtime.messaging.channels import Channels
-from crdtmesh.runtime.messaging.durable_messages import DurableMessages
 from crdtmesh.runtime.messaging.subscribers import Subscribers
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.node_commands import Commands
@@ -21,9 +24,6 @@ from crdtmesh.runtime.routing.lifecycle import Lifecycle
 from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.routing.reproposals import Reproposals
 from crdtmesh.runtime.routing.router import Router
-from crdtmesh.runtime.schedule.call_commands import CallCommands
-from crdtmesh.runtime.schedule.outbox_relay import OutboxRelay
-from crdtmesh.runtime.schedule.scheduler import Scheduler
 from crdtmesh.runtime.turns.dispatch import Turns
 from crdtmesh.runtime.turns.in_doubt_writes import InDoubtWrites
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls

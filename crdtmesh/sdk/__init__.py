@@ -9,7 +9,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from crdtmesh.crdts.operations import Operation
+    from crdtmesh.crdts.core.operations import Operation
     from crdtmesh.sdk.actors.applies import applies
     from crdtmesh.sdk.actors.context import Context
     from crdtmesh.sdk.actors.decorators import action, follows, listens, timer

@@ -8,10 +8,10 @@ from collections.abc import AsyncIterator, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, TypeVar, Unpack, cast
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.values import PlainValue
-from crdtmesh.entry_keys import entry_key, split_entry_key
-from crdtmesh.levels import LevelInvalid
+from crdtmesh.common.entry_keys import entry_key, split_entry_key
+from crdtmesh.common.levels import LevelInvalid
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.sdk.entries.read_values import readable
 from crdtmesh.sdk.entries.sessions import Session, in_session
 from crdtmesh.sdk.entries.swaps import SwapOptions, Swapped, swap, ttl_ms

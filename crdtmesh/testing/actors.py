@@ -16,7 +16,7 @@ import itertools
 from collections.abc import Mapping
 from typing import Any, NamedTuple, TypeVar, overload
 
-from crdtmesh.call_metadata import WAITING_METADATA
+from crdtmesh.common.call_metadata import WAITING_METADATA
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.refusals import told, with_refusal

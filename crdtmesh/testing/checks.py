@@ -8,10 +8,10 @@ from typing import Any
 from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
 
-from crdtmesh.crdts import values
-from crdtmesh.crdts.base import DataType
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.core import values
+from crdtmesh.crdts.core.base import DataType
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.testing import laws
 from crdtmesh.testing.histories import History, Recorder
 from crdtmesh.testing.strategies import states_of, steps, worlds

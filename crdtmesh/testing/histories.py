@@ -13,9 +13,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 
-from crdtmesh.crdts import values
-from crdtmesh.crdts.base import DataType, Delta
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core import values
+from crdtmesh.crdts.core.base import DataType, Delta
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.testing.worlds import REPLICA_IDS, Step, World
 
 

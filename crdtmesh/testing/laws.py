@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from crdtmesh.crdts import deltas
-from crdtmesh.crdts.base import WHOLE, Delta
-from crdtmesh.crdts.clock import HybridClock
-from crdtmesh.crdts.dots import ReplicaTable
+from crdtmesh.crdts.core import deltas
+from crdtmesh.crdts.core.base import WHOLE, Delta
+from crdtmesh.crdts.core.clock import HybridClock
+from crdtmesh.crdts.core.dots import ReplicaTable
+from crdtmesh.crdts.core.mutation import LocalMutation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import InvalidOperation
-from crdtmesh.crdts.mutation import LocalMutation
-from crdtmesh.crdts.operations import Operation
 from crdtmesh.testing.worlds import REPLICA_IDS, World
 
 

@@ -11,13 +11,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final, TypeAlias
 
-from crdtmesh.crdts.base import WHOLE, DataType, Delta, Mutation, Touched
-from crdtmesh.crdts.clock import Stamp
-from crdtmesh.crdts.codec import Reader, Writer
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import Dot
-from crdtmesh.crdts.operations import Operation, require_operation
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.core.base import WHOLE, DataType, Delta, Mutation, Touched
+from crdtmesh.crdts.core.clock import Stamp
+from crdtmesh.crdts.core.codec import Reader, Writer
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import Dot
+from crdtmesh.crdts.core.operations import Operation, require_operation
+from crdtmesh.crdts.core.values import PlainValue
 
 Stores: TypeAlias = tuple[Any, ...]
 

@@ -7,8 +7,8 @@ from typing import Any
 
 from hypothesis import strategies as st
 
-from crdtmesh.crdts.base import DataType, Delta
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.base import DataType, Delta
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.testing.worlds import Step, World
 
 

@@ -6,12 +6,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from crdtmesh.crdts import deltas
-from crdtmesh.crdts.base import DataType, Delta
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import ReplicaTable
+from crdtmesh.crdts.core import deltas
+from crdtmesh.crdts.core.base import DataType, Delta
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import ReplicaTable
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import InvalidOperation
-from crdtmesh.crdts.operations import Operation
 from crdtmesh.crdts.state import State
 
 REPLICA_IDS: Final = tuple(bytes([byte]) * 16 for byte in (7, 200, 42))

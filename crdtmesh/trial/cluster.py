@@ -16,8 +16,8 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final, Literal
 
-from crdtmesh.demo.local_node import LocalNode
 from crdtmesh.errors import StartError
+from crdtmesh.trial.local_node import LocalNode
 
 NAMES: Final = ("north", "south", "west", "east", "hill", "lake", "mill", "port", "vale")
 """Of the nodes, as many as there are. Nine show how a mesh works, and fit two cores."""
@@ -69,7 +69,7 @@ class TrialNode(LocalNode):
                 self._control.close()
             self._control = ours
             self.tell(table)
-            self._program = ("crdtmesh.trial.node", str(theirs.fileno()))
+            self._program = ("crdtmesh.cli.node.trial_node", str(theirs.fileno()))
             self._inherited = (theirs.fileno(),)
             try:
                 await self.start()

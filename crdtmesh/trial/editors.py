@@ -15,9 +15,9 @@ from typing import Final
 
 from aiohttp import ClientError, ClientSession, ClientWebSocketResponse, WSMsgType, web
 
-from crdtmesh.demo.local_node import LocalNode
 from crdtmesh.edge.documents.connection import READ_BYTES_MAX
 from crdtmesh.edge.documents.endpoint import Y_WEBSOCKET
+from crdtmesh.trial.local_node import LocalNode
 
 DOCUMENT: Final = "notes/page"
 """The document that the page opens."""

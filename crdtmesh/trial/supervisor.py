@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.errors import MeshError, StartError
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.errors import CallError

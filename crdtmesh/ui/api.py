@@ -15,15 +15,15 @@ from typing import Any, Final, TypeAlias, TypeVar
 from urllib.parse import unquote
 
 from crdtmesh.crdts import registry
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError
-from crdtmesh.crdts.operations import Operation
 from crdtmesh.edge.http_api.request import Fields, Reply, Request
 from crdtmesh.edge.http_api.routes import Route, Unusable
-from crdtmesh.json_values import payload_json, plain_json
 from crdtmesh.sdk.actors.effects import invocation
 from crdtmesh.sdk.client.cluster import actors_of, calls_of, explanation_of, members_of, status_of
 from crdtmesh.sdk.client.kept_calls import kept_calls_of
 from crdtmesh.sdk.entries.entry_changes import changes_of
+from crdtmesh.sdk.entries.json_values import payload_json, plain_json
 from crdtmesh.sdk.errors import CallError, InvalidRequest, Refused
 from crdtmesh.sdk.state import StateClient
 from crdtmesh.sdk.transport.refs import ActorRef

@@ -20,9 +20,9 @@ from dataclasses import dataclass
 from typing import Any, Final, Protocol
 from urllib.parse import parse_qsl, urlencode
 
-from crdtmesh.json_values import plain_json
 from crdtmesh.sdk.client.cluster import members_of, status_of
 from crdtmesh.sdk.client.watch import WatchEvent
+from crdtmesh.sdk.entries.json_values import plain_json
 from crdtmesh.sdk.errors import CallError, InvalidRequest
 from crdtmesh.sdk.state import StateClient
 from crdtmesh.sdk.transport.unary import Unary

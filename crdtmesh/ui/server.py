@@ -8,11 +8,11 @@ from typing import Final, TypeAlias
 
 from aiohttp import web
 
+from crdtmesh.common.networks import address_failure
 from crdtmesh.edge.http_api.guard import Forbidden, check_origin, proxy_field
 from crdtmesh.edge.http_api.request import Reply
 from crdtmesh.edge.http_api.routes import Unusable, only
 from crdtmesh.errors import StartError
-from crdtmesh.networks import address_failure
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.ui.api import MeshApi, tell
 from crdtmesh.ui.feed import Source

@@ -6,10 +6,10 @@ import dataclasses
 import json
 from typing import Any
 
-from crdtmesh.json_values import plain_json
 from crdtmesh.sdk.client.cluster import ActorInfo, Explanation, Member, NodeStatus
 from crdtmesh.sdk.client.watch import WatchEvent
 from crdtmesh.sdk.entries.entry_changes import EntryChange, EntryChanges
+from crdtmesh.sdk.entries.json_values import plain_json
 from crdtmesh.sdk.state import StateEntry
 
 

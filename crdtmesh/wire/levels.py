@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from crdtmesh.levels import LEVEL_COUNT_MAX, Level, LevelInvalid, LevelKind, parse_level
+from crdtmesh.common.levels import LEVEL_COUNT_MAX, Level, LevelInvalid, LevelKind, parse_level
 from crdtmesh.wire.gen.crdtmesh.v1 import values_pb2
 
 _NUMBERS: Final = {

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from crdtmesh.levels import WRITE_LEVEL_METADATA
+from crdtmesh.common.levels import WRITE_LEVEL_METADATA
 
 TYPE_TAG: Final = "crdtmesh.type"
 """The data type of the state, as `state_type` says it."""

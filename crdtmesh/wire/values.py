@@ -1,8 +1,9 @@
 """Plain values and operations, as protobuf messages and back.
 
-Decides how `crdtmesh.crdts.values.PlainValue` maps to `Data`: one field for each type, so `True`, `1`, `1.0` and `"1"`
-stay four things on the wire as they are in every store. Sequences come back as tuples. Leaves out the canonical bytes
-(`crdts.values`), whose rules hold here too: a value that they refuse is refused on the way in and on the way out.
+Decides how `crdtmesh.crdts.core.values.PlainValue` maps to `Data`: one field for each type, so `True`, `1`, `1.0` and
+`"1"` stay four things on the wire as they are in every store. Sequences come back as tuples. Leaves out the canonical
+bytes (`crdts.core.values`), whose rules hold here too: a value that they refuse is refused on the way in and on the way
+out.
 
 Driven by the SDK's host and client on one side, by the node's edge on the other.
 """
@@ -15,9 +16,9 @@ from typing import Final
 
 from google.protobuf.message import DecodeError
 
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import BINARY, INTEGER_MAX, INTEGER_MIN, SEQUENCES, VALUE_DEPTH_MAX, PlainValue
 from crdtmesh.crdts.errors import CodecError, InvalidOperation, InvalidValue, shorten
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.values import BINARY, INTEGER_MAX, INTEGER_MIN, SEQUENCES, VALUE_DEPTH_MAX, PlainValue
 from crdtmesh.wire.gen.crdtmesh.v1 import values_pb2 as pb
 
 _MEMO_ENTRIES_MAX: Final = 2_048
@@ -43,7 +44,8 @@ def data_from_plain(value: PlainValue, *, depth: int = 0, is_read: bool = False)
             the amounts that a counter's replicas added, each at most 2**63.
 
     Raises:
-        InvalidValue: as `crdts.values.encode` does: no plain type, NaN, beyond 64 bits, no valid Unicode, too deep.
+        InvalidValue: as `crdts.core.values.encode` does: no plain type, NaN, beyond 64 bits, no valid Unicode, too
+            deep.
     """
     data = pb.Data()
     _fill(data, value, depth, is_read)

@@ -10,9 +10,9 @@ from typing import Final
 import click
 
 from crdtmesh.cli.main import cli
-from crdtmesh.cli.options import config_options
-from crdtmesh.config import ENVIRONMENT_PREFIX, NodeConfig
-from crdtmesh.config_sources import SPAWN_VARIABLES
+from crdtmesh.cli.support.options import config_options
+from crdtmesh.config.settings import ENVIRONMENT_PREFIX, NodeConfig
+from crdtmesh.config.sources import SPAWN_VARIABLES
 from reference.markdown import code, table
 
 _DEFAULT: Final = re.compile(r"\s*Default: (?P<default>.+?)\.$")

@@ -21,7 +21,7 @@ import random
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from crdtmesh.call_metadata import TICK_METADATA
+from crdtmesh.common.call_metadata import TICK_METADATA
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.decorators import action, timer

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
-from crdtmesh.crdts.clock import DRIFT_MS_MAX
+from crdtmesh.crdts.core.clock import DRIFT_MS_MAX
 from crdtmesh.runtime.registry.claims import READ_STALENESS_NS, REVALIDATE_NS
 from simulations.actors.actors import CHIME, DIARY, GONG, POOL, SHELF
 from simulations.actors.clients import asks_by_actor

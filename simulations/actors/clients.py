@@ -5,7 +5,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Final, Protocol
 
-from crdtmesh.levels import OPERATION_METADATA
+from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.messages import CallExtra, ReplyColumns
 from crdtmesh.wire import payloads

@@ -8,7 +8,7 @@ from typing import Final
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE
-from crdtmesh.runtime.history.reading import events_after
+from crdtmesh.runtime.state.history.reading import events_after
 from crdtmesh.wire import payloads
 from simulations.actors.clients import Nodes
 from simulations.actors.history import ActorHistory

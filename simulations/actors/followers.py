@@ -9,9 +9,9 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.runtime import opaque_state as opaque
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE
+from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.decorators import follows
 from crdtmesh.sdk.actors.system import System

@@ -6,13 +6,13 @@ from contextlib import suppress
 from typing import Any, Final
 
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.runtime import opaque_state as opaque
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE, ActorDefinition
-from crdtmesh.runtime.durable_calls import DurableCall
 from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
-from crdtmesh.runtime.opaque_state import OpaqueState
 from crdtmesh.runtime.registry.kernel import Need
+from crdtmesh.runtime.state import opaque_state as opaque
+from crdtmesh.runtime.state.durable_calls import DurableCall
+from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.wire import payloads
 from simulations.actors.activations import ActivationSampler

@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.persistence.base import StoreImage
 from crdtmesh.replication.agreement.registers import VERSION_BYTES
 from crdtmesh.replication.levels import voters_key
@@ -30,11 +30,11 @@ from crdtmesh.replication.update import Update
 from crdtmesh.replication.watch.subscription import Selection
 from crdtmesh.replication.watch.watches import Watches, WatchOptions
 from crdtmesh.runtime.errors import Outcome
-from crdtmesh.runtime.linearizable_registers import current
 from crdtmesh.runtime.messages import STATE_CHANGED, STATE_REPEATED, STATE_UNCHANGED, CallerId, Outgoing
 from crdtmesh.runtime.options import RuntimeOptions
 from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
+from crdtmesh.runtime.state.linearizable_registers import current
 from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 NAMES: Final = "abc"

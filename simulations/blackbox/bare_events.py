@@ -11,14 +11,14 @@ from typing import Any, Final
 
 from crdtmesh.persistence.base import StoreImage
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.runtime import opaque_state as opaque
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import ActorDefinition
 from crdtmesh.runtime.errors import Outcome
-from crdtmesh.runtime.history.reading import events_after
-from crdtmesh.runtime.history.recording import Emitted
 from crdtmesh.runtime.messages import CallerId, HostId, Outgoing, TurnEffects
-from crdtmesh.runtime.opaque_state import OpaqueState
+from crdtmesh.runtime.state import opaque_state as opaque
+from crdtmesh.runtime.state.history.reading import events_after
+from crdtmesh.runtime.state.history.recording import Emitted
+from crdtmesh.runtime.state.opaque_state import OpaqueState
 from simulations.blackbox.bare import TIMEOUT_MS, BareMesh, BareNode, Call
 from simulations.world.scheduler import MILLISECOND_NS
 

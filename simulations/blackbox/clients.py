@@ -8,7 +8,7 @@ import random
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, NamedTuple, Protocol
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.sdk.errors import CallError
 from crdtmesh.sdk.state import Session, StateClient
 from crdtmesh.sdk.transport.refs import ActorRef

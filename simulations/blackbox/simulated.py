@@ -6,10 +6,10 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, Protocol
 
+from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.edge.grpc_api.errors import ERROR_TRAILER, TOKEN_TRAILER
 from crdtmesh.edge.grpc_api.state import StateServicer
 from crdtmesh.edge.unary_calls import PendingCalls
-from crdtmesh.levels import OPERATION_METADATA
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import Outcome as CallOutcome
 from crdtmesh.runtime.messages import CallExtra, CallFailure

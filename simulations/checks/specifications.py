@@ -10,9 +10,9 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.values import PlainValue, encode
-from crdtmesh.crdts.yjs_updates import parse
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue, encode
+from crdtmesh.crdts.yjs.yjs_updates import parse
 from simulations.checks.deeds import Deed, in_order, kept, latest, places_taken, stands
 
 Specification = Callable[[Sequence[Deed], PlainValue], str]

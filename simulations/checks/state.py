@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey
 from simulations.clients.history import Call, FinalState, History, Outcome, Route, holds
 from simulations.clients.state_clients import is_sure

@@ -5,9 +5,9 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.values import PlainValue
-from crdtmesh.durations import NEVER_MS
+from crdtmesh.common.durations import NEVER_MS
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.runtime.errors import Outcome as CallOutcome
 from crdtmesh.runtime.messages import CallFailure

@@ -9,10 +9,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.values import PlainValue
-from crdtmesh.crdts.yjs_reader import STRING
-from crdtmesh.crdts.yjs_updates import Block, Update, pack
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
+from crdtmesh.crdts.yjs.yjs_reader import STRING
+from crdtmesh.crdts.yjs.yjs_updates import Block, Update, pack
 
 AMOUNT_MAX: Final = 9
 REMOVALS: Final = 0.4

@@ -6,7 +6,7 @@ A change names the value that was shown before. If the model holds another one, 
 from collections.abc import Mapping
 from typing import Final
 
-from crdtmesh.crdts.values import PlainValue, encode
+from crdtmesh.crdts.core.values import PlainValue, encode
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.watch.differences import MAPS, SETS, is_same
 from crdtmesh.sdk.client.watch import MapChange, SetChange, WatchEvent

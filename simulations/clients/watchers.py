@@ -14,7 +14,7 @@ from typing import Any, Final, Protocol
 import grpc
 import grpc.aio
 
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.sdk.client.watch import WatchEvent, watch_events, watch_request
 from crdtmesh.sdk.errors import CallError

@@ -8,8 +8,8 @@ import random
 from collections.abc import Callable, Sequence
 from typing import Final, Protocol
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey
 from simulations.clients.history import Call, History, Route
 from simulations.clients.mixes import BATCHED, LOOKALIKES, MIXES, Drawing

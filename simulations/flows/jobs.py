@@ -11,10 +11,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from crdtmesh.call_metadata import JOB_METADATA
+from crdtmesh.common.call_metadata import JOB_METADATA
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.jobs.jobs import HOST_LOSSES_MAX
-from crdtmesh.runtime.jobs.records import JobPhase
+from crdtmesh.runtime.durable.jobs.jobs import HOST_LOSSES_MAX
+from crdtmesh.runtime.durable.jobs.records import JobPhase
 from crdtmesh.runtime.messages import CallExtra, CallFailure
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.decorators import action

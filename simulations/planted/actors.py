@@ -4,16 +4,16 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.runtime import opaque_state as opaque
-from crdtmesh.runtime.opaque_state import OpaqueState, to_plain
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
+from crdtmesh.runtime.durable.timer_registry import TimerRegistry
 from crdtmesh.runtime.registry.phases import LifecycleEvent, TurnPhase
 from crdtmesh.runtime.registry.placement import LOCAL, Placement
 from crdtmesh.runtime.registry.records import Activation, Turn
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
 from crdtmesh.runtime.routing.peers import PeerCalls
-from crdtmesh.runtime.schedule.scheduled_calls import ScheduledCalls
-from crdtmesh.runtime.schedule.timer_registry import TimerRegistry
+from crdtmesh.runtime.state import opaque_state as opaque
+from crdtmesh.runtime.state.opaque_state import OpaqueState, to_plain
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.state_access import StateAccess
 from simulations.actors.plan import with_actors

@@ -7,7 +7,7 @@ there and in `planted.state`. What the rule `upgrade` is for only the model and 
 from collections.abc import Sequence
 from typing import Any
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.agreement import registers
 from crdtmesh.replication.agreement.promises import Promises
 from crdtmesh.replication.agreement.registers import GONE_MS, plain
@@ -19,7 +19,7 @@ from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.registry.records import Activation, Turn
-from crdtmesh.runtime.state_lineage import Lineage
+from crdtmesh.runtime.state.state_lineage import Lineage
 from crdtmesh.runtime.turns import register_updates
 from crdtmesh.runtime.turns.in_doubt_writes import InDoubtWrites
 from crdtmesh.runtime.turns.register_updates import RegisterUpdates

@@ -6,14 +6,14 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-from crdtmesh.crdts import text, text_updates
 from crdtmesh.crdts.errors import CodecError
+from crdtmesh.crdts.yjs import text, text_updates
 from crdtmesh.node.voting.removals import Removals
 from crdtmesh.replication.agreement import promises
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
 from crdtmesh.replication.agreement.promises import Promises
 from crdtmesh.replication.quorum.expiry_polls import Poll, Polls
-from crdtmesh.runtime.state_lineage import Lineage
+from crdtmesh.runtime.state.state_lineage import Lineage
 from crdtmesh.runtime.turns import register_updates
 from crdtmesh.sdk import state
 from crdtmesh.sdk.entries.sessions import Session

@@ -7,11 +7,11 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any
 
-from crdtmesh.crdts.base import Delta
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.counter_pn import PNCounter
-from crdtmesh.crdts.dots import DOT_BITS
-from crdtmesh.crdts.set_aw import ORSet
+from crdtmesh.crdts.core.base import Delta
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import DOT_BITS
+from crdtmesh.crdts.counters.counter_pn import PNCounter
+from crdtmesh.crdts.sets.set_aw import ORSet
 from crdtmesh.node.actors.announcer import Announcer
 from crdtmesh.replication.push.compression import Incoming
 from crdtmesh.replication.state.entry_table import EntryTable

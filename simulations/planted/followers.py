@@ -1,4 +1,4 @@
-"""Planted bugs of followers: the rule of `crdtmesh.runtime.history.offsets`, left out."""
+"""Planted bugs of followers: the rule of `crdtmesh.runtime.state.history.offsets`, left out."""
 
 from collections.abc import Sequence
 from dataclasses import replace

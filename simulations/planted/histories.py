@@ -1,4 +1,4 @@
-"""Planted bugs of the histories of actors; one for each rule of `crdtmesh.runtime.history.archiving`."""
+"""Planted bugs of the histories of actors; one for each rule of `crdtmesh.runtime.state.history.archiving`."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -6,10 +6,10 @@ from typing import Any
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.update import Part
-from crdtmesh.runtime.history.archiving import ArchiveProgress
-from crdtmesh.runtime.history.recording import recorded
-from crdtmesh.runtime.history.tail import Tail
-from crdtmesh.runtime.state_lineage import Lineage
+from crdtmesh.runtime.state.history.archiving import ArchiveProgress
+from crdtmesh.runtime.state.history.recording import recorded
+from crdtmesh.runtime.state.history.tail import Tail
+from crdtmesh.runtime.state.state_lineage import Lineage
 from crdtmesh.runtime.turns import results
 from simulations.blackbox.bare_events import ledger_history
 from simulations.planted.patching import Patch

@@ -1,11 +1,11 @@
-"""Planted bugs of jobs: each is one of their rules left out (`runtime.jobs.jobs`)."""
+"""Planted bugs of jobs: each is one of their rules left out (`runtime.durable.jobs.jobs`)."""
 
 from collections.abc import Sequence
 from dataclasses import replace
 
-from crdtmesh.runtime.jobs.jobs import Jobs
-from crdtmesh.runtime.jobs.records import Job
-from crdtmesh.runtime.schedule.scheduled_calls import ScheduledCall
+from crdtmesh.runtime.durable.jobs.jobs import Jobs
+from crdtmesh.runtime.durable.jobs.records import Job
+from crdtmesh.runtime.durable.scheduled_calls import ScheduledCall
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
 from simulations.runs.plan import JobPlan, RunPlan

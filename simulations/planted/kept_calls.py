@@ -1,24 +1,24 @@
-"""Planted bugs of calls that turns leave (`crdtmesh.runtime.durable_calls`): each is one of their rules left out."""
+"""Planted bugs of calls that turns leave (`runtime.state.durable_calls`): each is one of their rules left out."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any
 
-from crdtmesh.call_metadata import TICK_METADATA
-from crdtmesh.levels import OPERATION_METADATA
+from crdtmesh.common.call_metadata import TICK_METADATA
+from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
-from crdtmesh.runtime import opaque_state as opaque
-from crdtmesh.runtime.durable_calls import DurableCall, plain
+from crdtmesh.runtime.durable import outbox_relay
+from crdtmesh.runtime.durable.cron_schedules import CronSchedules
+from crdtmesh.runtime.durable.outbox_relay import OutboxRelay
+from crdtmesh.runtime.durable.scheduled_calls import ScheduledCall, schedule_in
+from crdtmesh.runtime.durable.scheduler import Scheduler, _Lane
 from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
-from crdtmesh.runtime.opaque_state import OpaqueState
 from crdtmesh.runtime.registry.records import Activation, Turn
-from crdtmesh.runtime.schedule import outbox_relay
-from crdtmesh.runtime.schedule.cron_schedules import CronSchedules
-from crdtmesh.runtime.schedule.outbox_relay import OutboxRelay
-from crdtmesh.runtime.schedule.scheduled_calls import ScheduledCall, schedule_in
-from crdtmesh.runtime.schedule.scheduler import Scheduler, _Lane
-from crdtmesh.runtime.state_lineage import Lineage
+from crdtmesh.runtime.state import opaque_state as opaque
+from crdtmesh.runtime.state.durable_calls import DurableCall, plain
+from crdtmesh.runtime.state.opaque_state import OpaqueState
+from crdtmesh.runtime.state.state_lineage import Lineage
 from crdtmesh.runtime.turns import results
 from crdtmesh.runtime.turns.ballot_writes import write_state
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls

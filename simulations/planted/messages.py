@@ -3,15 +3,15 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.values import decode
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import decode
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
-from crdtmesh.runtime.durable_calls import CallKind
+from crdtmesh.runtime.durable.scheduled_calls import ScheduledCall
+from crdtmesh.runtime.durable.scheduler import Scheduler
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.messaging.message_blocks import block_of, head_of, message_in
-from crdtmesh.runtime.schedule.scheduled_calls import ScheduledCall
-from crdtmesh.runtime.schedule.scheduler import Scheduler
+from crdtmesh.runtime.state.durable_calls import CallKind
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
 from simulations.runs.plan import FaultPlan, MessagePlan, PathShape, RunPlan

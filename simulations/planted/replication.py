@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from crdtmesh.crdts.context import CausalContext
+from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.engine.engine import Engine
 from crdtmesh.persistence.base import Record
 from crdtmesh.replication.agreement import registers

@@ -7,10 +7,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.common.levels import LOCAL
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.edge.grpc_api import state as edge_state
 from crdtmesh.engine.replica_requests import ReplicaRequests
-from crdtmesh.levels import LOCAL
 from crdtmesh.replication import updates as updating
 from crdtmesh.replication.log.checkpoint import SHARD_KIND, RowLoader
 from crdtmesh.replication.options import ReplicationOptions

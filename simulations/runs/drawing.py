@@ -8,7 +8,7 @@ import random
 from dataclasses import replace
 from typing import Final
 
-from crdtmesh.durations import NEVER_MS
+from crdtmesh.common.durations import NEVER_MS
 from crdtmesh.links.options import LinkOptions
 from crdtmesh.replication.options import ReplicationOptions
 from simulations.blackbox.plan import draw_blackbox

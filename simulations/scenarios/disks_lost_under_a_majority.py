@@ -7,7 +7,7 @@ and reads at majority had forgotten the value.
 
 import contextlib
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from simulations.runs.majority_reads import KEY, read
 from simulations.runs.plan import RunPlan
 from simulations.runs.run import Run

@@ -7,7 +7,7 @@ a voter list of their own, and counted by it, they answered that there is no val
 import contextlib
 from dataclasses import replace
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.levels import MESH_SYSTEM
 from simulations.runs.majority_reads import KEY, read
 from simulations.runs.plan import RunPlan

@@ -8,7 +8,7 @@ import contextlib
 from functools import partial
 from typing import Any, Final
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from simulations.blackbox.simulated import SimulatedMesh
 from simulations.runs.plan import RunPlan
 from simulations.runs.run import Run

@@ -8,7 +8,7 @@ key is made again after the checkpoint began, the log that tells of the deletion
 
 import random
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.persistence.base import StoreImage
 from crdtmesh.persistence.errors import CorruptRecord
 from crdtmesh.replication.options import SECOND_NS, ReplicationOptions

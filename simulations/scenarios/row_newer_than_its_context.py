@@ -8,7 +8,7 @@ which had applied the same as the others. Sets that keep marks of removals under
 
 import random
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.persistence.base import StoreImage
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey, Persist

@@ -10,10 +10,10 @@ import asyncio
 import contextlib
 from typing import Any, Final
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.text import MERGED_COUNT
-from crdtmesh.crdts.text_updates import pack, parse
-from crdtmesh.text.sequence import Sequence
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.yjs.library.sequence import Sequence
+from crdtmesh.crdts.yjs.text import MERGED_COUNT
+from crdtmesh.crdts.yjs.text_updates import pack, parse
 from simulations.blackbox.simulated import SimulatedMesh
 from simulations.planted.patching import Patch
 from simulations.runs.plan import RunPlan

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
-from crdtmesh.durations import SYNC_MS
+from crdtmesh.common.durations import SYNC_MS
 from crdtmesh.persistence.errors import StorageError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.key_rules import KeyRules

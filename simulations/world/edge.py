@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.edge.access import Access
 from crdtmesh.edge.grpc_api.actors import ActorsServicer
 from crdtmesh.edge.grpc_api.errors import ERROR_TRAILER, OUTCOME_TRAILER

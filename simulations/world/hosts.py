@@ -15,7 +15,7 @@ from typing import Any, Final
 import grpc
 import grpc.aio
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.edge.grpc_api.host_stream import HostStream
 from crdtmesh.runtime.messages import TurnColumns
 from crdtmesh.sdk.actors.context import Context

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import Any, Final, Protocol
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import CommitLost, LevelUnreached
 from crdtmesh.links.errors import CloseReason

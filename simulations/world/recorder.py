@@ -9,8 +9,8 @@ from collections.abc import Hashable, Iterable, Sequence
 from contextvars import ContextVar
 from typing import Final, Protocol
 
-from crdtmesh.crdts.dots import DOT_BITS, N_MAX
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.levels import MESH_SYSTEM, voters_key
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica

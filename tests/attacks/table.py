@@ -129,7 +129,7 @@ ROWS: Final = (
         "dots they "
         "speak for; a claim about the own replica id beyond its own count is an alarm and a new id",
         tests=(
-            "tests/unit/crdtmesh/crdts/test_dots.py::test_full_table_refuses_new_ids_and_keeps_old_ones",
+            "tests/unit/crdtmesh/crdts/core/test_dots.py::test_full_table_refuses_new_ids_and_keeps_old_ones",
             f"{CODEC}::test_message_with_more_replicas_than_the_table_takes_is_refused",
             f"{HOSTILE}::test_event_that_claims_dots_it_does_not_speak_for_is_rejected",
             f"{HOSTILE}::test_event_of_our_own_that_we_never_issued_raises_the_alarm_and_stops_updates",
@@ -146,8 +146,8 @@ ROWS: Final = (
         attack="Clock poisoning of last-writer-wins",
         guard="a stamp beyond the drift is merged, never advances a clock, is counted; writers go one tick above it",
         tests=(
-            "tests/unit/crdtmesh/crdts/test_clock.py::test_poisoned_key_stays_writable_and_keeps_its_poison",
-            "tests/unit/crdtmesh/crdts/test_clock.py::test_stamp_beyond_the_drift_guard_does_not_advance_the_clock",
+            "tests/unit/crdtmesh/crdts/core/test_clock.py::test_poisoned_key_stays_writable_and_keeps_its_poison",
+            "tests/unit/crdtmesh/crdts/core/test_clock.py::test_stamp_beyond_the_drift_guard_does_not_advance_the_clock",
             f"{HOSTILE}::test_clock_far_ahead_is_reported_once_and_does_not_drag_ours",
         ),
     ),

@@ -12,6 +12,7 @@ from random import Random
 import pytest
 
 from crdtmesh.crdts.errors import InvalidOperation
+from crdtmesh.edge.adapters.turn_messages import STATE_MUTATIONS, decode_answer
 from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey, Persist, SendTo
@@ -20,7 +21,6 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.messages import StateUpdate
 from crdtmesh.runtime.registry.placement import owner
 from crdtmesh.wire.gen.spawn.actors import protocol_pb2
-from crdtmesh.wire.turn_messages import STATE_MUTATIONS, decode_answer
 from gossip.codec import encode
 from gossip.config import LAN
 from gossip.identity import Endpoint, NodeName, address_of

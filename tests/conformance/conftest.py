@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from crdtmesh.demo.local_node import LocalNode
+from crdtmesh.trial.local_node import LocalNode
 from tests.conformance.suite import Mesh, eventually
 from tests.conformance.wire import get, send
 from tests.nursery.node import NurseryNode

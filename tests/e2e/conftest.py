@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from crdtmesh.demo.local_node import LocalNode
+from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
 from tests.e2e.watch import status
 from tests.nursery.node import NurseryNode

@@ -10,7 +10,7 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
-from crdtmesh.demo.local_node import free_ports
+from crdtmesh.trial.local_node import free_ports
 
 SCRIPT = Path(sys.executable).with_name("crdtmesh")
 

@@ -11,8 +11,8 @@ import grpc
 import pytest
 from aiohttp import ClientSession
 
-from crdtmesh.demo.local_node import LocalNode
 from crdtmesh.sdk import Client
+from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.action_model import PROTOS, Request, Response
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes, hosted

@@ -5,7 +5,7 @@ from __future__ import annotations
 import stat
 from pathlib import Path
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.persistence.store_files import DATABASE_NAME
 from crdtmesh.sdk.client.client import Client
 from tests.e2e.cli import crdtmesh, eventually

@@ -12,10 +12,10 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
 from pycrdt import Doc, Text
 
-from crdtmesh.demo.local_node import LocalNode
 from crdtmesh.sdk import ActorRef
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.errors import CallError, CallTimeout, HandlerError, InvalidOperation, UnknownAction, UnknownActor
+from crdtmesh.trial.local_node import LocalNode
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc
 from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2

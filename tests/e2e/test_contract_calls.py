@@ -11,7 +11,7 @@ import grpc
 import pytest
 from aiohttp import ClientSession
 
-from crdtmesh.demo.local_node import LocalNode
+from crdtmesh.trial.local_node import LocalNode
 from tests.conformance.interop.actors import PROTOS, messages
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes, hosted

@@ -8,7 +8,7 @@ import grpc
 from aiohttp import ClientSession
 from google.protobuf.wrappers_pb2 import Int32Value
 
-from crdtmesh.demo.local_node import LocalNode
+from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes, hosted
 from tests.e2e.watch import status

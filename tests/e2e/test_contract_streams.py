@@ -13,7 +13,7 @@ import pytest
 from aiohttp import ClientError, ClientSession
 from google.protobuf.wrappers_pb2 import Int32Value, StringValue
 
-from crdtmesh.demo.local_node import LocalNode
+from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes, hosted
 from tests.e2e.streamed import FAILS

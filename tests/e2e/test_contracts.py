@@ -16,7 +16,7 @@ from google.protobuf.empty_pb2 import Empty
 from grpc_reflection.v1alpha.reflection_pb2 import ServerReflectionRequest
 from grpc_reflection.v1alpha.reflection_pb2_grpc import ServerReflectionStub
 
-from crdtmesh.demo.local_node import LocalNode
+from crdtmesh.trial.local_node import LocalNode
 from crdtmesh.wire.gen.spawn.actors.healthcheck_pb2_grpc import HealthCheckActorStub
 from tests.conformance.dialects import NODE, ActorSpec
 from tests.conformance.function import Answer, UserFunction

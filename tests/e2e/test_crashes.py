@@ -9,9 +9,9 @@ import signal
 import pytest
 
 from crdtmesh.crdts import Operation
-from crdtmesh.demo.local_node import LocalNode
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.errors import CallError, HostLost, NoHost, PeerLost
+from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes, Trio, hosted, linked, start_trio
 from tests.e2e.watch import digests, member_states, start_ids, status, value

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from crdtmesh.demo.local_node import LocalNode
 from crdtmesh.node.data.location import goes_with_node
+from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes
 from tests.e2e.watch import status

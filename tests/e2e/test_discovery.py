@@ -4,10 +4,10 @@ import asyncio
 import secrets
 from pathlib import Path
 
-from crdtmesh.demo.local_node import LocalNode
 from crdtmesh.identity.files import write_secret
 from crdtmesh.identity.keys import encode_keys
 from crdtmesh.sdk.client.client import Client
+from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes, hosted, linked
 from tests.e2e.watch import member_states, status

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.persistence.base import LogRecord
 from crdtmesh.persistence.errors import StoreUnusable
 from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore

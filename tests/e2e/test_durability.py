@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.sdk.client.client import Client
 from tests.e2e.cli import crdtmesh
 from tests.e2e.conftest import Nodes

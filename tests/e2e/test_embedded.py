@@ -18,13 +18,13 @@ import pytest
 import pytest_asyncio
 
 import crdtmesh
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.demo.local_node import LocalNode
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.errors import ConfigError, StartError
 from crdtmesh.node.data.users_socket import read_hello, users_socket_of
 from crdtmesh.persistence.store_files import DATABASE_NAME
 from crdtmesh.sdk import Client, Context, PNCounter, System, action
 from crdtmesh.sdk.transport.unary import STREAMED_FROM
+from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
 
 pytestmark = pytest.mark.e2e
@@ -33,7 +33,7 @@ SYSTEM = System("home")
 
 WORKER = """
 import sys, crdtmesh
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 with crdtmesh.embedded("home", data_dir=sys.argv[1]) as mesh:
     mesh.state.update("home", "visits", "PNCounter", Operation("increment"))
     print(mesh.status().start_id, flush=True)

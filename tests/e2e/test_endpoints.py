@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from crdtmesh.demo.local_node import LocalNode
 from crdtmesh.edge.contracts.transcoding import OWN_PATHS
+from crdtmesh.trial.local_node import LocalNode
 from crdtmesh.wire.gen.spawn.actors import protocol_pb2
 from tests.e2e.cli import Ran, crdtmesh, eventually
 from tests.e2e.conftest import Nodes, hosted

@@ -6,7 +6,7 @@ import asyncio
 import time
 from collections.abc import AsyncIterator
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.client.watch import WatchEvent
 from tests.e2e.cli import crdtmesh, eventually

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.sdk.client.client import Client
 from tests.e2e.cli import crdtmesh, eventually
 from tests.e2e.conftest import Nodes, linked

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.demo.local_node import LocalNode
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.errors import CallTimeout
+from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import crdtmesh, eventually
 from tests.e2e.conftest import Nodes
 from tests.e2e.watch import status

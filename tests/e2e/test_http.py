@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from crdtmesh.demo.local_node import LocalNode
+from crdtmesh.trial.local_node import LocalNode
 from tests.conformance.dialects import NODE, ActorSpec
 from tests.conformance.function import Answer, UserFunction
 from tests.conformance.suite import ERROR, NOT_FOUND, OK, PAYLOAD, payload_of

@@ -13,8 +13,8 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from crdtmesh.demo.local_node import LocalNode
 from crdtmesh.sdk import Client
+from crdtmesh.trial.local_node import LocalNode
 
 pytestmark = pytest.mark.e2e
 

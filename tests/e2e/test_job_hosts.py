@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
-from crdtmesh.demo.local_node import LocalNode
 from crdtmesh.sdk.client.client import Client
+from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import crdtmesh, eventually
 from tests.e2e.conftest import Nodes, start_trio
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from crdtmesh.demo.local_node import LocalNode
 from crdtmesh.sdk.client.client import Client
+from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import crdtmesh, eventually
 from tests.e2e.conftest import Nodes, Trio
 from tests.e2e.watch import value

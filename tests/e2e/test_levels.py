@@ -7,11 +7,11 @@ import time
 
 import pytest
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.demo.local_node import LocalNode
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.errors import CallTimeout, InvalidOperation, InvalidRequest
 from crdtmesh.sdk.state import EntryUpdate, Session
+from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import crdtmesh, eventually
 from tests.e2e.conftest import Nodes, Trio, linked, start_trio
 from tests.e2e.watch import remembers, status

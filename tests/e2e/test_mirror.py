@@ -17,7 +17,7 @@ from urllib.request import urlopen
 
 import pytest
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.mirror import mirror
 from crdtmesh.mirror.tables import Tables
 from crdtmesh.sdk.client.client import Client

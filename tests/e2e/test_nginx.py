@@ -14,10 +14,10 @@ from aiohttp import ClientSession, UnixConnector
 from google.protobuf.wrappers_pb2 import Int32Value
 from pycrdt import Doc, Text
 
-from crdtmesh.demo.local_node import LocalNode
 from crdtmesh.edge.documents import messages
 from crdtmesh.edge.documents.encoding import pack_number
 from crdtmesh.sdk import Client
+from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes, hosted
 from tests.e2e.test_contract_streams import PROTO

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
-from crdtmesh.demo.local_node import LocalNode
+from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import Ran, crdtmesh, eventually
 from tests.e2e.conftest import Nodes, linked
 

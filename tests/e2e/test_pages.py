@@ -12,8 +12,8 @@ import pytest
 from aiohttp import ClientSession
 from google.protobuf.wrappers_pb2 import Int32Value
 
-from crdtmesh.demo.local_node import LocalNode
 from crdtmesh.sdk import Client
+from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes, hosted
 from tests.e2e.test_contract_streams import PROTO

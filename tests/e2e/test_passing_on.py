@@ -1,8 +1,8 @@
 """Nodes that gather updates and pass them on bring them everywhere."""
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.demo.local_node import LocalNode
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.sdk.client.client import Client
+from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes, linked
 from tests.e2e.watch import value

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from crdtmesh.demo.local_node import free_ports
+from crdtmesh.trial.local_node import free_ports
 from tests.e2e.test_embedded import pid_of
 
 pytest.importorskip("fastapi")

@@ -15,11 +15,11 @@ import pytest
 import pytest_asyncio
 from aiohttp import ClientSession
 
-from crdtmesh.demo.local_node import free_ports
+from crdtmesh.edge.adapters.registration import definitions_from
 from crdtmesh.sdk.errors import HandlerError
 from crdtmesh.sdk.host.host_session import registration
 from crdtmesh.testing import ActorTestKit
-from crdtmesh.wire.registration import definitions_from
+from crdtmesh.trial.local_node import free_ports
 from tests.e2e.cli import eventually
 from tests.e2e.machine import Machine
 from tests.e2e.test_guide import PYTHON, STARTS, agree, commands, runnable

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from crdtmesh.demo.local_node import LocalNode
+from crdtmesh.trial.local_node import LocalNode
 
 pytestmark = pytest.mark.e2e
 

@@ -9,7 +9,7 @@ import shlex
 import grpc
 import pytest
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.sdk import sync
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.errors import InvalidRequest

@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.demo.local_node import LocalNode
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.errors import StartError
 from crdtmesh.node.data.location import goes_with_node
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.errors import CallError, LimitReached
+from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import crdtmesh, ended, eventually, start_python
 from tests.e2e.conftest import Nodes, hosted, linked
 from tests.e2e.watch import member_states, value

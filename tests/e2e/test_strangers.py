@@ -8,7 +8,7 @@ import struct
 import grpc
 import pytest
 
-from crdtmesh.demo.local_node import LocalNode
+from crdtmesh.trial.local_node import LocalNode
 from tests.conformance.wire import post, send
 from tests.e2e.cli import crdtmesh, eventually
 from tests.e2e.conftest import Trio

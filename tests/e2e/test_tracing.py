@@ -11,7 +11,7 @@ import grpc.aio
 import pytest
 from aiohttp import web
 
-from crdtmesh.demo.local_node import free_ports
+from crdtmesh.trial.local_node import free_ports
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2_grpc
 from crdtmesh.wire.gen.spawn.actors import protocol_pb2
 from crdtmesh.wire.payloads import encode

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from crdtmesh.config import NodeConfig
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.demo.local_node import LocalNode
+from crdtmesh.config.settings import NodeConfig
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.errors import StartError
 from crdtmesh.sdk.client.client import Client
+from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import crdtmesh, eventually
 from tests.e2e.conftest import Nodes
 

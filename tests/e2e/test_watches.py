@@ -8,10 +8,10 @@ import json
 import sys
 from collections.abc import AsyncGenerator
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.demo.local_node import LocalNode
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.client.watch import MapChange, SetChange, WatchEvent
+from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes, linked
 from tests.e2e.watch import status

@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from crdtmesh.demo.local_node import LocalNode
 from crdtmesh.node.members.remembered_peers import FILE_NAME
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.client.cluster import NodeStatus
+from crdtmesh.trial.local_node import LocalNode
 
 
 async def status(node: LocalNode, *, digests: bool = False) -> NodeStatus:

@@ -15,15 +15,19 @@ from typing import Any, Final
 from google.protobuf.message import DecodeError as ProtobufError
 from pycrdt import Doc, Map, Text, XmlElement, XmlFragment, XmlText
 
-from crdtmesh.crdts import deltas, registry
-from crdtmesh.crdts.dots import ReplicaTable
+from crdtmesh.crdts import registry
+from crdtmesh.crdts.core import deltas
+from crdtmesh.crdts.core.dots import ReplicaTable
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CodecError, CrdtError, InvalidOperation
-from crdtmesh.crdts.operations import Operation
 from crdtmesh.crdts.state import State
-from crdtmesh.crdts.y_document import Y_DOCUMENT
-from crdtmesh.crdts.yjs_merging import merged
-from crdtmesh.crdts.yjs_updates import pack, parse
-from crdtmesh.crdts.yjs_waiting import Waiting
+from crdtmesh.crdts.yjs.library.sequence import Sequence
+from crdtmesh.crdts.yjs.y_document import Y_DOCUMENT
+from crdtmesh.crdts.yjs.yjs_merging import merged
+from crdtmesh.crdts.yjs.yjs_updates import pack, parse
+from crdtmesh.crdts.yjs.yjs_waiting import Waiting
+from crdtmesh.edge.adapters import registration
+from crdtmesh.edge.adapters.turn_messages import BadAnswer, decode_answer
 from crdtmesh.edge.documents import messages
 from crdtmesh.edge.documents.awareness import ClientState, pack_states, read_states
 from crdtmesh.edge.documents.encoding import Malformed as MalformedMessage
@@ -50,11 +54,9 @@ from crdtmesh.runtime.errors import ErrorCode, Outcome, RegistrationRefused
 from crdtmesh.runtime.messages import CallFailure, ReplyColumns, StateUpdate
 from crdtmesh.runtime.routing.peer_codec import Malformed, encode_calls, encode_replies
 from crdtmesh.runtime.routing.peer_codec import decode as decode_peer
-from crdtmesh.text.sequence import Sequence
-from crdtmesh.wire import registration, values
+from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import values_pb2
 from crdtmesh.wire.gen.spawn.actors import protocol_pb2
-from crdtmesh.wire.turn_messages import BadAnswer, decode_answer
 from gossip.codec import encode
 from gossip.config import LAN
 from gossip.discovery.dns_packets import decode_answer as decode_dns
@@ -422,16 +424,16 @@ TARGETS: Final = (
     Target("replication", ("crdtmesh.replication.", "crdtmesh.crdts."), _replications, _replication),
     Target("delta", ("crdtmesh.crdts.",), _deltas, _delta),
     Target("document", ("crdtmesh.crdts.yjs_",), _documents, _document),
-    Target("text", ("crdtmesh.text.", "crdtmesh.crdts.text_updates"), _texts, _text),
+    Target("text", ("crdtmesh.crdts.yjs.library.", "crdtmesh.crdts.yjs.text_updates"), _texts, _text),
     Target(
         "session_token",
-        ("crdtmesh.replication.quorum.session_tokens", "crdtmesh.crdts.reader"),
+        ("crdtmesh.replication.quorum.session_tokens", "crdtmesh.crdts.core.reader"),
         _session_tokens,
         _session_token,
     ),
     Target("peer_calls", ("crdtmesh.runtime.routing.peer_codec",), _peer_call_seeds, _peer_calls),
     Target("mutations", ("crdtmesh.wire.values",), lambda: [b"\x0a\x05\x0a\x03add"], _mutations),
-    Target("registration", ("crdtmesh.wire.registration",), _registrations, _registration),
+    Target("registration", ("crdtmesh.edge.adapters.registration",), _registrations, _registration),
     Target("turn_answer", ("crdtmesh.wire.",), _turn_answers, _turn_answer),
     Target(
         "http_answer",

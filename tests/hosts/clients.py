@@ -12,7 +12,7 @@ import time
 from collections.abc import Sequence
 from typing import Final
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.errors import CallError

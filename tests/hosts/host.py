@@ -15,8 +15,8 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Final
 
-from crdtmesh.demo.local_node import LocalNode
 from crdtmesh.sdk.client.client import Client
+from crdtmesh.trial.local_node import LocalNode
 from tests.hosts.planted import launcher
 from tests.hosts.wire import Wire
 

@@ -16,8 +16,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey
 from simulations.checks import history as checkers
 from simulations.checks import state

@@ -12,13 +12,13 @@ from typing import Any
 import pytest
 from aiohttp import ClientSession, ClientWebSocketResponse, WSMsgType
 
-from crdtmesh.demo.local_node import LocalNode
 from crdtmesh.edge.documents import messages
 from crdtmesh.edge.documents.awareness import GONE, ClientState, pack_states, read_states
 from crdtmesh.edge.documents.encoding import pack_number, pack_text
 from crdtmesh.edge.documents.presence import OWN_CLIENTS_MAX
 from crdtmesh.replication.options import DOCUMENT_UPDATE_BYTES_MAX
 from crdtmesh.sdk import Client
+from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes, linked
 from tests.interop import npm

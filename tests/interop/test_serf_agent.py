@@ -19,7 +19,7 @@ from typing import Any
 import pytest
 
 import gossip
-from crdtmesh.demo.local_node import LocalNode
+from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.watch import status
 from tests.interop.serf import PROGRAM, SerfAgent, until
 from tests.nursery.node import NurseryNode

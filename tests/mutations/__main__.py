@@ -23,7 +23,7 @@ from tests.mutations.plant import CAUGHT
 JOBS = 2
 TIMEOUT_S = 1_800
 """On the clock, for tests that wait for what never comes. Those that run in circles are ended by `plant.CPU_S`."""
-SOURCES = ("crdtmesh/crdts", "crdtmesh/testing", "crdtmesh/text", "tests/property", "tests/unit/crdtmesh/crdts")
+SOURCES = ("crdtmesh/crdts", "crdtmesh/testing", "tests/property", "tests/unit/crdtmesh/crdts")
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -69,7 +69,7 @@ def digest() -> str:
     """What the data types, their tests and the faults are made of."""
     root = Path(__file__).parents[2]
     hashed = hashlib.blake2b(digest_size=8)
-    for path in sorted(path for source in (*SOURCES, "tests/mutations") for path in (root / source).glob("*.py")):
+    for path in sorted(path for source in (*SOURCES, "tests/mutations") for path in (root / source).rglob("*.py")):
         hashed.update(path.read_bytes())
     return hashed.hexdigest()
 

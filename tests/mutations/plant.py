@@ -33,20 +33,20 @@ CPU_S = 300
 """The tests of all types without a fault take about a minute of one core."""
 
 TYPES = {
-    "dot_funs": ("MaxRegister", "Vote"),
-    "mixed_maps": ("ORMap",),
-    "nested": ("ORMap", "PNCounterMap"),
-    "json_codec": ("JsonDocument",),
-    "json_edits": ("JsonDocument",),
-    "json_tree": ("JsonDocument",),
-    "positions": ("JsonDocument",),
+    "core.dot_funs": ("MaxRegister", "Vote"),
+    "maps.mixed_maps": ("ORMap",),
+    "maps.nested": ("ORMap", "PNCounterMap"),
+    "json.json_codec": ("JsonDocument",),
+    "json.json_edits": ("JsonDocument",),
+    "json.json_tree": ("JsonDocument",),
+    "json.positions": ("JsonDocument",),
     "sealed": ("ORMap",),
-    "text_updates": ("Text",),
-    "yjs_merging": ("YDocument",),
-    "yjs_pieces": ("YDocument",),
-    "yjs_reader": ("YDocument",),
-    "yjs_rewriting": ("YDocument",),
-    "yjs_updates": ("YDocument",),
+    "yjs.text_updates": ("Text",),
+    "yjs.yjs_merging": ("YDocument",),
+    "yjs.yjs_pieces": ("YDocument",),
+    "yjs.yjs_reader": ("YDocument",),
+    "yjs.yjs_rewriting": ("YDocument",),
+    "yjs.yjs_updates": ("YDocument",),
 }
 """Whose tests a fault is shown to, for modules that are of no one type; those of `SHARED` for what is not here."""
 SHARED = ("LWWRegister", "ORSet", "PNCounter")
@@ -121,7 +121,7 @@ def main(name: str) -> int:
     resource.setrlimit(resource.RLIMIT_CPU, (CPU_S, CPU_S + 1))
     sys.meta_path.insert(0, _Finder(fault))
     os.environ["TESTS_HYPOTHESIS_PROFILE"] = "mutations"
-    selection = _Selection(_types_of(fault.module.rpartition(".")[2]))
+    selection = _Selection(_types_of(fault.module.removeprefix("crdtmesh.crdts.")))
     status = pytest.main(["-x", "-q", "--no-header", "-p", "no:cacheprovider", *TESTS], plugins=[selection])
     return {pytest.ExitCode.OK: 0, pytest.ExitCode.TESTS_FAILED: CAUGHT}.get(pytest.ExitCode(status), MISFIT)
 

@@ -20,7 +20,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import BinaryIO
 
-from crdtmesh.demo.local_node import LocalNode, Process
+from crdtmesh.trial.local_node import LocalNode, Process
 from tests.nursery.process import Order
 
 ROOT = Path(__file__).parents[2]

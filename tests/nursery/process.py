@@ -18,7 +18,7 @@ import sys
 from typing import TypedDict
 
 from crdtmesh.cli import main as run_command  # first: the module `crdtmesh.cli.main` takes its name away
-from crdtmesh.cli.up import load_node, loop_factory
+from crdtmesh.cli.node.up import load_node, loop_factory
 
 MESSAGE_BYTES_MAX = 128 * 1024
 

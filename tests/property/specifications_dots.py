@@ -9,9 +9,9 @@ from typing import Any, cast
 
 from hypothesis import strategies as st
 
-from crdtmesh.crdts import values
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.core import values
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.testing.histories import Event, History
 from crdtmesh.testing.strategies import operation
 

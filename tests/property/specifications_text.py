@@ -10,13 +10,13 @@ from typing import Any, cast
 
 from hypothesis import strategies as st
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.text import Home, client_id
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
+from crdtmesh.crdts.yjs.library.sequence import Sequence
+from crdtmesh.crdts.yjs.text import Home, client_id
 from crdtmesh.testing.histories import Event, History
 from crdtmesh.testing.strategies import operation
 from crdtmesh.testing.worlds import REPLICA_IDS
-from crdtmesh.text.sequence import Sequence
 from tests.property.specifications_dots import in_order
 
 _texts = st.sampled_from(["a", "bc", "é😀x", ""])

@@ -11,10 +11,10 @@ from typing import Any, cast
 from hypothesis import strategies as st
 from pycrdt import Array, Doc, Map, Text, XmlElement, XmlFragment, XmlText
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.values import PlainValue
-from crdtmesh.crdts.yjs_merging import merged
-from crdtmesh.crdts.yjs_updates import pack, parse
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
+from crdtmesh.crdts.yjs.yjs_merging import merged
+from crdtmesh.crdts.yjs.yjs_updates import pack, parse
 from crdtmesh.testing.histories import Event, History
 from crdtmesh.testing.strategies import operation
 

@@ -10,9 +10,9 @@ from typing import Any
 from hypothesis import strategies as st
 
 from crdtmesh.crdts import registry
-from crdtmesh.crdts.dots import Dot, pack_dot
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.values import INTEGER_MAX, INTEGER_MIN, PlainValue
+from crdtmesh.crdts.core.dots import Dot, pack_dot
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import INTEGER_MAX, INTEGER_MIN, PlainValue
 from crdtmesh.testing import strategies as kit
 from crdtmesh.testing.strategies import operation, states_of
 from crdtmesh.testing.worlds import REPLICA_IDS, Step, World

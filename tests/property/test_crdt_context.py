@@ -5,8 +5,8 @@ from __future__ import annotations
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import N_MAX, ReplicaTable, n_of, pack_dot, replica_of
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import N_MAX, ReplicaTable, n_of, pack_dot, replica_of
 from tests.property.strategies import dots
 
 TABLE = ReplicaTable()

@@ -9,15 +9,16 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from crdtmesh.crdts import deltas, registry
-from crdtmesh.crdts.base import Delta
-from crdtmesh.crdts.clock import HybridClock
-from crdtmesh.crdts.context import CausalContext
+from crdtmesh.crdts import registry
+from crdtmesh.crdts.core import deltas
+from crdtmesh.crdts.core.base import Delta
+from crdtmesh.crdts.core.clock import HybridClock
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.mutation import LocalMutation
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import encode
 from crdtmesh.crdts.errors import InvalidOperation, ReplicaTableMismatch
-from crdtmesh.crdts.mutation import LocalMutation
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.set_aw import OR_SET
-from crdtmesh.crdts.values import encode
+from crdtmesh.crdts.sets.set_aw import OR_SET
 from crdtmesh.testing import laws as law
 from tests.property.strategies import OPERATIONS, REPLICA_IDS, World, states_of, steps, worlds
 

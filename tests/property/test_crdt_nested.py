@@ -13,10 +13,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from crdtmesh.crdts import registry
-from crdtmesh.crdts.clock import HybridClock
-from crdtmesh.crdts.dots import ReplicaTable
+from crdtmesh.crdts.core.clock import HybridClock
+from crdtmesh.crdts.core.dots import ReplicaTable
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import InvalidOperation
-from crdtmesh.crdts.operations import Operation
 from crdtmesh.crdts.state import State
 from crdtmesh.replication.state.events import EntryName
 from crdtmesh.replication.state.shard import Shard

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from crdtmesh.crdts import registry
-from crdtmesh.crdts.counter_pn import PN_COUNTER, PNCounter
+from crdtmesh.crdts.counters.counter_pn import PN_COUNTER, PNCounter
 from crdtmesh.crdts.errors import UnknownType
 from crdtmesh.sdk.live.registry import LIVE_TYPES
 from crdtmesh.testing import Product

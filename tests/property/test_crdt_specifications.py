@@ -14,11 +14,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from crdtmesh.crdts import registry, values
-from crdtmesh.crdts.dots import ReplicaTable
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts import registry
+from crdtmesh.crdts.core import values
+from crdtmesh.crdts.core.dots import ReplicaTable
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.state import State
-from crdtmesh.crdts.values import PlainValue
 from crdtmesh.testing.checks import converge
 from crdtmesh.testing.histories import Event, History, Recorder
 from crdtmesh.testing.worlds import Step

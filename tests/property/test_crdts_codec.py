@@ -10,13 +10,14 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from crdtmesh.crdts import deltas, registry, values
-from crdtmesh.crdts.codec import FORMAT, Reader, Writer
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import N_MAX, ReplicaTable
+from crdtmesh.crdts import registry
+from crdtmesh.crdts.core import deltas, values
+from crdtmesh.crdts.core.codec import FORMAT, Reader, Writer
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import N_MAX, ReplicaTable
+from crdtmesh.crdts.core.scalars import pack_header, unpack_message
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import CodecError
-from crdtmesh.crdts.scalars import pack_header, unpack_message
-from crdtmesh.crdts.values import PlainValue
 from tests.property.strategies import plain_values, states_of, worlds
 
 EACH_TYPE = pytest.mark.parametrize("name", registry.names())
@@ -377,7 +378,7 @@ def test_maps_nested_beyond_the_cap_are_refused() -> None:
 def test_positions_that_share_more_than_their_bytes_warrant_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     items = (*TWO, *LIST, 2, 3, 0, P0, 0, 7, 1, 3, 4, P1[4:], 1, 0, 1)
     deltas.decode_delta(registry.get("JsonDocument"), _message(*items), ReplicaTable())
-    monkeypatch.setattr("crdtmesh.crdts.json_codec.POSITIONS_BYTES_MAX", 11)
+    monkeypatch.setattr("crdtmesh.crdts.json.json_codec.POSITIONS_BYTES_MAX", 11)
     with pytest.raises(CodecError, match="positions"):
         deltas.decode_delta(registry.get("JsonDocument"), _message(*items), ReplicaTable())
 

@@ -6,8 +6,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from crdtmesh.crdts import registry, values
-from crdtmesh.crdts.clock import HybridClock
+from crdtmesh.crdts import registry
+from crdtmesh.crdts.core import values
+from crdtmesh.crdts.core.clock import HybridClock
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state import recent_changes
 from crdtmesh.replication.state.recent_changes import RecentChanges

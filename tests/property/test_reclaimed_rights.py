@@ -6,8 +6,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from crdtmesh.crdts import BOUNDED_COUNTER, InvalidOperation, Operation, State
-from crdtmesh.crdts.counter_bounded import BoundedStore
-from crdtmesh.crdts.dots import ReplicaTable
+from crdtmesh.crdts.core.dots import ReplicaTable
+from crdtmesh.crdts.counters.counter_bounded import BoundedStore
 
 _acts = st.sampled_from(["increment", "decrement", "decrement", "transfer", "hear"])
 _amounts = st.integers(1, 6)

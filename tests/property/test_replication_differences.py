@@ -7,8 +7,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from crdtmesh.crdts import registry
-from crdtmesh.crdts.clock import HybridClock
-from crdtmesh.crdts.context import CausalContext
+from crdtmesh.crdts.core.clock import HybridClock
+from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.replication import messages
 from crdtmesh.replication.anti_entropy.repair_session import RepairSession
 from crdtmesh.replication.state.events import EntryName, Event, KeyDelta

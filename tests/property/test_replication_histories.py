@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from crdtmesh.crdts.context import CausalContext
+from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.replication.anti_entropy import missing_parts
 from crdtmesh.replication.anti_entropy.repair_session import RepairSession
 from crdtmesh.replication.exchange import Exchange

@@ -5,9 +5,9 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from crdtmesh.crdts.codec import Reader
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import ReplicaTable, pack_dot
+from crdtmesh.crdts.core.codec import Reader
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import ReplicaTable, pack_dot
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.anti_entropy.messages import Changes, Vectors, encode_vectors, read_vectors
 from crdtmesh.replication.anti_entropy.vectors import apply_changes, changes_between

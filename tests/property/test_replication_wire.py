@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.agreement.ballots import Ballot
 from crdtmesh.replication.messages import Kind
 from crdtmesh.replication.options import SECOND_NS, ReplicationOptions

@@ -11,8 +11,8 @@ import pytest
 from hypothesis import strategies as st
 
 from crdtmesh.crdts import OR_SET, PN_COUNTER, CausalContext, Delta, Operation
-from crdtmesh.crdts.base import DataType, Mutation
-from crdtmesh.crdts.counter_pn import CounterStore, PNCounter
+from crdtmesh.crdts.core.base import DataType, Mutation
+from crdtmesh.crdts.counters.counter_pn import CounterStore, PNCounter
 from crdtmesh.testing import History, Product, check_convergence, check_laws, operation
 
 SHOP = Product("Shop", stock=PN_COUNTER, names=OR_SET)

@@ -7,12 +7,12 @@ import contextlib
 from hypothesis import given
 from hypothesis import strategies as st
 
+from crdtmesh.edge.adapters.invocations import set_payload
+from crdtmesh.edge.adapters.turn_messages import BadAnswer, decode_answer, encode_turn
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.messages import NOOP_URL, CallExtra, StateUpdate
-from crdtmesh.runtime.opaque_state import OpaqueState
+from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.wire.gen.spawn.actors.protocol_pb2 import ActorInvocation, ActorInvocationResponse
-from crdtmesh.wire.invocations import set_payload
-from crdtmesh.wire.turn_messages import BadAnswer, decode_answer, encode_turn
 
 TEXT = st.text(st.characters(codec="utf-8"), max_size=200)
 NAMES = st.text(st.characters(codec="utf-8"), max_size=20)

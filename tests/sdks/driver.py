@@ -11,8 +11,8 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final, Self
 
-from crdtmesh.demo.local_node import LocalNode
 from crdtmesh.sdk.client.client import Client
+from crdtmesh.trial.local_node import LocalNode
 from tests.nursery.node import NurseryNode
 
 CASES: Final = Path(__file__).parents[2] / "sdks" / "conformance" / "cases.json"

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from crdtmesh.demo.local_node import LocalNode
 from crdtmesh.sdk.client.client import Client
+from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes, linked
 from tests.e2e.test_endpoints import Guarded

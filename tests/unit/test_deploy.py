@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from crdtmesh.config_sources import load
+from crdtmesh.config.sources import load
 
 yaml = pytest.importorskip("yaml")
 kubernetes_validate = pytest.importorskip("kubernetes_validate")

@@ -9,8 +9,8 @@ import click
 import pytest
 from google.protobuf import json_format
 
-from crdtmesh.cli.options import config_options
-from crdtmesh.config import NodeConfig
+from crdtmesh.cli.support.options import config_options
+from crdtmesh.config.settings import NodeConfig
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.sdk import errors
 from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import CallBatch, HostBatch

@@ -25,7 +25,7 @@ def test_fault_fits_the_code_once_and_changes_it(fault: Fault) -> None:
 
 def test_a_fault_is_caught_and_one_that_fits_nowhere_is_not_counted() -> None:
     assert "caught" == verdict(next(fault for fault in CRDTS if fault.name == "remove drops context"))
-    assert "misfit" == verdict(Fault("unknown", "crdtmesh.crdts.set_aw", "right", "wrong"))
+    assert "misfit" == verdict(Fault("unknown", "crdtmesh.crdts.sets.set_aw", "right", "wrong"))
 
 
 def test_verdicts_are_kept_and_not_asked_for_again(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

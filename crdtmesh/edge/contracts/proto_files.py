@@ -18,9 +18,9 @@ from typing import Final
 from google.protobuf.descriptor_pb2 import FileDescriptorSet
 from google.protobuf.message import DecodeError
 
+from crdtmesh.common.text_files import UnreadableText, decode, has_mark
 from crdtmesh.errors import ConfigError
 from crdtmesh.observability import logs
-from crdtmesh.text_files import UnreadableText, decode, has_mark
 
 _LOG: Final = logging.getLogger(__name__)
 

@@ -15,8 +15,8 @@ from google.protobuf.descriptor import MethodDescriptor, ServiceDescriptor
 from google.protobuf.descriptor_pool import DescriptorPool
 from google.protobuf.message import EncodeError, Message
 
-from crdtmesh.call_metadata import HEADERS_METADATA, STREAM_METADATA
-from crdtmesh.config import NodeConfig
+from crdtmesh.common.call_metadata import HEADERS_METADATA, STREAM_METADATA
+from crdtmesh.config.settings import NodeConfig
 from crdtmesh.edge.contracts.contract_call import Answer, ContractCall
 from crdtmesh.edge.contracts.grpc_calls import handler
 from crdtmesh.edge.contracts.proto_files import read_protos

@@ -6,11 +6,11 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from typing import Final
 
+from crdtmesh.common.entry_keys import MESH_SYSTEM
 from crdtmesh.edge.access import METHODS, Access, Forbidden, current
 from crdtmesh.edge.documents.presence_exchange import Name
 from crdtmesh.edge.http_api import guard
 from crdtmesh.edge.http_api.request import Request
-from crdtmesh.entry_keys import MESH_SYSTEM
 from crdtmesh.identity.tickets import is_ticket
 from crdtmesh.replication.options import KEY_BYTES_MAX
 from crdtmesh.replication.state.operation_ids import SEPARATOR

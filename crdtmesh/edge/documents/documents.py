@@ -141,7 +141,7 @@ class Documents:
     # --- inside
 
     def _opened(self, name: Name) -> OpenDocument:
-        from crdtmesh.text.document import Document
+        from crdtmesh.crdts.yjs.library.document import Document
 
         return OpenDocument(
             EntryKey(name.system, name.key, DOCUMENT_TYPE),

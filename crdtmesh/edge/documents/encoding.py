@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from crdtmesh.crdts.text_updates import pack_number
+from crdtmesh.crdts.yjs.text_updates import pack_number
 from crdtmesh.errors import MeshError
 
 __all__ = ["NUMBER_MAX", "Malformed", "Reader", "pack_bytes", "pack_number", "pack_text"]

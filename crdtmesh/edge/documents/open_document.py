@@ -14,8 +14,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.yjs_merging import split
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.yjs.yjs_merging import split
 from crdtmesh.edge.documents import messages
 from crdtmesh.edge.documents.awareness import pack_state, pack_states
 from crdtmesh.edge.documents.connection import Wait
@@ -42,7 +42,7 @@ from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallFailure
 
 if TYPE_CHECKING:
-    from crdtmesh.text.document import Document
+    from crdtmesh.crdts.yjs.library.document import Document
 
 _LOG: Final = logging.getLogger(__name__)
 

@@ -9,10 +9,10 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
-from crdtmesh.crdts.yjs_merging import split
+from crdtmesh.crdts.yjs.yjs_merging import split
 
 if TYPE_CHECKING:
-    from crdtmesh.text.document import Document
+    from crdtmesh.crdts.yjs.library.document import Document
 
 PART_BYTES_MAX: Final = 512 * 1024
 """About: 4 s over 1 Mbit/s, and 28 s over 150 kbit/s."""

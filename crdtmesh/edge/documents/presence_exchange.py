@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
 
+from crdtmesh.common.entry_keys import MESH_SYSTEM
 from crdtmesh.edge.documents.awareness import ClientState, pack_states, read_states
 from crdtmesh.edge.documents.encoding import Malformed, Reader, pack_bytes, pack_number, pack_text
-from crdtmesh.entry_keys import MESH_SYSTEM
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.messages import ChannelMessage
 from crdtmesh.runtime.messaging.subscribers import Topic

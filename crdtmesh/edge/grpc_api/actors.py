@@ -7,6 +7,8 @@ from collections.abc import AsyncIterator, Sequence
 from typing import Final
 
 from crdtmesh.edge.access import Access
+from crdtmesh.edge.adapters import registration
+from crdtmesh.edge.adapters.invocations import address_from
 from crdtmesh.edge.deletion import Removal
 from crdtmesh.edge.grpc_api.action_schemas import ActionSchemas
 from crdtmesh.edge.grpc_api.answer_watch import AnswerWatches
@@ -29,10 +31,8 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.announcements import Announcements
 from crdtmesh.runtime.errors import ErrorCode, Outcome, RegistrationRefused
 from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
-from crdtmesh.wire import registration
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc
 from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
-from crdtmesh.wire.invocations import address_from
 
 # Of one request to delete or to stop; each takes a few milliseconds, one after the other.
 ACTORS_MAX: Final = 1_000

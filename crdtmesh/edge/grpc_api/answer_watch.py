@@ -14,6 +14,7 @@ import asyncio
 import logging
 from typing import Final
 
+from crdtmesh.edge.adapters.invocations import address_from
 from crdtmesh.edge.grpc_api.context import Context
 from crdtmesh.edge.grpc_api.failures import Failed
 from crdtmesh.edge.spawn_api import SpawnApi
@@ -24,7 +25,6 @@ from crdtmesh.replication.watch.subscription import Selection
 from crdtmesh.runtime.address import state_key
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.wire.gen.spawn.actors import protocol_pb2
-from crdtmesh.wire.invocations import address_from
 from crdtmesh.wire.tags import ON_CANCEL_METADATA, ON_OPEN_METADATA
 
 INTERVAL_MS: Final = 50

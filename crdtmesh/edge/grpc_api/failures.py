@@ -6,15 +6,15 @@ import functools
 from collections.abc import Awaitable, Callable
 from typing import Any, Final, TypeVar
 
+from crdtmesh.common.cron_times import CronInvalid
+from crdtmesh.common.levels import LevelInvalid
 from crdtmesh.crdts.errors import CrdtError, UnknownType
-from crdtmesh.cron_times import CronInvalid
 from crdtmesh.edge.grpc_api.context import Context
 from crdtmesh.edge.grpc_api.errors import abort
 from crdtmesh.edge.unary_calls import Reply
 from crdtmesh.engine.ports import CommitLost, LevelUnreached
 from crdtmesh.engine.watch_streams import WatchEnded
 from crdtmesh.identity.errors import IdentityError
-from crdtmesh.levels import LevelInvalid
 from crdtmesh.replication.errors import LimitExceeded, ReplicationError
 from crdtmesh.replication.watch.watches import WatchRefused
 from crdtmesh.runtime.errors import ErrorCode, Outcome, RuntimeRefusal

@@ -17,9 +17,9 @@ from crdtmesh.replication.watch.subscription import Selection
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.errors import ErrorCode
-from crdtmesh.runtime.history.blocks import BLOCK
-from crdtmesh.runtime.history.reading import Page, beginning_of, events_after
-from crdtmesh.runtime.linearizable_registers import current
+from crdtmesh.runtime.state.history.blocks import BLOCK
+from crdtmesh.runtime.state.history.reading import Page, beginning_of, events_after
+from crdtmesh.runtime.state.linearizable_registers import current
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
 EVENTS_MAX: Final = 4_096

@@ -11,8 +11,10 @@ from typing import Any, Final
 
 import grpc
 
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError, InvalidOperation
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.edge.adapters.registration import accepted, definitions_from, refused
+from crdtmesh.edge.adapters.turn_messages import BadAnswer, workflow_from
 from crdtmesh.edge.grpc_api.action_schemas import ActionSchemas
 from crdtmesh.edge.grpc_api.context import Context
 from crdtmesh.edge.grpc_api.pump import Pump
@@ -24,17 +26,15 @@ from crdtmesh.observability import tracing
 from crdtmesh.replication.options import OFFLOAD_BYTES_MIN
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, RegistrationRefused
-from crdtmesh.runtime.history.recording import BaseSnapshot, Emitted
 from crdtmesh.runtime.messages import CallExtra, HostId, Operations, StateUpdate, TurnColumns, TurnEffects, TurnFailure
-from crdtmesh.runtime.opaque_state import OpaqueState
 from crdtmesh.runtime.refusals import with_refusal
+from crdtmesh.runtime.state.history.recording import BaseSnapshot, Emitted
+from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.wire import values
 from crdtmesh.wire.columns import BoundNames, MalformedBatch, NameBinder, bound, column, cuts_by_size
 from crdtmesh.wire.framed import MESSAGE_SIZE_BYTES_MAX
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 from crdtmesh.wire.gen.spawn.actors import actor_pb2
-from crdtmesh.wire.registration import accepted, definitions_from, refused
-from crdtmesh.wire.turn_messages import BadAnswer, workflow_from
 
 TURN_OVERHEAD_BYTES: Final = 200
 # Two hosts that mean different things by one actor try to connect again and again.

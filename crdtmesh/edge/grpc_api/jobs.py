@@ -9,8 +9,8 @@ from crdtmesh.edge.grpc_api.errors import failure_to_proto
 from crdtmesh.edge.grpc_api.failures import Failed, done
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
+from crdtmesh.runtime.durable.jobs.records import Job
 from crdtmesh.runtime.errors import ErrorCode
-from crdtmesh.runtime.jobs.records import Job
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.refusals import told
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2

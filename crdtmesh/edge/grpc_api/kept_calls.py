@@ -7,23 +7,23 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, TypeAlias
 
-from crdtmesh.crdts import values
-from crdtmesh.cron_times import parse_cron
+from crdtmesh.common.cron_times import parse_cron
+from crdtmesh.crdts.core import values
 from crdtmesh.edge.access import Access, current, is_operator
+from crdtmesh.edge.adapters.invocations import invocation_from
 from crdtmesh.edge.grpc_api.context import Context
 from crdtmesh.edge.grpc_api.failures import Failed, answering, done
 from crdtmesh.edge.spawn_api import SpawnApi
 from crdtmesh.edge.unary_calls import PendingCalls, Reply
 from crdtmesh.engine.engine import Engine
-from crdtmesh.runtime.durable_calls import CallKind
+from crdtmesh.runtime.durable.call_commands import CallCommands
+from crdtmesh.runtime.durable.call_list import ListedCall
+from crdtmesh.runtime.durable.cron_schedules import CronSchedule
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import STATE_CHANGED, CallerId
-from crdtmesh.runtime.schedule.call_commands import CallCommands
-from crdtmesh.runtime.schedule.call_list import ListedCall
-from crdtmesh.runtime.schedule.cron_schedules import CronSchedule
+from crdtmesh.runtime.state.durable_calls import CallKind
 from crdtmesh.wire.gen.crdtmesh.v1 import kept_calls_pb2
 from crdtmesh.wire.gen.spawn.actors import actor_pb2
-from crdtmesh.wire.invocations import invocation_from
 
 # Rows that are told where nobody says how many, and at most: some megabytes.
 ROWS: Final = 1_000

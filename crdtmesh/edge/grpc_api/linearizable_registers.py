@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Sequence
 from typing import Final, TypeAlias
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import LevelUnreached
@@ -16,8 +16,8 @@ from crdtmesh.replication.levels import MAJORITY, Level
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.definition import OPAQUE_TYPE
-from crdtmesh.runtime.linearizable_registers import current
 from crdtmesh.runtime.messages import STATE_CHANGED, STATE_UNCHANGED, CallFailure
+from crdtmesh.runtime.state.linearizable_registers import current
 from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2, values_pb2
 

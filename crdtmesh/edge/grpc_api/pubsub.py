@@ -10,13 +10,13 @@ import asyncio
 from collections.abc import AsyncIterator
 from typing import Final
 
+from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.edge.access import Access
 from crdtmesh.edge.grpc_api.context import Context
 from crdtmesh.edge.grpc_api.failures import Failed, done
 from crdtmesh.edge.grpc_api.tasks import companion
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
-from crdtmesh.levels import OPERATION_METADATA
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import ActorDefinition, Channel, check_name
 from crdtmesh.runtime.errors import ErrorCode

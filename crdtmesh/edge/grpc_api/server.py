@@ -21,6 +21,7 @@ from google.protobuf.descriptor_pool import DescriptorPool
 from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection, reflection_pb2, reflection_pb2_grpc
 
+from crdtmesh.common.networks import address_failure, joined, listening
 from crdtmesh.edge.access import Access
 from crdtmesh.edge.grpc_api import spawn_health
 from crdtmesh.edge.grpc_api.call_guard import GuardedServer, OnRejected, ServerByPath
@@ -29,7 +30,6 @@ from crdtmesh.edge.grpc_api.shared_port import SharedPort
 from crdtmesh.edge.grpc_api.shortcuts import Shortcuts
 from crdtmesh.errors import StartError
 from crdtmesh.links.security import is_loopback
-from crdtmesh.networks import address_failure, joined, listening
 from crdtmesh.wire.framed import MESSAGE_SIZE_BYTES_MAX
 from crdtmesh.wire.gen.crdtmesh.v1 import shortcuts_pb2_grpc
 from crdtmesh.wire.gen.spawn.actors import healthcheck_pb2_grpc

@@ -12,7 +12,7 @@ import contextlib
 from collections.abc import Callable
 from typing import Final, cast
 
-from crdtmesh.networks import listening
+from crdtmesh.common.networks import listening
 
 _HTTP_2: Final = b"PRI "
 # A client of either protocol speaks first, and at once.

@@ -11,8 +11,9 @@ import binascii
 from collections.abc import Sequence
 from typing import Final, NoReturn
 
+from crdtmesh.common.entry_keys import page_token
 from crdtmesh.crdts import registry
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.removals import removal_of
 from crdtmesh.edge.grpc_api.context import Context, timeout_ms_of
 from crdtmesh.edge.grpc_api.failures import Failed, answering
@@ -23,7 +24,6 @@ from crdtmesh.edge.private_entries import is_private, refuse_private
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import LevelUnreached
-from crdtmesh.entry_keys import page_token
 from crdtmesh.replication.errors import TokenInvalid
 from crdtmesh.replication.levels import MESH_SYSTEM, Level
 from crdtmesh.replication.options import KEY_BYTES_MAX, OFFLOAD_BYTES_MIN

@@ -14,9 +14,10 @@ from typing import Any, Final, NamedTuple
 
 from google.protobuf.message import DecodeError
 
+from crdtmesh.common.levels import LevelInvalid
 from crdtmesh.crdts import registry
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError
-from crdtmesh.crdts.operations import Operation
 from crdtmesh.crdts.removals import removal_of
 from crdtmesh.edge.access import LOCAL, Access, current
 from crdtmesh.edge.grpc_api.context import node_part_ms
@@ -25,7 +26,6 @@ from crdtmesh.edge.grpc_api.linearizable_registers import swap_of, swapped
 from crdtmesh.edge.grpc_api.offloaded_values import is_long
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import CommitLost
-from crdtmesh.levels import LevelInvalid
 from crdtmesh.replication.levels import MESH_SYSTEM, Level
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.expiry import NO_EXPIRY_MS

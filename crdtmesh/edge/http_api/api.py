@@ -15,6 +15,7 @@ from google.protobuf.message import DecodeError, Message
 
 from crdtmesh.edge.access import Access
 from crdtmesh.edge.access import Forbidden as Refused
+from crdtmesh.edge.adapters import registration
 from crdtmesh.edge.contracts.services import Contracts
 from crdtmesh.edge.contracts.transcoding import OWN_PATHS, OWN_PREFIX
 from crdtmesh.edge.grpc_api.call_guard import MALFORMED, OnRejected
@@ -37,7 +38,6 @@ from crdtmesh.edge.user_functions.addresses import CallbackRefused
 from crdtmesh.edge.user_functions.hosts import HttpHosts
 from crdtmesh.observability.metrics import Metrics
 from crdtmesh.runtime.errors import ErrorCode, RegistrationRefused
-from crdtmesh.wire import registration
 from crdtmesh.wire.gen.spawn.actors import protocol_pb2
 
 M = TypeVar("M", bound=Message)

@@ -15,10 +15,10 @@ import ipaddress
 from typing import Final
 from urllib.parse import urlsplit
 
+from crdtmesh.common.networks import is_loopback_peer
 from crdtmesh.edge.access import PROXY_FIELDS, Access
 from crdtmesh.edge.http_api.request import Request
 from crdtmesh.identity.names import name_in
-from crdtmesh.networks import is_loopback_peer
 
 # Clients of a node use a few names for it. Reading an address costs a tenth of a request; a header has 8 KiB at most.
 REMEMBERED_MAX: Final = 64

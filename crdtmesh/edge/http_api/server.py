@@ -17,6 +17,7 @@ from aiohttp import HttpVersion11, web
 from aiohttp.http_exceptions import HttpProcessingError
 from aiohttp.web_request import BaseRequest
 
+from crdtmesh.common.networks import address_failure, listening
 from crdtmesh.edge.grpc_api.call_guard import MALFORMED, OnRejected
 from crdtmesh.edge.grpc_api.server import prepare_socket
 from crdtmesh.edge.http_api.api import HttpApi
@@ -24,7 +25,6 @@ from crdtmesh.edge.http_api.connection import Connection
 from crdtmesh.edge.http_api.request import BODY_SIZE_BYTES_MAX
 from crdtmesh.edge.http_api.routes import Unusable
 from crdtmesh.errors import StartError
-from crdtmesh.networks import address_failure, listening
 
 # The longest body that is read before its client is identified, where not everyone may enter: an ordinary call.
 UNAUTHENTICATED_BODY_BYTES_MAX: Final = 64 * 1024

@@ -18,8 +18,8 @@ from collections.abc import Awaitable, Callable, Collection, Iterable
 from dataclasses import dataclass
 from typing import Final, TypeAlias
 
+from crdtmesh.common.networks import Address, AllowedNetwork
 from crdtmesh.errors import MeshError
-from crdtmesh.networks import Address, AllowedNetwork
 
 # A name of a service has one address for each of its containers; more than these are not tried.
 ADDRESSES_MAX: Final = 16

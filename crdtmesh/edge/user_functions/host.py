@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple, TypeVar
 
 from crdtmesh.crdts.errors import CrdtError
+from crdtmesh.edge.adapters.turn_messages import BadAnswer, decode_answer, encode_turn
 from crdtmesh.edge.user_functions.addresses import Target
 from crdtmesh.edge.user_functions.client import PATH, NoAnswer, Unreachable, UserFunction
 from crdtmesh.edge.user_functions.response import Answer, MalformedAnswer
@@ -28,7 +29,6 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import ActorDefinition
 from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, RegistrationRefused
 from crdtmesh.runtime.messages import CallExtra, HostId, StateUpdate, TurnColumns
-from crdtmesh.wire.turn_messages import BadAnswer, decode_answer, encode_turn
 
 T = TypeVar("T")
 

@@ -6,6 +6,7 @@ import asyncio
 import logging
 from typing import Final
 
+from crdtmesh.edge.adapters.registration import definitions_from
 from crdtmesh.edge.contracts.actor_options import with_options
 from crdtmesh.edge.contracts.services import Contracts
 from crdtmesh.edge.user_functions.addresses import CallbackPolicy, CallbackRefused, Target, Unresolved
@@ -16,7 +17,6 @@ from crdtmesh.observability import logs
 from crdtmesh.runtime.definition import ActorDefinition
 from crdtmesh.runtime.errors import DefinitionConflict, RegistrationRefused
 from crdtmesh.wire.gen.spawn.actors.protocol_pb2 import RegistrationRequest
-from crdtmesh.wire.registration import definitions_from
 
 _LOG: Final = logging.getLogger(__name__)
 

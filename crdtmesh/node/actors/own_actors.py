@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-from crdtmesh.config import NodeConfig
+from crdtmesh.config.settings import NodeConfig
 from crdtmesh.engine.engine import Engine
 from crdtmesh.errors import StartError
 from crdtmesh.node.actors.host_process import HostProcess

@@ -12,9 +12,9 @@ import asyncio
 from collections.abc import Callable
 from typing import Any, Final
 
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.yjs_rewriting import STEP_BYTES_MAX
+from crdtmesh.crdts.yjs.yjs_rewriting import STEP_BYTES_MAX
 from crdtmesh.engine.engine import Engine, wall_clock_ms
 from crdtmesh.replication.errors import ReplicationError, SnapshotInUse
 from crdtmesh.replication.outputs import EntryKey

@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from pathlib import Path, PurePosixPath
 from typing import Final
 
-from crdtmesh.config import NodeConfig, how_to_set
-from crdtmesh.entry_keys import MESH_SYSTEM
+from crdtmesh.common.entry_keys import MESH_SYSTEM
+from crdtmesh.config.settings import NodeConfig, how_to_set
 from crdtmesh.errors import StartError
 from crdtmesh.node.warnings.table import Condition
 from crdtmesh.persistence.base import Completion

@@ -17,7 +17,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Final
 
 import gossip
-from crdtmesh.config import NodeConfig, how_to_set, split_address
+from crdtmesh.config.settings import NodeConfig, how_to_set, split_address
 from crdtmesh.errors import ConfigError, StartError
 from crdtmesh.links import CloseReason, PeerAddress
 from crdtmesh.node.members.injected_partitions import InjectedPartitions

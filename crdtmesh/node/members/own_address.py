@@ -12,9 +12,9 @@ from typing import Final
 
 import ifaddr
 
-from crdtmesh.config import NodeConfig, how_to_set
+from crdtmesh.common.networks import address_failure
+from crdtmesh.config.settings import NodeConfig, how_to_set
 from crdtmesh.errors import ConfigError, StartError
-from crdtmesh.networks import address_failure
 
 # Linux only.
 _INTERFACES: Final = Path("/sys/class/net")

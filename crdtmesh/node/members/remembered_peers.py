@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Final
 
 import gossip
-from crdtmesh.config import split_address
+from crdtmesh.config.settings import split_address
 from crdtmesh.errors import ConfigError
 from crdtmesh.identity.files import replace_file
 from crdtmesh.observability import logs

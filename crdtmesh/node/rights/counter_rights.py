@@ -10,12 +10,12 @@ import logging
 from collections.abc import Iterable
 from typing import Final
 
-from crdtmesh.crdts.counter_bounded import BOUNDED_COUNTER
+from crdtmesh.common.entry_keys import key_text
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.counters.counter_bounded import BOUNDED_COUNTER
 from crdtmesh.crdts.errors import CrdtError
-from crdtmesh.crdts.operations import Operation
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import CommitLost
-from crdtmesh.entry_keys import key_text
 from crdtmesh.observability import logs
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey

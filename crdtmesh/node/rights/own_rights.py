@@ -2,8 +2,8 @@
 
 A run that crashed, or that had no peer to hand its rights to, leaves them at its replica id. The next run takes them
 back by itself. Of two copies of a directory only one may: both would spend the same stock. So a run first writes its
-own id under the gone one, as a value that all voters agree on (`runtime.linearizable_registers`), and only if there is
-none yet.
+own id under the gone one, as a value that all voters agree on (`runtime.state.linearizable_registers`), and only if
+there is none yet.
 
 Claims chain: run 3 may take over the rights that run 2 had claimed of run 1, once it has won the id of run 2.
 
@@ -21,7 +21,7 @@ from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.edge.unary_calls import PendingCalls, Reply
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import CommitLost

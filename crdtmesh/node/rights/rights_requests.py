@@ -12,11 +12,11 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-from crdtmesh.crdts.counter_bounded import BOUNDED_COUNTER
+from crdtmesh.common.entry_keys import key_text
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.counters.counter_bounded import BOUNDED_COUNTER
 from crdtmesh.crdts.errors import CrdtError
-from crdtmesh.crdts.operations import Operation
 from crdtmesh.engine.engine import Engine
-from crdtmesh.entry_keys import key_text
 from crdtmesh.node.rights.own_rights import OwnRights
 from crdtmesh.observability import logs
 from crdtmesh.replication.errors import ReplicationError

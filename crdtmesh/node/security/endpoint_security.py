@@ -8,7 +8,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from crdtmesh.config import NodeConfig
+from crdtmesh.common.pem_files import load_files, pem
+from crdtmesh.common.text_files import UnreadableText
+from crdtmesh.config.settings import NodeConfig
 from crdtmesh.edge.access import Access
 from crdtmesh.edge.policies import Policies
 from crdtmesh.errors import ConfigError
@@ -17,8 +19,6 @@ from crdtmesh.identity.tokens import TokenEntry, read_tokens
 from crdtmesh.links.security import is_loopback
 from crdtmesh.node.warnings.table import Condition
 from crdtmesh.observability import logs
-from crdtmesh.pem_files import load_files, pem
-from crdtmesh.text_files import UnreadableText
 
 _LOG: Final = logging.getLogger(__name__)
 

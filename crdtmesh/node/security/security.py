@@ -17,7 +17,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import gossip
-from crdtmesh.config import NodeConfig, how_to_set
+from crdtmesh.common.networks import address_failure
+from crdtmesh.common.text_files import decode
+from crdtmesh.config.settings import NodeConfig, how_to_set
 from crdtmesh.edge.access import Access
 from crdtmesh.errors import ConfigError, MeshError, StartError
 from crdtmesh.identity.errors import IdentityError
@@ -26,14 +28,12 @@ from crdtmesh.identity.keys import encode_keys, read_keys
 from crdtmesh.identity.names import Name
 from crdtmesh.links.security import is_loopback
 from crdtmesh.links.tls import TlsLinks
-from crdtmesh.networks import address_failure
 from crdtmesh.node.data.location import data_elsewhere
 from crdtmesh.node.mesh_tag import cluster_hash
 from crdtmesh.node.security.endpoint_security import EndpointSecurity
 from crdtmesh.node.security.ticket_keys import TicketKeys
 from crdtmesh.node.warnings.table import Condition
 from crdtmesh.observability import logs
-from crdtmesh.text_files import decode
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import SecurityStatus
 
 if TYPE_CHECKING:

@@ -20,7 +20,7 @@ import logging
 from collections.abc import Callable, Collection, Sequence
 from typing import Final
 
-from crdtmesh.config import NodeConfig
+from crdtmesh.config.settings import NodeConfig
 from crdtmesh.engine.engine import Engine
 from crdtmesh.node.voting.invitation import Invitation
 from crdtmesh.observability import logs

@@ -23,8 +23,8 @@ from collections.abc import Callable, Collection
 from hashlib import blake2b
 from typing import Final
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import CommitLost, LevelUnreached
 from crdtmesh.node.voting.voters import Voters

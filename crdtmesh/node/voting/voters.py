@@ -17,7 +17,7 @@ import logging
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.observability import logs
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.levels import ABSTAINING_KEY, MESH_SYSTEM, VOTERS_PREFIX, voters_key

@@ -10,7 +10,7 @@ with the lower ballot finds no majority:
 
 from typing import Final, NamedTuple
 
-from crdtmesh.crdts.dots import REPLICA_ID_BYTES
+from crdtmesh.crdts.core.dots import REPLICA_ID_BYTES
 
 _COUNTER_BYTES: Final = 8
 

@@ -11,11 +11,11 @@ stands inside the value, too: kept beside it, it would outlive the value.
 from collections.abc import Mapping
 from typing import Any, Final
 
-from crdtmesh.crdts import values
-from crdtmesh.crdts.base import DataType
+from crdtmesh.crdts.core import values
+from crdtmesh.crdts.core.base import DataType
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import CodecError
-from crdtmesh.crdts.register_lww import Cell, RegisterStore
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.registers.register_lww import Cell, RegisterStore
 from crdtmesh.replication.agreement.ballots import BALLOT_BYTES
 
 REGISTER_TYPE: Final = "LWWRegister"

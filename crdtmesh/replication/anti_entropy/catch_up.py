@@ -6,7 +6,7 @@ under load a peer is always a few events ahead. A system has caught up when each
 
 from collections.abc import Iterable
 
-from crdtmesh.crdts.context import CausalContext
+from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.outputs import CaughtUp
 from crdtmesh.replication.state.shard import Shard

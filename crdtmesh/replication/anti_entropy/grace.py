@@ -17,7 +17,7 @@ from collections import deque
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from crdtmesh.crdts.context import CausalContext
+from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.state.shard import Shard
 

@@ -6,9 +6,9 @@ A DIGEST tells which systems and shards differ, VECTORS the events applied there
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
-from crdtmesh.crdts.codec import AMOUNT_MAX, Reader, Writer
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import N_MAX, ReplicaTable
+from crdtmesh.crdts.core.codec import AMOUNT_MAX, Reader, Writer
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import N_MAX, ReplicaTable
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.errors import shown
 from crdtmesh.replication.messages import Form, Kind

@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import Dot
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import Dot
 from crdtmesh.replication import messages
 from crdtmesh.replication.state.events import EntryState
 from crdtmesh.replication.state.rows import read_row

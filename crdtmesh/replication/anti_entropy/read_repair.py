@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Final
 
-from crdtmesh.crdts.context import CausalContext
+from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.anti_entropy.repair_session import RepairSession
 from crdtmesh.replication.options import ReplicationOptions

@@ -19,8 +19,8 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import Dot
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import Dot
 from crdtmesh.replication import messages
 from crdtmesh.replication.anti_entropy.missing_parts import encode_lacking
 from crdtmesh.replication.options import OFFLOAD_BYTES_MIN, PAYLOAD_BYTES_MAX, REPAIR_BYTES_MAX, ReplicationOptions

@@ -5,8 +5,8 @@ import itertools
 from collections.abc import Mapping
 from typing import Any, Final
 
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import ReplicaTable
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.replication.agreement.registers import value_of
 from crdtmesh.replication.outputs import EntryKey, Explanation, Intervals, Writer
 from crdtmesh.replication.state.entry_sizes import length_of

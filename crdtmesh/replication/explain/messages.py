@@ -10,9 +10,9 @@ The header names the entry's system.
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from crdtmesh.crdts import values
-from crdtmesh.crdts.codec import Reader, Writer
-from crdtmesh.crdts.dots import N_MAX, REPLICA_ID_BYTES, ReplicaTable
+from crdtmesh.crdts.core import values
+from crdtmesh.crdts.core.codec import Reader, Writer
+from crdtmesh.crdts.core.dots import N_MAX, REPLICA_ID_BYTES, ReplicaTable
 from crdtmesh.crdts.errors import CodecError, InvalidValue
 from crdtmesh.replication.agreement.registers import REGISTER_TYPE, plain
 from crdtmesh.replication.explain.explanation import FINGERPRINT_BYTES, INTERVALS_MAX, WRITERS_MAX

@@ -29,9 +29,9 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
-from crdtmesh.crdts.codec import Reader, Writer
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import DOT_BITS, N_MAX, Dot, n_of, replica_of
+from crdtmesh.crdts.core.codec import Reader, Writer
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, Dot, n_of, replica_of
 from crdtmesh.crdts.errors import CodecError, CrdtError
 from crdtmesh.persistence.base import Loaded, Record, StateRecord, StateRows, TrimLog
 from crdtmesh.persistence.errors import CorruptRecord

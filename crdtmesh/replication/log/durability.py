@@ -11,7 +11,7 @@ are like any others.
 
 from collections.abc import Iterable, Sequence
 
-from crdtmesh.durations import NEVER_MS, SYNC_MS
+from crdtmesh.common.durations import NEVER_MS, SYNC_MS
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.events import Event
 from crdtmesh.replication.state.key_rules import KeyRules

@@ -14,7 +14,7 @@ counts as lost: the receiver sends ANEW, gets the models again, and is repaired.
 from typing import Final, NamedTuple, TypeVar
 from zlib import crc32
 
-from crdtmesh.crdts.scalars import Scalar, pack_scalar, unpack_message
+from crdtmesh.crdts.core.scalars import Scalar, pack_scalar, unpack_message
 from crdtmesh.replication.messages import Frame, Kind, open_message
 from crdtmesh.replication.push.fragments import WHOLE, Assembler, MalformedFragment
 

@@ -11,9 +11,9 @@ from itertools import groupby
 from operator import itemgetter
 from typing import Final
 
-from crdtmesh.crdts.base import Delta
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import ReplicaTable
+from crdtmesh.crdts.core.base import Delta
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.messages import ShardEvents
 from crdtmesh.replication.options import PUSH_FRAME_BYTES

@@ -9,7 +9,7 @@ second sign the latest frames are kept. An event that comes again in *another* f
 from collections import deque
 from collections.abc import Sequence
 
-from crdtmesh.crdts.dots import DOT_BITS, N_MAX, Dot, ReplicaTable
+from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, Dot, ReplicaTable
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.messages import ShardEvents
 from crdtmesh.replication.options import RECENT_BYTES_MAX, RECENT_FRAMES_MAX

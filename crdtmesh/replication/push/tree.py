@@ -16,8 +16,8 @@ from itertools import groupby
 from operator import itemgetter
 from typing import Final, NamedTuple
 
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import DOT_BITS, Dot
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import DOT_BITS, Dot
 from crdtmesh.replication.messages import ShardEvents
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.push.outbox import coalesce

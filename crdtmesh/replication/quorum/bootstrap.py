@@ -16,8 +16,8 @@ No message tells of it before it is on disk, so after a crash it begins again. `
 from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.agreement.registers import GONE_MS, REGISTER_TYPE, STAMPS_TAG, UNTIL_TAG, current
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.levels import FOUNDED_KEY, MESH_SYSTEM

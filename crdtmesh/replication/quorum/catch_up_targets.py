@@ -1,6 +1,6 @@
 """Marks: the events and promises that a peer had when it was asked, and whether this node has all of them."""
 
-from crdtmesh.crdts.context import CausalContext
+from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.replication.quorum.messages import VoterStatus
 from crdtmesh.replication.state.shard import Shard
 

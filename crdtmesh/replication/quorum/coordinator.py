@@ -22,7 +22,7 @@ from collections.abc import Hashable
 from random import Random
 from typing import Final
 
-from crdtmesh.crdts.context import CausalContext
+from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
 from crdtmesh.replication.agreement.promises import Promises
 from crdtmesh.replication.anti_entropy.read_repair import owners_of

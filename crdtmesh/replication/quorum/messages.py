@@ -30,8 +30,8 @@ import enum
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from crdtmesh.crdts.codec import Reader, Writer
-from crdtmesh.crdts.context import CausalContext
+from crdtmesh.crdts.core.codec import Reader, Writer
+from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.agreement.ballots import BALLOT_BYTES, COUNTER_MAX, Ballot, ballot_of
 from crdtmesh.replication.agreement.promises import HASH_BYTES, PROMISES_MAX

@@ -8,8 +8,8 @@ it time and peers, and `Receiver`, which gives it messages.
 import random
 from collections.abc import Callable, Hashable, Mapping, Sequence
 
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import DOT_BITS
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import DOT_BITS
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.agreement.ballots import Ballot
 from crdtmesh.replication.agreement.promises import Promises

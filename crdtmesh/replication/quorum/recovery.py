@@ -26,7 +26,7 @@ the voter list, wait for these.
 
 from typing import Final
 
-from crdtmesh.crdts.dots import ReplicaTable
+from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.agreement.promises import Promises
 from crdtmesh.replication.fields import body_of

@@ -1,6 +1,6 @@
 """Questions of the coordinator to voters, as messages, and the entries that it sends to a voter that lacks events."""
 
-from crdtmesh.crdts.context import CausalContext
+from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.anti_entropy.read_repair import entry_messages
 from crdtmesh.replication.fields import body_of

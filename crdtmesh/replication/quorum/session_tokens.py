@@ -17,9 +17,9 @@ import base64
 from collections.abc import Hashable
 from typing import NamedTuple
 
-from crdtmesh.crdts.codec import Reader, Writer
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import DOT_BITS, N_MAX, ReplicaTable
+from crdtmesh.crdts.core.codec import Reader, Writer
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, ReplicaTable
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.replication.errors import TokenInvalid
 from crdtmesh.replication.kernel import Kernel

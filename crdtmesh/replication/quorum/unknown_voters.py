@@ -10,8 +10,8 @@ voter puts itself on the list, so a node of a mesh has places there that are not
 
 from collections.abc import Set as AbstractSet
 
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import ReplicaTable
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.fields import body_of
 from crdtmesh.replication.kernel import Kernel

@@ -13,8 +13,8 @@ Nodes of commit a01a7e5 don't say which list they ask under. They get an answer 
 from collections.abc import Sequence
 from typing import Final
 
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import ReplicaTable
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
 from crdtmesh.replication.agreement.promises import Promises

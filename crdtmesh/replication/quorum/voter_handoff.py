@@ -11,7 +11,7 @@ for its marks (TELL) under the voter list, as in `recovery`.
 
 from collections.abc import Hashable, Iterator
 
-from crdtmesh.crdts.dots import ReplicaTable
+from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.agreement.promises import Promises
 from crdtmesh.replication.fields import body_of

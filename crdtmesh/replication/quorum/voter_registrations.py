@@ -17,10 +17,10 @@ from collections.abc import Mapping
 from hashlib import blake2b
 from typing import Final, NamedTuple
 
-from crdtmesh.crdts import values
-from crdtmesh.crdts.dots import DOT_BITS, N_MAX
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.stores import dots_of
+from crdtmesh.crdts.core import values
+from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.stores import dots_of
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.levels import MESH_SYSTEM, voters_key
 from crdtmesh.replication.state.systems import Systems, shard_number

@@ -1,6 +1,6 @@
 """Write-back of a read: finds the voters that answered and lack events of the entry that was read."""
 
-from crdtmesh.crdts.context import CausalContext
+from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.replication.anti_entropy.read_repair import asked_for, events_of
 from crdtmesh.replication.quorum.requests import QuorumRead
 from crdtmesh.replication.state.shard import Shard

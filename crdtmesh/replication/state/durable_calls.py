@@ -1,7 +1,7 @@
 """Kept calls beside a state: each is an entry of its own, which the event that changes the state brings along.
 
 So every node that has the state after a turn has the calls that the turn asked for, and never one without the other.
-Such an entry is written once, and cleared when the call was made (`runtime.schedule`); readers don't see it. The event
+Such an entry is written once, and cleared when the call was made (`runtime.durable`); readers don't see it. The event
 that clears a call that was given up writes it down again under `given_up`, in the same shard.
 """
 

@@ -2,8 +2,8 @@
 
 from typing import Any, Protocol
 
-from crdtmesh.crdts.values import PlainValue
-from crdtmesh.entry_keys import key_text
+from crdtmesh.common.entry_keys import key_text
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.agreement.registers import value_of
 from crdtmesh.replication.errors import SnapshotInUse
 from crdtmesh.replication.outputs import EntryKey

@@ -2,12 +2,12 @@
 
 from typing import Any, Final
 
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import ReplicaTable
-from crdtmesh.crdts.nested import Nested
-from crdtmesh.crdts.stores import KeyedDots
-from crdtmesh.crdts.y_document import Updates
-from crdtmesh.entry_keys import key_text
+from crdtmesh.common.entry_keys import key_text
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import ReplicaTable
+from crdtmesh.crdts.core.stores import KeyedDots
+from crdtmesh.crdts.maps.nested import Nested
+from crdtmesh.crdts.yjs.y_document import Updates
 from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.options import (
     DOCUMENT_BYTES_MAX,

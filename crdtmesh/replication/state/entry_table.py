@@ -12,7 +12,7 @@ from itertools import islice
 from types import MappingProxyType
 from typing import Any, Final
 
-from crdtmesh.crdts.dots import Dot, ReplicaTable
+from crdtmesh.crdts.core.dots import Dot, ReplicaTable
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.persistence.errors import CorruptRecord
 from crdtmesh.replication.errors import LimitExceeded

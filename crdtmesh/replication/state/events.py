@@ -8,9 +8,9 @@ from bisect import bisect_right
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from crdtmesh.crdts.base import DataType, Delta
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import Dot
+from crdtmesh.crdts.core.base import DataType, Delta
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import Dot
 
 # Stores have a different shape in each data type; replication only carries them between methods of that type.
 AnyType = DataType[Any]

@@ -27,8 +27,8 @@ from collections.abc import Callable
 from heapq import heappop, heappush
 from typing import Final
 
-from crdtmesh.crdts.base import WHOLE
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.base import WHOLE
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.removals import removal_of
 from crdtmesh.replication.agreement.registers import GONE_MS, REGISTER_TYPE, until_in
 from crdtmesh.replication.errors import LimitExceeded, TtlInvalid

@@ -12,7 +12,7 @@ from array import array
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from crdtmesh.crdts.dots import ReplicaTable
+from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.replication.options import BUCKETS
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.entry_table import EntryTable

@@ -7,10 +7,10 @@ checkpoint, and not 30 MiB.
 from collections.abc import Mapping
 from typing import Any, Final
 
-from crdtmesh.crdts.dots import Dot, ReplicaTable, replica_of
-from crdtmesh.crdts.y_document import Updates
-from crdtmesh.crdts.yjs_pieces import Piece
-from crdtmesh.crdts.yjs_rewriting import FULL_BYTES
+from crdtmesh.crdts.core.dots import Dot, ReplicaTable, replica_of
+from crdtmesh.crdts.yjs.y_document import Updates
+from crdtmesh.crdts.yjs.yjs_pieces import Piece
+from crdtmesh.crdts.yjs.yjs_rewriting import FULL_BYTES
 from crdtmesh.replication.state.entry import Entry
 
 DOCUMENT_TYPE: Final = "YDocument"

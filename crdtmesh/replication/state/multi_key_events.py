@@ -4,8 +4,8 @@ Repair has to send such an event whole, so it must find the whole run from one d
 all their dots lie in one entry.
 """
 
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import DOT_BITS, N_MAX, Dot
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, Dot
 from crdtmesh.replication.state.dot_index import DotIndex
 
 Run = tuple[Dot, Dot]

@@ -9,7 +9,7 @@ A row that the entry has left behind meanwhile is good enough for a checkpoint, 
 from collections import deque
 from typing import Any, Final
 
-from crdtmesh.crdts.dots import ReplicaTable
+from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.replication.offload import OffloadedWork
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import Event

@@ -13,10 +13,10 @@ at a node that has its session token. Two nodes that lack each other's update bo
 from collections.abc import Collection, Iterable, Iterator
 from typing import Final, NamedTuple, cast
 
-from crdtmesh.crdts.clock import HybridClock
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.stores import KeyedDots
-from crdtmesh.crdts.values import decode, encode, first_items_of
+from crdtmesh.crdts.core.clock import HybridClock
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.stores import KeyedDots
+from crdtmesh.crdts.core.values import decode, encode, first_items_of
 from crdtmesh.replication.errors import LimitExceeded, shown
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entry import EntryView

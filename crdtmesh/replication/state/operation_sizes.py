@@ -3,8 +3,8 @@
 from collections.abc import Mapping, Sequence
 from typing import Final, cast
 
-from crdtmesh.crdts.operations import Operation, SizedOperations
-from crdtmesh.crdts.values import VALUE_DEPTH_MAX, PlainValue
+from crdtmesh.crdts.core.operations import Operation, SizedOperations
+from crdtmesh.crdts.core.values import VALUE_DEPTH_MAX, PlainValue
 
 # Bytes that an operation adds to an entry beside its arguments: dots, intervals, counts. Generous, since it only
 # decides when an entry is measured.

@@ -2,8 +2,8 @@
 
 from typing import Final
 
-from crdtmesh.crdts.clock import HybridClock, Stamp
-from crdtmesh.crdts.dots import DOT_BITS, Dot, ReplicaTable
+from crdtmesh.crdts.core.clock import HybridClock, Stamp
+from crdtmesh.crdts.core.dots import DOT_BITS, Dot, ReplicaTable
 
 
 class OwnDots:

@@ -7,8 +7,8 @@ take ten times the memory, for as long as the node runs, and three times the tim
 from collections.abc import Callable
 from typing import Any
 
-from crdtmesh.crdts import values
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.core import values
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.agreement.registers import REGISTER_TYPE, plain
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entry import Entry, EntryView

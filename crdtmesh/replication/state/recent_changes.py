@@ -14,10 +14,10 @@ is forgotten whole. So no change pays for a search for the oldest. Memory only: 
 from itertools import pairwise
 from typing import Any, Final, NamedTuple
 
-from crdtmesh.crdts.base import Delta
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import DOT_BITS, Dot
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.core.base import Delta
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import DOT_BITS, Dot
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.agreement.registers import value_of
 from crdtmesh.replication.options import CHANGES_BYTES_MAX, ENTRY_BYTES_SOFT, OFFLOAD_BYTES_MIN
 from crdtmesh.replication.outputs import EntryKey

@@ -8,12 +8,12 @@ from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 
 from crdtmesh.crdts import registry
-from crdtmesh.crdts.codec import FORMAT, Reader, Writer, named_replica_ids
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import ReplicaTable
+from crdtmesh.crdts.core.codec import FORMAT, Reader, Writer, named_replica_ids
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import ReplicaTable
+from crdtmesh.crdts.core.scalars import HEADER_SIZES, pack_header, pack_scalar, unpack_message
+from crdtmesh.crdts.core.writer import ONE_DOT
 from crdtmesh.crdts.errors import CodecError
-from crdtmesh.crdts.scalars import HEADER_SIZES, pack_header, pack_scalar, unpack_message
-from crdtmesh.crdts.writer import ONE_DOT
 from crdtmesh.replication.options import NAME_BYTES_MAX
 from crdtmesh.replication.state.events import AnyType, EntryName
 from crdtmesh.replication.state.unknown_types import read_store, type_of, write_store

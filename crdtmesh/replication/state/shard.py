@@ -32,12 +32,12 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, Final
 
-from crdtmesh.crdts.base import WHOLE, Delta, Touched
-from crdtmesh.crdts.batches import mutate_all
-from crdtmesh.crdts.clock import HybridClock
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import DOT_BITS, N_MAX, Dot, ReplicaTable
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.base import WHOLE, Delta, Touched
+from crdtmesh.crdts.core.batches import mutate_all
+from crdtmesh.crdts.core.clock import HybridClock
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, Dot, ReplicaTable
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.dot_index import DotIndex

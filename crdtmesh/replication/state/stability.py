@@ -12,8 +12,8 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import DOT_BITS
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import DOT_BITS
 from crdtmesh.replication.options import PEERS_MAX, ReplicationOptions
 from crdtmesh.replication.state.shard import Shard
 

@@ -14,9 +14,9 @@ from functools import lru_cache
 from heapq import merge
 from typing import Final, NamedTuple
 
-from crdtmesh.crdts.clock import HybridClock
-from crdtmesh.crdts.dots import REPLICA_ID_BYTES, ReplicaTable
-from crdtmesh.entry_keys import key_text
+from crdtmesh.common.entry_keys import key_text
+from crdtmesh.crdts.core.clock import HybridClock
+from crdtmesh.crdts.core.dots import REPLICA_ID_BYTES, ReplicaTable
 from crdtmesh.replication.errors import BatchInvalid, LimitExceeded, shown
 from crdtmesh.replication.options import (
     DIGEST_BYTES,

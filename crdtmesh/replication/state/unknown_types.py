@@ -8,10 +8,11 @@ type with a name of its own, such as `ORSet.2`.
 
 from typing import Any
 
-from crdtmesh.crdts import deltas, registry
-from crdtmesh.crdts.codec import Reader, Writer
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import ReplicaTable
+from crdtmesh.crdts import registry
+from crdtmesh.crdts.core import deltas
+from crdtmesh.crdts.core.codec import Reader, Writer
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.crdts.errors import UnknownType
 from crdtmesh.crdts.sealed import Opaque, carried
 from crdtmesh.replication.state.events import AnyType

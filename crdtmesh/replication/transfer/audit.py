@@ -19,8 +19,8 @@ from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
-from crdtmesh.crdts.dots import ReplicaTable
-from crdtmesh.entry_keys import key_text
+from crdtmesh.common.entry_keys import key_text
+from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.replication.fields import body_of
 from crdtmesh.replication.options import DIGEST_BYTES, PEERS_MAX, ReplicationOptions
 from crdtmesh.replication.state.events import EntryName

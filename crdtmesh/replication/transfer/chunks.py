@@ -2,8 +2,8 @@
 
 from typing import Any, NamedTuple
 
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import ReplicaTable
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.replication.state.events import AnyType, EntryName, EntryState
 from crdtmesh.replication.state.rows import read_row, write_row
 from crdtmesh.replication.transfer import messages

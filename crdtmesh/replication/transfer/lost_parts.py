@@ -15,8 +15,8 @@ lacks forgotten events takes all elements that are missing at the sender for rem
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import ReplicaTable
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.replication.state.events import AnyType, EntryState
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.unknown_types import canonical

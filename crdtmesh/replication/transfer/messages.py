@@ -3,9 +3,9 @@
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
-from crdtmesh.crdts.codec import Reader, Writer
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import Dot, ReplicaTable
+from crdtmesh.crdts.core.codec import Reader, Writer
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import Dot, ReplicaTable
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.fields import BINARY, CONTEXT, FLAG, Field, Fields, integer
 from crdtmesh.replication.messages import (

@@ -7,7 +7,7 @@ only for the buckets that are missing here, or whose sum has changed.
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from crdtmesh.crdts.context import CausalContext
+from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.options import STAGED_BYTES_MAX, STAGED_KEPT_NS, ReplicationOptions

@@ -20,9 +20,9 @@ from collections import deque
 from functools import partial
 from typing import Final
 
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import Dot
-from crdtmesh.entry_keys import key_text
+from crdtmesh.common.entry_keys import key_text
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import Dot
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.anti_entropy.repair_session import RepairSession
 from crdtmesh.replication.fields import body_of

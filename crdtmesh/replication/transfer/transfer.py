@@ -7,7 +7,7 @@ import random
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from crdtmesh.crdts.dots import ReplicaTable
+from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.anti_entropy.repair import Repairer

@@ -4,8 +4,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
-from crdtmesh.crdts.values import PlainValue, encode
-from crdtmesh.crdts.y_document import Y_DOCUMENT, Updates, news
+from crdtmesh.crdts.core.values import PlainValue, encode
+from crdtmesh.crdts.yjs.y_document import Y_DOCUMENT, Updates, news
 from crdtmesh.replication.options import OFFLOAD_BYTES_MIN
 from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.replication.state.entry_sizes import length_of

@@ -11,7 +11,7 @@ from collections import OrderedDict, deque
 from dataclasses import dataclass
 from typing import Final, Literal, NamedTuple
 
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.replication.watch.differences import (

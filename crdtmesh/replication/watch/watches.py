@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
 from weakref import WeakValueDictionary
 
-from crdtmesh.crdts.y_document import Y_DOCUMENT
+from crdtmesh.crdts.yjs.y_document import Y_DOCUMENT
 from crdtmesh.errors import MeshError
 from crdtmesh.replication.options import OFFLOAD_BYTES_MIN
 from crdtmesh.replication.outputs import EntryKey

@@ -1,7 +1,7 @@
 """Blocks of kept messages: the stored form of the messages that wait for a group, which is an actor with all its hosts.
 
-A message for later is a kept call (`runtime.durable_calls`) of each listening action. An entry for each would cost
-every node 1.5 kB. So the messages that one node has for one group lie in blocks, entries of up to `MESSAGES_MAX`
+A message for later is a kept call (`runtime.state.durable_calls`) of each listening action. An entry for each would
+cost every node 1.5 kB. So the messages that one node has for one group lie in blocks, entries of up to `MESSAGES_MAX`
 messages, each for some 350 bytes beside its payload:
 
     name        ANCHOR calls TIME parent actor action       hidden from readers, as all that is kept beside states
@@ -22,9 +22,9 @@ from collections.abc import Callable
 from itertools import count
 from typing import Any, Final, NamedTuple
 
-from crdtmesh.crdts.clock import DRIFT_MS_MAX
-from crdtmesh.crdts.values import PlainValue, decode, first_items_of
-from crdtmesh.levels import OPERATION_METADATA
+from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.crdts.core.clock import DRIFT_MS_MAX
+from crdtmesh.crdts.core.values import PlainValue, decode, first_items_of
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.durable_calls import BLOCK_TYPE, CALLS_MARK
 from crdtmesh.runtime.address import ActorAddress

@@ -11,13 +11,12 @@ Timers and schedules make their calls from here too: this is the node as a calle
 from collections.abc import Callable, Mapping
 from typing import Final
 
+from crdtmesh.common.levels import NODE_METADATA, OPERATION_METADATA
 from crdtmesh.crdts.errors import CrdtError
-from crdtmesh.levels import NODE_METADATA, OPERATION_METADATA
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.durable_calls import DurableCall
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import OneWayCallFailed
 from crdtmesh.runtime.messages import MESSAGE, ONE_WAY_TIMEOUT_MS, CallExtra, CallFailure, ChannelMessage
@@ -28,6 +27,7 @@ from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Caller, CallTuple, Turn
 from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.routing.router import Router
+from crdtmesh.runtime.state.durable_calls import DurableCall
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import refusal

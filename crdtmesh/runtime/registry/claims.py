@@ -6,7 +6,7 @@ A majority promises the ballot. Another activation that is promised a higher one
 from typing import Final
 
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
-from crdtmesh.runtime.state_lineage import NO_STAMP, WRITES_MAX
+from crdtmesh.runtime.state.state_lineage import NO_STAMP, WRITES_MAX
 
 REVALIDATE_NS: Final = 2_000_000_000
 """How long an activation goes on without word of a majority: well below the five seconds after which the others give a

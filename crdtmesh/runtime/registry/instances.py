@@ -9,8 +9,8 @@ nodes too: under each instance's name the template that was named first.
 from collections.abc import Sequence
 from typing import Final
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.entry_keys import INSTANCE_SEPARATOR, SPAWNED_PREFIX
+from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR, SPAWNED_PREFIX
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.address import ActorAddress, declared_as

@@ -9,7 +9,7 @@ import enum
 from collections.abc import Callable
 from typing import Any, Final
 
-from crdtmesh.crdts.counter_bounded import BOUNDED_COUNTER
+from crdtmesh.crdts.counters.counter_bounded import BOUNDED_COUNTER
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.address import ActorAddress, state_key

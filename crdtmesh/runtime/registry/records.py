@@ -11,8 +11,8 @@ from dataclasses import replace
 from types import MappingProxyType
 from typing import Final
 
-from crdtmesh.call_metadata import WAITING_METADATA
-from crdtmesh.crdts.base import WHOLE, Touched
+from crdtmesh.common.call_metadata import WAITING_METADATA
+from crdtmesh.crdts.core.base import WHOLE, Touched
 from crdtmesh.replication.agreement.ballots import Ballot
 from crdtmesh.replication.levels import MAJORITY, Level
 from crdtmesh.replication.outputs import EntryKey, EventRun
@@ -21,14 +21,14 @@ from crdtmesh.replication.state.operation_ids import NO_ANSWER
 from crdtmesh.replication.update import Part, Update
 from crdtmesh.runtime.address import ActorAddress, declared_as, state_key
 from crdtmesh.runtime.definition import ActorDefinition, StateKind
-from crdtmesh.runtime.durable_calls import DurableCall
-from crdtmesh.runtime.history.archiving import ArchiveProgress, UnconfirmedEvents
-from crdtmesh.runtime.history.offsets import OffsetProgress, UnconfirmedOffsets
 from crdtmesh.runtime.messages import CallerId, CallExtra, CallFailure, HostId, Operations, ReplyColumns, TurnColumns
-from crdtmesh.runtime.opaque_state import OpaqueState
 from crdtmesh.runtime.registry.claims import Claim
 from crdtmesh.runtime.registry.phases import TRANSITIONS, LifecycleEvent, Phase, TurnKind, TurnPhase
-from crdtmesh.runtime.state_lineage import NO_STAMP, Lineage
+from crdtmesh.runtime.state.durable_calls import DurableCall
+from crdtmesh.runtime.state.history.archiving import ArchiveProgress, UnconfirmedEvents
+from crdtmesh.runtime.state.history.offsets import OffsetProgress, UnconfirmedOffsets
+from crdtmesh.runtime.state.opaque_state import OpaqueState
+from crdtmesh.runtime.state.state_lineage import NO_STAMP, Lineage
 from crdtmesh.runtime.workflow import Workflow
 
 CallTuple = tuple[int, ActorAddress, str, str, bytes, int, CallExtra | None]

@@ -19,11 +19,11 @@ from crdtmesh.runtime.definition import ActorDefinition, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import TurnAbandoned
 from crdtmesh.runtime.messages import HostId
-from crdtmesh.runtime.opaque_state import NO_STATE
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import LifecycleEvent, Phase, TimedTask, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Host, Turn
+from crdtmesh.runtime.state.opaque_state import NO_STATE
 from crdtmesh.runtime.turns.dispatch import Turns
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.state_access import LOAD_TIMEOUT_NS

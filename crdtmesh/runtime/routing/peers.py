@@ -7,7 +7,7 @@ A call goes to a peer once and is not passed on from there. A call that was sent
 from collections.abc import Iterable
 from typing import Final
 
-from crdtmesh.call_metadata import CALLER_METADATA
+from crdtmesh.common.call_metadata import CALLER_METADATA
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import LOCAL_CALLER, ONE_WAY_TIMEOUT_MS, CallExtra, CallFailure, ReplyColumns, ToPeer
 from crdtmesh.runtime.registry.kernel import Kernel

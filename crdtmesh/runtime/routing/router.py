@@ -10,8 +10,8 @@ The module is long because each loss of a place is handled beside the rule by wh
 from collections.abc import Collection, Iterable
 from typing import Final
 
-from crdtmesh.call_metadata import JOB_METADATA, WAITING_METADATA
-from crdtmesh.levels import (
+from crdtmesh.common.call_metadata import JOB_METADATA, WAITING_METADATA
+from crdtmesh.common.levels import (
     NODE_METADATA,
     OPERATION_METADATA,
     READ_LEVEL_METADATA,
@@ -25,7 +25,6 @@ from crdtmesh.replication.state.operation_ids import check_operation_id
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress, address_of, state_key
 from crdtmesh.runtime.definition import READ_ACTIONS, STATE_TYPE_PREFIX, ActorDefinition, StateKind, check_name
-from crdtmesh.runtime.durable_calls import DurableCall
 from crdtmesh.runtime.errors import ErrorCode, Outcome, RegistrationRefused
 from crdtmesh.runtime.messages import COMMANDS, CONFIRM, ONE_WAY_TIMEOUT_MS, RESTORE, CallExtra
 from crdtmesh.runtime.registry.instances import Instances
@@ -37,7 +36,8 @@ from crdtmesh.runtime.registry.remote_offers import hint, nearest_name
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
 from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.routing.unplaced import Unplaced
-from crdtmesh.runtime.state_lineage import NO_STAMP
+from crdtmesh.runtime.state.durable_calls import DurableCall
+from crdtmesh.runtime.state.state_lineage import NO_STAMP
 from crdtmesh.runtime.turns.dispatch import Turns
 from crdtmesh.runtime.turns.replies import Replies
 

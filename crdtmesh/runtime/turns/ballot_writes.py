@@ -2,21 +2,21 @@
 
 from collections.abc import Mapping, Sequence
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state import operation_ids
 from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.replication.state.operation_ids import NO_ANSWER, Answer
 from crdtmesh.replication.update import Part, Update
-from crdtmesh.runtime import opaque_state as opaque
-from crdtmesh.runtime.durable_calls import DurableCall, parts_beside
-from crdtmesh.runtime.history.archiving import ArchiveProgress
-from crdtmesh.runtime.history.offsets import OffsetProgress
-from crdtmesh.runtime.linearizable_registers import is_nothing
-from crdtmesh.runtime.opaque_state import OpaqueState
 from crdtmesh.runtime.registry.records import Activation
-from crdtmesh.runtime.state_lineage import Lineage, stamp
+from crdtmesh.runtime.state import opaque_state as opaque
+from crdtmesh.runtime.state.durable_calls import DurableCall, parts_beside
+from crdtmesh.runtime.state.history.archiving import ArchiveProgress
+from crdtmesh.runtime.state.history.offsets import OffsetProgress
+from crdtmesh.runtime.state.linearizable_registers import is_nothing
+from crdtmesh.runtime.state.opaque_state import OpaqueState
+from crdtmesh.runtime.state.state_lineage import Lineage, stamp
 
 
 def write_state(  # noqa: PLR0913 - options by name

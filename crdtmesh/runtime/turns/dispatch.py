@@ -28,10 +28,9 @@ from collections.abc import Callable, Iterable, Mapping
 from types import MappingProxyType
 from typing import Final
 
-from crdtmesh.call_metadata import FOLD_METADATA
+from crdtmesh.common.call_metadata import FOLD_METADATA
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.replication.errors import ReplicationError
-from crdtmesh.runtime import opaque_state as opaque
 from crdtmesh.runtime.definition import FOLD_ACTION, RESOLVE_ACTION, ActorDefinition, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import (
@@ -44,11 +43,12 @@ from crdtmesh.runtime.messages import (
     TurnColumns,
     TurnEffects,
 )
-from crdtmesh.runtime.opaque_state import NO_STATE, OpaqueState
 from crdtmesh.runtime.refusals import WORDS_CHARS_MAX
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import LifecycleEvent, Phase, TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import STALE, Activation, Host, Turn
+from crdtmesh.runtime.state import opaque_state as opaque
+from crdtmesh.runtime.state.opaque_state import NO_STATE, OpaqueState
 from crdtmesh.runtime.turns.deadlines import Deadlines
 from crdtmesh.runtime.turns.host_copies import bring_up_to_date
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls

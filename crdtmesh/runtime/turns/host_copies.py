@@ -7,20 +7,20 @@ from collections.abc import Mapping, Sequence
 from itertools import islice
 from typing import Final
 
-from crdtmesh.crdts import values
-from crdtmesh.crdts.mixed_maps import MIXED_MAPS
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.set_aw import OR_SET, ORSet
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.core import values
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
+from crdtmesh.crdts.maps.mixed_maps import MIXED_MAPS
+from crdtmesh.crdts.sets.set_aw import OR_SET, ORSet
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.entry import EntryView, Snapshot
-from crdtmesh.runtime import opaque_state as opaque
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import ActorDefinition, StateKind
-from crdtmesh.runtime.linearizable_registers import is_nothing
 from crdtmesh.runtime.messages import StateUpdate
-from crdtmesh.runtime.opaque_state import OpaqueState
 from crdtmesh.runtime.registry.records import Activation
+from crdtmesh.runtime.state import opaque_state as opaque
+from crdtmesh.runtime.state.linearizable_registers import is_nothing
+from crdtmesh.runtime.state.opaque_state import OpaqueState
 
 # Types whose value is a collection of the elements that `Touched` names. Of other types every change is sent whole.
 SETS: Final[Mapping[str, ORSet]] = {OR_SET.name: OR_SET}

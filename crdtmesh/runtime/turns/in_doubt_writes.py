@@ -28,12 +28,12 @@ from typing import Final
 from crdtmesh.replication.agreement.ballots import ballot_of
 from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.runtime import opaque_state as opaque
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import TimedTask, TurnKind
 from crdtmesh.runtime.registry.records import Activation, Turn
-from crdtmesh.runtime.state_lineage import Lineage
+from crdtmesh.runtime.state import opaque_state as opaque
+from crdtmesh.runtime.state.state_lineage import Lineage
 from crdtmesh.runtime.turns.ballot_writes import is_newest
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.turns.replies import Replies

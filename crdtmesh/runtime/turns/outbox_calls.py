@@ -1,22 +1,22 @@
-"""Left calls: finds the effects and the message of a turn that are kept, and names them (`runtime.durable_calls`)."""
+"""Left calls: finds the effects and the message of a turn that are kept, and names them (`state.durable_calls`)."""
 
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from crdtmesh.call_metadata import JOB_METADATA, ONE_CALL
+from crdtmesh.common.call_metadata import JOB_METADATA, ONE_CALL
+from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.crdts.errors import InvalidOperation
-from crdtmesh.levels import OPERATION_METADATA
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.durable_calls import BLOCK_TYPE
 from crdtmesh.replication.state.operation_ids import ANSWER_BYTES_MAX, Answer
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.durable_calls import DurableCall, call_name, parts_beside, plain, turn_name
-from crdtmesh.runtime.history.offsets import told_in
 from crdtmesh.runtime.messages import STATE_REPEATED, CallExtra, Operations, TurnEffects
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Turn
+from crdtmesh.runtime.state.durable_calls import DurableCall, call_name, parts_beside, plain, turn_name
+from crdtmesh.runtime.state.history.offsets import told_in
 from crdtmesh.runtime.workflow import Broadcast, Invocation, Workflow
 
 # Of a turn's metadata, what its effects don't get: two effects on one actor are two operations.
@@ -24,7 +24,7 @@ _OWN: Final = ONE_CALL | {OPERATION_METADATA}
 
 
 Messages = Callable[[Broadcast, ActorAddress, str, EntryKey], Iterable[DurableCall]]
-"""The calls that a message is, to be kept beside a state: see `messaging.durable_messages`."""
+"""The calls that a message is, to be kept beside a state: see `durable.durable_messages`."""
 
 
 class OutboxCalls:

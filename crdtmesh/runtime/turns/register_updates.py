@@ -14,26 +14,26 @@ A value told without a write is confirmed by a majority under the same ballot, s
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
-from crdtmesh.crdts import values
+from crdtmesh.crdts.core import values
+from crdtmesh.crdts.core.operations import Operation, require_operation
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import CrdtError, InvalidOperation
-from crdtmesh.crdts.operations import Operation, require_operation
-from crdtmesh.crdts.values import PlainValue
 from crdtmesh.replication.agreement.registers import GONE_MS, VERSION_BYTES, decoded, unheard
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.state.expiry import cell_of, expires_ms
 from crdtmesh.replication.update import Update
-from crdtmesh.runtime import opaque_state as opaque
 from crdtmesh.runtime.definition import FOLD_ACTION, OPAQUE_TYPE
 from crdtmesh.runtime.errors import Outcome
-from crdtmesh.runtime.history.archiving import ArchiveProgress
-from crdtmesh.runtime.history.reading import has_events_before
-from crdtmesh.runtime.history.recording import UPDATED, recorded
-from crdtmesh.runtime.linearizable_registers import RegisterValue, found_in, state_of, version_of
 from crdtmesh.runtime.messages import STATE_CHANGED, STATE_REPEATED, STATE_UNCHANGED
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Activation, Turn
-from crdtmesh.runtime.state_lineage import Lineage, stamp
+from crdtmesh.runtime.state import opaque_state as opaque
+from crdtmesh.runtime.state.history.archiving import ArchiveProgress
+from crdtmesh.runtime.state.history.reading import has_events_before
+from crdtmesh.runtime.state.history.recording import UPDATED, recorded
+from crdtmesh.runtime.state.linearizable_registers import RegisterValue, found_in, state_of, version_of
+from crdtmesh.runtime.state.state_lineage import Lineage, stamp
 from crdtmesh.runtime.turns.ballot_writes import write_state
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import refusal

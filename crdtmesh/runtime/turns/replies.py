@@ -8,7 +8,7 @@ has seen nothing that its own callers did not already get behind a commit, so it
 from collections.abc import Hashable, Iterable
 from typing import Final
 
-from crdtmesh.levels import LevelKind
+from crdtmesh.common.levels import LevelKind
 from crdtmesh.replication.levels import MAJORITY, Level
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.definition import StateKind
@@ -29,7 +29,7 @@ class Replies:
         kernel: of the runtime; turns that end are taken out of it here.
 
     Attributes:
-        carrying: turns whose reply may leave, but for kept calls in the state that they show; `schedule.outbox_relay`
+        carrying: turns whose reply may leave, but for kept calls in the state that they show; `durable.outbox_relay`
             takes them.
         flowing: turns whose reply may leave and that ask for more; `messaging.workflow_runner` takes them.
         doubtful: turns whose write is under a ballot that was overtaken, or not confirmed in time; `InDoubtWrites`

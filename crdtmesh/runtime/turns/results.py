@@ -7,24 +7,24 @@ state of an actor that keeps nothing goes into the activation's memory.
 from collections.abc import Sequence
 from typing import Final
 
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError, InsufficientRights, InvalidOperation
-from crdtmesh.crdts.operations import Operation
 from crdtmesh.replication.errors import ReplicaIdLost, ReplicationError, StorageFailed
 from crdtmesh.replication.state.entry import Snapshot
 from crdtmesh.replication.update import Update
-from crdtmesh.runtime import opaque_state as opaque
 from crdtmesh.runtime.definition import FOLD_ACTION, RESOLVE_ACTION, StateKind
-from crdtmesh.runtime.durable_calls import parts_beside
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import StateConflict
-from crdtmesh.runtime.history.recording import UPGRADE_NEEDED, plain_event, recorded
-from crdtmesh.runtime.linearizable_registers import is_nothing
 from crdtmesh.runtime.messages import CallExtra, Operations, TurnEffects
-from crdtmesh.runtime.opaque_state import OpaqueState
 from crdtmesh.runtime.refusals import INSUFFICIENT_RIGHTS, with_refusal
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Caller, Turn
+from crdtmesh.runtime.state import opaque_state as opaque
+from crdtmesh.runtime.state.durable_calls import parts_beside
+from crdtmesh.runtime.state.history.recording import UPGRADE_NEEDED, plain_event, recorded
+from crdtmesh.runtime.state.linearizable_registers import is_nothing
+from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.turns import revisions
 from crdtmesh.runtime.turns.ballot_writes import write_found, write_state
 from crdtmesh.runtime.turns.host_copies import is_foreseen

@@ -9,9 +9,9 @@ there are as many as the actor wants.
 from collections.abc import Mapping
 from typing import Any, Final
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.runtime import opaque_state as opaque
-from crdtmesh.runtime.opaque_state import OpaqueState
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.runtime.state import opaque_state as opaque
+from crdtmesh.runtime.state.opaque_state import OpaqueState
 
 NUMBER_DIGITS_MAX: Final = 20
 """A revision is a 63-bit number, in fewer digits than this."""

@@ -4,9 +4,9 @@ from collections.abc import Callable, Hashable, Mapping, Sequence
 from functools import partial
 from typing import Final
 
+from crdtmesh.common.levels import READ_LEVEL_METADATA, level_in
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError, InsufficientRights
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.levels import READ_LEVEL_METADATA, level_in
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
 from crdtmesh.replication.errors import ReplicationError, SnapshotInUse
 from crdtmesh.replication.levels import Level
@@ -14,16 +14,16 @@ from crdtmesh.replication.offload import DeferredMessage
 from crdtmesh.replication.outputs import EntryKey, ReadAt
 from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.replication.update import Part, Update
-from crdtmesh.runtime import opaque_state as opaque
 from crdtmesh.runtime.definition import OPAQUE_TYPE, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.history.offsets import EventDelivery, place_in, told_in
-from crdtmesh.runtime.linearizable_registers import ballot_in, standing_history
 from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_CHANGED, STATE_UNCHANGED, STATE_VALUE
 from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import TimedTask, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Turn
-from crdtmesh.runtime.state_lineage import WRITES_MAX, Lineage, stamp
+from crdtmesh.runtime.state import opaque_state as opaque
+from crdtmesh.runtime.state.history.offsets import EventDelivery, place_in, told_in
+from crdtmesh.runtime.state.linearizable_registers import ballot_in, standing_history
+from crdtmesh.runtime.state.state_lineage import WRITES_MAX, Lineage, stamp
 from crdtmesh.runtime.turns import revisions
 from crdtmesh.runtime.turns.ballot_backoff import BallotBackoff
 from crdtmesh.runtime.turns.ballot_writes import write_state

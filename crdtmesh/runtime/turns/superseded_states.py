@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica

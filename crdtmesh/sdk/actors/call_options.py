@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, cast
 
-from crdtmesh.levels import NODE_METADATA, OPERATION_METADATA, WRITE_LEVEL_METADATA, LevelInvalid, parse_level
+from crdtmesh.common.levels import NODE_METADATA, OPERATION_METADATA, WRITE_LEVEL_METADATA, LevelInvalid, parse_level
 from crdtmesh.sdk.actors.checks import Mismatch, check_for
 from crdtmesh.sdk.actors.context import AnswerT
 from crdtmesh.wire import payloads

@@ -7,8 +7,8 @@ from datetime import datetime
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Final, Generic
 
-from crdtmesh.call_metadata import FAILURE_METADATA, JOB_METADATA, MESSAGE_METADATA
-from crdtmesh.levels import OPERATION_METADATA
+from crdtmesh.common.call_metadata import FAILURE_METADATA, JOB_METADATA, MESSAGE_METADATA
+from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.sdk.actors.own_name import Others, OwnName
 from crdtmesh.sdk.transport.refs import ActorRef
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Concatenate, Final, NamedTuple, ParamSpec, TypeVar, overload
 
-from crdtmesh.cron_times import CronInvalid, CronTimes, parse_cron
+from crdtmesh.common.cron_times import CronInvalid, CronTimes, parse_cron
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.wire.tags import LIMIT_MAX
 

@@ -9,8 +9,8 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Any
 
-from crdtmesh.call_metadata import ANSWERED_SEPARATOR, JOB_METADATA, JOB_TIMEOUT_METADATA, JOB_TTL_METADATA
-from crdtmesh.durations import duration_ms
+from crdtmesh.common.call_metadata import ANSWERED_SEPARATOR, JOB_METADATA, JOB_TIMEOUT_METADATA, JOB_TTL_METADATA
+from crdtmesh.common.durations import duration_ms
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.sdk.transport.times import scheduled_ms, seconds
 from crdtmesh.wire import payloads

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from contextlib import aclosing
 from typing import Any, Final
 
-from crdtmesh.call_metadata import FOLD_METADATA
+from crdtmesh.common.call_metadata import FOLD_METADATA
 from crdtmesh.sdk.actors.applies import Appliers, Emitted, fold
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.opaque import OpaqueType

@@ -15,7 +15,7 @@ import typing
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from crdtmesh.call_metadata import EVENT_METADATA
+from crdtmesh.common.call_metadata import EVENT_METADATA
 from crdtmesh.sdk.actors.binding import BindingError, Signature
 from crdtmesh.sdk.actors.checks import Check, Mismatch, check_for
 from crdtmesh.sdk.actors.context import Context

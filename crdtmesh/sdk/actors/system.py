@@ -24,9 +24,9 @@ from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import Any, Final, Literal, NamedTuple, TypeAlias, TypeVar, get_origin
 
-from crdtmesh.cron_times import CronTimes
-from crdtmesh.durations import duration_ms
-from crdtmesh.levels import LevelInvalid, parse_level
+from crdtmesh.common.cron_times import CronTimes
+from crdtmesh.common.durations import duration_ms
+from crdtmesh.common.levels import LevelInvalid, parse_level
 from crdtmesh.sdk.actors.applies import NO_APPLIERS, Appliers, appliers_of
 from crdtmesh.sdk.actors.binding import MISSING, Signature
 from crdtmesh.sdk.actors.decorators import Declaration, Marks, mark_declared, marks_of

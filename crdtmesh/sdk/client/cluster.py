@@ -7,7 +7,7 @@ import dataclasses
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.sdk.transport.messages import message_of, read
 from crdtmesh.sdk.transport.unary import Unary
 from crdtmesh.wire import values

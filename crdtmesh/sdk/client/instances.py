@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from crdtmesh.entry_keys import INSTANCE_SEPARATOR, MESH_SYSTEM, SPAWNED_PREFIX
+from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR, MESH_SYSTEM, SPAWNED_PREFIX
 from crdtmesh.sdk.state import StateClient
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.sdk.transport.unary import Unary

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, NamedTuple, TypeVar
 
-from crdtmesh.json_values import payload_json
 from crdtmesh.sdk.actors.effects import invocation
+from crdtmesh.sdk.entries.json_values import payload_json
 from crdtmesh.sdk.modes import OfBoth, method
 from crdtmesh.sdk.transport.messages import message_of, read
 from crdtmesh.sdk.transport.refs import ActorRef

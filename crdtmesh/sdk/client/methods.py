@@ -16,8 +16,8 @@ from functools import partial
 from types import SimpleNamespace
 from typing import Any, TypeVar, Unpack
 
-from crdtmesh.call_metadata import JOB_METADATA
-from crdtmesh.entry_keys import entry_key
+from crdtmesh.common.call_metadata import JOB_METADATA
+from crdtmesh.common.entry_keys import entry_key
 from crdtmesh.sdk.actors.call_options import answer_as, with_terms
 from crdtmesh.sdk.actors.context import AnswerT
 from crdtmesh.sdk.actors.effects import invocation, job_metadata
@@ -64,7 +64,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         hint = ""
         if not addresses:
             # Here, since a caller who names an address has no settings to load.
-            from crdtmesh.config_sources import own_endpoint
+            from crdtmesh.config.sources import own_endpoint
 
             addresses, hint = (
                 (own_endpoint(),),

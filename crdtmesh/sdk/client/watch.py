@@ -7,8 +7,8 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Itera
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, Literal
 
-from crdtmesh.crdts.values import PlainValue, encode
-from crdtmesh.entry_keys import split_entry_key
+from crdtmesh.common.entry_keys import split_entry_key
+from crdtmesh.crdts.core.values import PlainValue, encode
 from crdtmesh.sdk.entries.read_values import WatchedSet, readable, with_changes
 from crdtmesh.sdk.errors import CallError
 from crdtmesh.sdk.transport.messages import message_of

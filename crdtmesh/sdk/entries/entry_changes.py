@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.sdk.transport.unary import Unary
 from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import cluster_pb2, state_pb2

@@ -11,7 +11,7 @@ from bisect import bisect_left
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
-from crdtmesh.crdts.values import PlainValue, encode
+from crdtmesh.crdts.core.values import PlainValue, encode
 from crdtmesh.wire import payloads
 
 _TYPE_URL: Final = re.compile(r"[\w.-]+/[\w.]+")

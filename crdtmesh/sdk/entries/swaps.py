@@ -7,7 +7,7 @@ import math
 from dataclasses import dataclass
 from typing import Any, Final, Generic, TypedDict, TypeVar
 
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.sdk.entries.read_values import readable
 from crdtmesh.sdk.entries.sessions import Session, in_session
 from crdtmesh.sdk.transport.multiplex import Parts

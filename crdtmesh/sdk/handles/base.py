@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar, cast
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.sdk.live.registry import live_type
 from crdtmesh.sdk.modes import OfBoth, Runner, method
 from crdtmesh.sdk.names import nearest

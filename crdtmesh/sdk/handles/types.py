@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
 
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import InvalidOperation
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.values import PlainValue
 from crdtmesh.sdk.handles.base import Handle
 from crdtmesh.sdk.live.any_class import T
 from crdtmesh.sdk.modes import method

@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Callable, Coroutine, Generator, Sequence
 from typing import Any, Final, NamedTuple
 
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.sdk.actors.applies import Journal
 from crdtmesh.sdk.actors.binding import MISSING
 from crdtmesh.sdk.actors.context import Context

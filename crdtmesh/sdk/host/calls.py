@@ -13,8 +13,8 @@ import math
 from collections.abc import AsyncGenerator
 from typing import Any, Final
 
-from crdtmesh.call_metadata import WAITING_METADATA
-from crdtmesh.levels import OPERATION_METADATA
+from crdtmesh.common.call_metadata import WAITING_METADATA
+from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.sdk.actors.call_options import answer_as
 from crdtmesh.sdk.actors.context import AnswerT, Context
 from crdtmesh.sdk.actors.typed_proxy import proxy_of

@@ -169,7 +169,7 @@ def _serve(options: argparse.Namespace) -> int:
     try:
         if not options.endpoint:
             # Here, since the host that a node starts is told, and loads no settings.
-            from crdtmesh.config_sources import own_endpoint
+            from crdtmesh.config.sources import own_endpoint
 
             options.endpoint = own_endpoint()
         target_of(options.endpoint)

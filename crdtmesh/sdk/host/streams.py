@@ -21,7 +21,7 @@ import time
 from collections.abc import AsyncGenerator, Callable, Generator
 from typing import Any, Final, cast
 
-from crdtmesh.call_metadata import STREAM_METADATA
+from crdtmesh.common.call_metadata import STREAM_METADATA
 from crdtmesh.sdk.actors.binding import BindingError
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.responses import put

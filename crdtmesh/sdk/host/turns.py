@@ -27,7 +27,7 @@ from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
-from crdtmesh.call_metadata import HEADERS_METADATA, JOB_METADATA, WAITING_METADATA
+from crdtmesh.common.call_metadata import HEADERS_METADATA, JOB_METADATA, WAITING_METADATA
 from crdtmesh.crdts.errors import CrdtError, InsufficientRights
 from crdtmesh.observability import logs, tracing
 from crdtmesh.sdk.actors.binding import BindingError

@@ -11,10 +11,10 @@ import abc
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar, Final
 
-from crdtmesh.crdts import values
+from crdtmesh.crdts.core import values
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import VALUE_DEPTH_MAX, PlainValue
 from crdtmesh.crdts.errors import InvalidValue, shorten
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.values import VALUE_DEPTH_MAX, PlainValue
 
 # The mesh gives values of these classes back as they are. A float may be -0.0, which it does not.
 _SETTLED: Final = frozenset({str, int, bool, bytes, type(None)})

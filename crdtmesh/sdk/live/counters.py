@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import ClassVar, cast
 
-from crdtmesh.crdts.counter_bounded import SUM_MAX
+from crdtmesh.crdts.core.values import INTEGER_MAX, INTEGER_MIN, PlainValue
+from crdtmesh.crdts.counters.counter_bounded import SUM_MAX
 from crdtmesh.crdts.errors import InsufficientRights, InvalidOperation, shorten
-from crdtmesh.crdts.values import INTEGER_MAX, INTEGER_MIN, PlainValue
 from crdtmesh.sdk.live.base import FixedDict
 from crdtmesh.sdk.live.snapshot import Snapshot
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, ClassVar, TypeAlias, cast, overload
 
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import shorten
-from crdtmesh.crdts.json_edits import require_room
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.json.json_edits import require_room
 from crdtmesh.sdk.live.base import FixedDict, Readable, normal
 from crdtmesh.sdk.live.keyed import EditableKeyed, require_text
 from crdtmesh.sdk.live.snapshot import Snapshot

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import ClassVar, TypeAlias, TypeVar, cast
 
+from crdtmesh.crdts.core.values import INTEGER_MAX, PlainValue
 from crdtmesh.crdts.errors import InvalidOperation, shorten
-from crdtmesh.crdts.values import INTEGER_MAX, PlainValue
 from crdtmesh.sdk.live.any_class import T
 from crdtmesh.sdk.live.base import FixedDict, identify, normal
 from crdtmesh.sdk.live.keyed import EditableKeyed, Keyed, require_text

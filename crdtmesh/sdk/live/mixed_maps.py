@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import ClassVar, TypeVar, cast
 
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import InvalidOperation, shorten
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.values import PlainValue
 from crdtmesh.sdk.live.base import FixedDict, LiveState, normal
 from crdtmesh.sdk.live.keyed import require_text
 from crdtmesh.sdk.live.registry import LIVE_TYPES, live_type

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import ClassVar, Generic, cast
 
-from crdtmesh.crdts import values
+from crdtmesh.crdts.core import values
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import InvalidOperation, shorten
-from crdtmesh.crdts.values import PlainValue
 from crdtmesh.sdk.live.any_class import T
 from crdtmesh.sdk.live.base import identify, normal
 from crdtmesh.sdk.live.sets import Elements

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Generic, TypeVar
 
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.sdk.live.base import LiveState
 
 K = TypeVar("K")

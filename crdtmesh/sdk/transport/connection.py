@@ -18,12 +18,12 @@ from typing import Any, Final
 import grpc
 import grpc.aio
 
+from crdtmesh.common.pem_files import openssl_path, pem
+from crdtmesh.common.text_files import UnreadableText, decode, saved_path, saved_value
 from crdtmesh.identity.names import SERVER_NAME
 from crdtmesh.identity.tokens import token_in
-from crdtmesh.pem_files import openssl_path, pem
 from crdtmesh.sdk.errors import Forbidden, NotConnected, NotTrusted
 from crdtmesh.sdk.transport.cancellation import kept_cancellation
-from crdtmesh.text_files import UnreadableText, decode, saved_path, saved_value
 from crdtmesh.wire.gen.crdtmesh.v1 import cluster_pb2, cluster_pb2_grpc
 
 SENT_BYTES_MAX: Final = 16 * 1024 * 1024  # the largest message that a node takes

@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from crdtmesh.demo.local_node import LocalNode
+from crdtmesh.trial.local_node import LocalNode
 from tests.conformance.interop.actors import PROTOS
 from tests.conformance.suite import eventually
 from tests.e2e.conftest import hosted

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from simulations.clients.history import Call, History, Outcome
 from tests.hosts.witnesses import Holding, Judgement, judge, not_held_up

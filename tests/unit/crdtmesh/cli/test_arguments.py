@@ -14,7 +14,12 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from crdtmesh.cli.client import (
+from crdtmesh.cli.actors.invoke import _send
+from crdtmesh.cli.main import cli
+from crdtmesh.cli.overview import COMMANDS
+from crdtmesh.cli.state.explain import minus
+from crdtmesh.cli.state.state import batch_text
+from crdtmesh.cli.support.client import (
     JsonCommand,
     fail,
     other_system,
@@ -24,13 +29,8 @@ from crdtmesh.cli.client import (
     split_name,
     split_prefix,
 )
-from crdtmesh.cli.explain import minus
-from crdtmesh.cli.invoke import _send
-from crdtmesh.cli.main import cli
-from crdtmesh.cli.overview import COMMANDS
-from crdtmesh.cli.state import batch_text
-from crdtmesh.cli.tables import echo_table
-from crdtmesh.config_sources import own_endpoint
+from crdtmesh.cli.support.tables import echo_table
+from crdtmesh.config.sources import own_endpoint
 from crdtmesh.errors import ConfigError
 from crdtmesh.sdk import Client
 from crdtmesh.sdk.errors import NotConnected
@@ -201,7 +201,7 @@ async def test_a_time_that_is_none_is_answered_with_one() -> None:
 
 
 def test_a_command_without_a_node_says_how_to_get_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("crdtmesh.cli.client.TOLD_AFTER_S", 0.0)
+    monkeypatch.setattr("crdtmesh.cli.support.client.TOLD_AFTER_S", 0.0)
     ran = CliRunner().invoke(cli, ["members", "--endpoint", f"unix:{tmp_path}/none", "--timeout", "2"])
 
     assert 1 == ran.exit_code
@@ -252,8 +252,8 @@ def test_ctrl_c_ends_a_command_without_complaint(monkeypatch: pytest.MonkeyPatch
     def interrupted(*_: object, **__: object) -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr("crdtmesh.cli.client._call", interrupted)
-    monkeypatch.setattr("crdtmesh.cli.join.read_input", interrupted)
+    monkeypatch.setattr("crdtmesh.cli.support.client._call", interrupted)
+    monkeypatch.setattr("crdtmesh.cli.security.join.read_input", interrupted)
     for command in (["state", "watch", "shops/milk"], ["join", "-"]):
         ran = CliRunner().invoke(cli, command)
 
@@ -374,7 +374,7 @@ def test_what_the_client_refuses_ends_the_command_in_one_line(monkeypatch: pytes
     async def there(*_: object, **__: object) -> None:
         pass
 
-    monkeypatch.setattr("crdtmesh.cli.client._wait_for_node", there)
+    monkeypatch.setattr("crdtmesh.cli.support.client._wait_for_node", there)
     ran = CliRunner().invoke(cli, ["lock", "shops/till", "--ttl", "500ms", "--", "true"])
 
     assert (2, "error: expected a ttl of 1 s or more, got 0.5\n") == (ran.exit_code, ran.output)
@@ -390,7 +390,7 @@ def test_a_wrong_item_of_a_batch_is_shown_as_it_was_typed(monkeypatch: pytest.Mo
     async def there(*_: object, **__: object) -> None:
         pass
 
-    monkeypatch.setattr("crdtmesh.cli.client._wait_for_node", there)
+    monkeypatch.setattr("crdtmesh.cli.support.client._wait_for_node", there)
     ran = CliRunner().invoke(cli, ["state", "batch", '[["{7}/é", null, true]]'])
 
     assert ran.output.endswith('item 1 is ["{7}/é", null, true]\n')
@@ -413,7 +413,7 @@ def test_who_watches_a_system_as_one_lists_it_is_told_how(monkeypatch: pytest.Mo
     async def there(*_: object, **__: object) -> None:
         pass
 
-    monkeypatch.setattr("crdtmesh.cli.client._wait_for_node", there)
+    monkeypatch.setattr("crdtmesh.cli.support.client._wait_for_node", there)
 
     assert "watch it by --prefix depot/" in CliRunner().invoke(cli, ["state", "watch", "depot/"]).output
 

@@ -42,7 +42,7 @@ def test_a_node_does_not_read_what_clients_trust_while_it_is_loaded(tmp_path: Pa
     trusted.write_bytes(Authority.new("somebody", now=dt.datetime.now(dt.UTC)).certificate)
     code = """
 import ssl
-from crdtmesh.cli.up import load_node
+from crdtmesh.cli.node.up import load_node
 load_node()
 from aiohttp import connector
 print(*(len(context.get_ca_certs()) for context in (connector._SSL_CONTEXT_VERIFIED, ssl.create_default_context())))

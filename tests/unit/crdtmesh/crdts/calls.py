@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 from crdtmesh.crdts import Delta, Operation, ReplicaTable, State, registry
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.core.values import PlainValue
 
 Act = Callable[..., Delta[Any]]
 

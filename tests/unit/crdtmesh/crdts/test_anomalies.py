@@ -20,9 +20,9 @@ from crdtmesh.crdts import (
     ReplicaTable,
     State,
 )
-from crdtmesh.crdts.base import DataType
-from crdtmesh.crdts.clock import DRIFT_MS_MAX, HybridClock
-from crdtmesh.crdts.register_lww import LWW_REGISTER
+from crdtmesh.crdts.core.base import DataType
+from crdtmesh.crdts.core.clock import DRIFT_MS_MAX, HybridClock
+from crdtmesh.crdts.registers.register_lww import LWW_REGISTER
 
 TABLE = ReplicaTable()
 

@@ -10,8 +10,9 @@ from typing import Any
 
 import pytest
 
-from crdtmesh.crdts import deltas, registry
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts import registry
+from crdtmesh.crdts.core import deltas
+from crdtmesh.crdts.core.values import PlainValue
 from tests.unit.crdtmesh.crdts.calls import meet, replicas, same_start
 
 # --- sets: Riak's orswot, Akka's ORSet

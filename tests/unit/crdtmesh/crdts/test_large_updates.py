@@ -16,13 +16,11 @@ from crdtmesh.crdts import (
     Operation,
     ReplicaTable,
     State,
-    json_codec,
-    json_tree,
-    map_or,
-    map_uw,
     registry,
 )
-from crdtmesh.crdts.clock import HybridClock
+from crdtmesh.crdts.core.clock import HybridClock
+from crdtmesh.crdts.json import json_codec, json_tree
+from crdtmesh.crdts.maps import map_or, map_uw
 from crdtmesh.replication.state.events import EntryName
 from crdtmesh.replication.state.shard import Shard
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from crdtmesh.crdts import OR_MAP, RW_MAP, UW_MAP, InvalidOperation, Operation, PlainValue, ReplicaTable, State
-from crdtmesh.crdts.base import DataType
-from crdtmesh.crdts.map_uw import CONTENT_SIZE_BYTES_MAX
-from crdtmesh.crdts.nested import Nested
+from crdtmesh.crdts.core.base import DataType
+from crdtmesh.crdts.maps.map_uw import CONTENT_SIZE_BYTES_MAX
+from crdtmesh.crdts.maps.nested import Nested
 
 MAPS = [pytest.param(each, id=each.name) for each in (OR_MAP, UW_MAP, RW_MAP)]
 

@@ -19,19 +19,19 @@ from crdtmesh.crdts import (
     InvalidOperation,
     Operation,
     ReplicaTable,
-    deltas,
     registry,
 )
 from crdtmesh.crdts import State as AnyState
-from crdtmesh.crdts.base import DataType, Delta
-from crdtmesh.crdts.codec import Writer
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.deltas import decode_delta, encode_delta, join
-from crdtmesh.crdts.dots import pack_dot
+from crdtmesh.crdts.core import deltas
+from crdtmesh.crdts.core.base import DataType, Delta
+from crdtmesh.crdts.core.codec import Writer
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.deltas import decode_delta, encode_delta, join
+from crdtmesh.crdts.core.dots import pack_dot
+from crdtmesh.crdts.core.stores import KeyedDots
+from crdtmesh.crdts.core.values import encode
 from crdtmesh.crdts.errors import CodecError
-from crdtmesh.crdts.nested import Nested
-from crdtmesh.crdts.stores import KeyedDots
-from crdtmesh.crdts.values import encode
+from crdtmesh.crdts.maps.nested import Nested
 from crdtmesh.testing import Product
 from crdtmesh.testing.worlds import World
 

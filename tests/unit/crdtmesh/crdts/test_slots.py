@@ -19,7 +19,7 @@ from crdtmesh.crdts import (
     ReplicaTable,
     State,
 )
-from crdtmesh.crdts.base import DataType
+from crdtmesh.crdts.core.base import DataType
 
 A, B = b"a" * 16, b"b" * 16
 

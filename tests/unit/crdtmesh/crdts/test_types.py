@@ -10,12 +10,12 @@ import pytest
 
 import crdtmesh.crdts
 from crdtmesh.crdts import LWW_REGISTER, OR_SET, PN_COUNTER, WHOLE, Operation, ReplicaTable, State
-from crdtmesh.crdts.base import DataType
-from crdtmesh.crdts.codec import AMOUNT_MAX, Writer
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import pack_dot
+from crdtmesh.crdts.core.base import DataType
+from crdtmesh.crdts.core.codec import AMOUNT_MAX, Writer
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import pack_dot
+from crdtmesh.crdts.core.values import encode
 from crdtmesh.crdts.errors import CodecError, InvalidOperation, InvalidValue
-from crdtmesh.crdts.values import encode
 
 
 def state(data_type: DataType[Any], owner: bytes = b"a", table: ReplicaTable | None = None) -> State[Any]:

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.edge.grpc_api.subscription import Subscription
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import CommitLost

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from crdtmesh.entry_keys import entry_key
+from crdtmesh.common.entry_keys import entry_key
 from crdtmesh.identity.errors import IdentityError, TicketExpired
 from crdtmesh.identity.tickets import TICKET_CHARS_MAX, Ticket, is_ticket, read_ticket, sign_ticket
 

@@ -10,7 +10,7 @@ import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
 from google.protobuf.type_pb2 import Field
 
-from crdtmesh.entry_keys import entry_key
+from crdtmesh.common.entry_keys import entry_key
 from crdtmesh.mirror.tables import COLUMNS_MAX, NoMirror, Tables
 
 

@@ -13,15 +13,15 @@ from pathlib import Path
 
 import pytest
 
-from crdtmesh.crdts import values
+from crdtmesh.crdts.core import values
 from crdtmesh.persistence.base import LogRecord, Record, StateRecord, TrimLog, records_of
 from crdtmesh.persistence.copies import copy_store
 from crdtmesh.persistence.directory_lock import LOCK_NAME
 from crdtmesh.persistence.errors import CorruptRecord, StoreFailed, StoreForeign, StoreInUse, StoreTooNew, StoreTooOld
 from crdtmesh.persistence.sqlite import LOG_FILE_BYTES_KEPT, SqliteOptions, SqliteStore
 from crdtmesh.persistence.store_files import DATABASE_NAME, PAGE_SIZE_BYTES, log_of, read_meta
-from crdtmesh.runtime.linearizable_registers import state_of
-from crdtmesh.runtime.opaque_state import to_plain
+from crdtmesh.runtime.state.linearizable_registers import state_of
+from crdtmesh.runtime.state.opaque_state import to_plain
 
 LEAVES = (0x0A, 0x0D)
 """The first byte of a page that holds rows, of a table without row ids and of one with them."""

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import InvalidOperation
-from crdtmesh.crdts.operations import Operation
 from crdtmesh.replication import messages
 from crdtmesh.replication.errors import BatchInvalid, LimitExceeded, SnapshotInUse
 from crdtmesh.replication.levels import MAJORITY as LEVEL

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from crdtmesh.crdts import registry
-from crdtmesh.crdts.base import Delta
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import ReplicaTable
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.base import Delta
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import ReplicaTable
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.errors import ReplicaIdLost
 from crdtmesh.replication.options import (
     MESSAGE_BYTES_MAX,

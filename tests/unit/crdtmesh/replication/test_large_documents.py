@@ -7,12 +7,12 @@ from typing import Any
 import pytest
 
 from crdtmesh.crdts import Operation
-from crdtmesh.crdts.codec import Reader, Writer
-from crdtmesh.crdts.context import CausalContext
+from crdtmesh.crdts.core.codec import Reader, Writer
+from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.sealed import PART_BYTES_MAX, Opaque, carried
-from crdtmesh.crdts.text_updates import pack_number
-from crdtmesh.crdts.yjs_reader import BINARY
-from crdtmesh.crdts.yjs_updates import Block, Update, pack
+from crdtmesh.crdts.yjs.text_updates import pack_number
+from crdtmesh.crdts.yjs.yjs_reader import BINARY
+from crdtmesh.crdts.yjs.yjs_updates import Block, Update, pack
 from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.options import (
     DOCUMENT_UPDATE_BYTES_MAX,

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from crdtmesh.crdts.map_lww import LWW_MAP
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.maps.map_lww import LWW_MAP
 from crdtmesh.persistence.errors import CorruptRecord
 from crdtmesh.replication import offloaded_messages
 from crdtmesh.replication.anti_entropy import missing_parts

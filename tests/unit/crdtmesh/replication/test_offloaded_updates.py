@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 from pycrdt import Doc, Text
 
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import InvalidOperation
-from crdtmesh.crdts.operations import Operation
 from crdtmesh.replication.options import OFFLOAD_BYTES_MIN, ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.operation_sizes import size_of

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import InvalidOperation, UnknownType
-from crdtmesh.crdts.operations import Operation
 from crdtmesh.persistence.base import LogRecord, StateRecord, StateRows
 from crdtmesh.persistence.errors import CorruptRecord
 from crdtmesh.replication.errors import LimitExceeded, SnapshotInUse, StorageFailed

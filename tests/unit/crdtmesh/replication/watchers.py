@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.values import PlainValue, encode
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue, encode
 from crdtmesh.replication.outputs import Changed, CommitFailed, Committed, EntryKey
 from crdtmesh.replication.watch.differences import DocumentDifference, MapDifference, SetDifference
 from crdtmesh.replication.watch.subscription import Selection, SnapshotReason, Watch, WatchBatch, WatchEvent, WatchKind

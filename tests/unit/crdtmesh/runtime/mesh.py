@@ -10,7 +10,7 @@ import random
 from dataclasses import dataclass, field
 from typing import Any
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.persistence.base import FORMAT_FIRST, format_with
 from crdtmesh.replication.levels import Level, voters_key
 from crdtmesh.replication.options import ReplicationOptions
@@ -38,11 +38,11 @@ from crdtmesh.runtime.messages import (
     ToPeer,
     TurnColumns,
 )
-from crdtmesh.runtime.opaque_state import lineage_in
 from crdtmesh.runtime.options import RuntimeOptions
 from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
-from crdtmesh.runtime.state_lineage import NO_LINEAGE, Lineage
+from crdtmesh.runtime.state.opaque_state import lineage_in
+from crdtmesh.runtime.state.state_lineage import NO_LINEAGE, Lineage
 
 MS_NS = 1_000_000
 CALLER = CallerId(1)

@@ -6,17 +6,17 @@ The module is long because each case is a history of the one `Cluster`, whose me
 from dataclasses import replace
 from typing import Any
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.levels import OPERATION_METADATA
+from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
-from crdtmesh.runtime import opaque_state as opaque
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import ActorDefinition
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.linearizable_registers import current
 from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_CHANGED, CallExtra, TurnEffects
-from crdtmesh.runtime.opaque_state import OpaqueState
+from crdtmesh.runtime.state import opaque_state as opaque
+from crdtmesh.runtime.state.linearizable_registers import current
+from crdtmesh.runtime.state.opaque_state import OpaqueState
 from tests.unit.crdtmesh.runtime.mesh import CALLER, SYSTEM, TYPE_URL, Host, Node, definition
 
 TILL = ActorAddress(SYSTEM, "till")

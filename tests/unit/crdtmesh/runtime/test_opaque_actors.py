@@ -3,8 +3,8 @@
 from dataclasses import replace
 from typing import Any
 
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import InvalidOperation
-from crdtmesh.crdts.operations import Operation
 from crdtmesh.replication.levels import LOCAL
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
@@ -12,7 +12,7 @@ from crdtmesh.runtime.definition import ActorDefinition
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import StateConflict
 from crdtmesh.runtime.messages import CallExtra, StateUpdate, TurnEffects
-from crdtmesh.runtime.opaque_state import OpaqueState
+from crdtmesh.runtime.state.opaque_state import OpaqueState
 from tests.unit.crdtmesh.runtime.mesh import ECHO, SYSTEM, TYPE_URL, Host, Node, definition, deliver, link, unlink
 
 TILL = ActorAddress(SYSTEM, "till")

@@ -2,14 +2,14 @@
 
 import pytest
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.levels import OPERATION_METADATA
+from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.levels import LOCAL
 from crdtmesh.replication.state.operation_ids import ANSWER_BYTES_MAX, OPERATION_ID_MS
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_REPEATED, CallExtra, TurnEffects
-from crdtmesh.runtime.opaque_state import OpaqueState
+from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.workflow import RouteKind
 from tests.unit.crdtmesh.runtime.mesh import (
     ECHO,

@@ -9,8 +9,8 @@ from typing import Any, TypeVar, assert_type
 import pytest
 
 from crdtmesh.crdts import ReplicaTable, State, registry
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import InvalidOperation
-from crdtmesh.crdts.operations import Operation
 from crdtmesh.sdk import Client, sync
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.handles import types

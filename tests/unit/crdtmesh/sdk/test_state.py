@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.sdk.errors import CallTimeout
 from crdtmesh.sdk.state import EntryUpdate, Session, StateClient, StateEntry
 from crdtmesh.sdk.transport.multiplex import whole

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.edge.grpc_api.server import Service
 from crdtmesh.sdk.state import StateClient
 from crdtmesh.ui.own_node import OwnPage

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from crdtmesh.levels import LevelInvalid
+from crdtmesh.common.levels import LevelInvalid
 from crdtmesh.replication.levels import parse_level
 from crdtmesh.wire.gen.crdtmesh.v1 import values_pb2
 from crdtmesh.wire.levels import level_from_proto, level_to_proto

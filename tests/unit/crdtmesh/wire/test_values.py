@@ -7,10 +7,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import INTEGER_MAX, INTEGER_MIN, VALUE_DEPTH_MAX, PlainValue
+from crdtmesh.crdts.core.values import encode as canonical
 from crdtmesh.crdts.errors import CodecError, InvalidOperation, InvalidValue
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.values import INTEGER_MAX, INTEGER_MIN, VALUE_DEPTH_MAX, PlainValue
-from crdtmesh.crdts.values import encode as canonical
 from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, values_pb2
 

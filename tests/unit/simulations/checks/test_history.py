@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 from dataclasses import replace
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from gossip.messages import MemberState
 from simulations.checks import history as checkers

@@ -6,10 +6,10 @@ from collections.abc import Mapping, Sequence
 import pytest
 
 from crdtmesh.crdts import registry
-from crdtmesh.crdts.dots import ReplicaTable
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.dots import ReplicaTable
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.state import State
-from crdtmesh.crdts.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from simulations.checks.deeds import deeds_of
 from simulations.checks.specifications import SPECIFICATIONS

@@ -17,7 +17,7 @@ def test_pace_is_told_with_what_takes_the_time() -> None:
 
 def test_file_belongs_to_a_package_of_ours_or_to_what_it_came_with() -> None:
     assert "crdtmesh.replication" == _area("/a/crdtmesh/replication/state/shard.py")
-    assert "crdtmesh" == _area("/a/crdtmesh/config.py")
+    assert "crdtmesh" == _area("/a/crdtmesh/version.py")
     assert "gossip" == _area("/a/gossip/serf/codec.py")
     assert "built-in functions" == _area("~")
     assert "installed packages" == _area("/a/lib/python3.11/site-packages/google/x.py")

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
-from crdtmesh.cli.openapi import command
+from crdtmesh.cli.actors.openapi import command
 
 pytest.importorskip("openapi_spec_validator")
 from openapi_spec_validator import validate

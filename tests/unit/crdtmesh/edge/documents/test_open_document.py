@@ -9,7 +9,8 @@ from typing import Any, cast
 
 from pycrdt import Doc, Text
 
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.core.values import PlainValue
+from crdtmesh.crdts.yjs.library.document import Document
 from crdtmesh.edge.documents import messages
 from crdtmesh.edge.documents.open_document import BATCH_BYTES_MAX, GONE, OpenDocument
 from crdtmesh.edge.documents.participant import FORBIDDEN, RESET, Participant
@@ -20,7 +21,6 @@ from crdtmesh.replication.update import Update
 from crdtmesh.replication.watch.subscription import WatchBatch, WatchEvent, WatchKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallerId, CallFailure, ReplyColumns
-from crdtmesh.text.document import Document
 from tests.e2e.cli import eventually
 from tests.unit.crdtmesh.edge.documents.test_frames import read
 

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 from pycrdt import Array, Doc, Text
 
+from crdtmesh.crdts.yjs.library.document import Document
 from crdtmesh.edge.documents import parts
 from crdtmesh.edge.documents.parts import Parts
-from crdtmesh.text.document import Document
 
 SIZE = 1_000
 

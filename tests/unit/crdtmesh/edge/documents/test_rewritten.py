@@ -7,13 +7,13 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 from crdtmesh.crdts import Y_DOCUMENT, Operation, ReplicaTable, State
+from crdtmesh.crdts.yjs.library.document import Document
 from crdtmesh.edge.documents.open_document import OpenDocument
 from crdtmesh.edge.documents.participant import FORBIDDEN, Participant
 from crdtmesh.edge.documents.write_batcher import WriteBatcher
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.watch.differences import ShownDocument, difference
 from crdtmesh.replication.watch.subscription import WatchBatch, WatchEvent, WatchKind
-from crdtmesh.text.document import Document
 
 KEY = EntryKey("shop", "letter", "YDocument")
 

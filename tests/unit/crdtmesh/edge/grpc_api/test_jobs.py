@@ -10,8 +10,8 @@ from crdtmesh.edge.grpc_api.failures import Failed
 from crdtmesh.edge.grpc_api.jobs import job_state
 from crdtmesh.edge.policies import Policies, Policy
 from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.durable.jobs.records import Job
 from crdtmesh.runtime.errors import ErrorCode
-from crdtmesh.runtime.jobs.records import Job
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
 JOB = Job("j1", ActorAddress("media", "render"), "encode", 0, is_open=False, answer=("text", b"film"), version="v")

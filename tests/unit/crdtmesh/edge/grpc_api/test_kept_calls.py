@@ -4,7 +4,7 @@ import pytest
 
 from crdtmesh.edge.access import METHODS, Principal, is_operator
 from crdtmesh.edge.grpc_api.kept_calls import _to_proto
-from crdtmesh.runtime.schedule.call_list import ListedCall
+from crdtmesh.runtime.durable.call_list import ListedCall
 
 ROW = ListedCall("0a", "call", "waiting", "shop", "report", "", "send", 1, type_url="t", payload=b"a card")
 

@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.edge.grpc_api.errors import TOKEN_TRAILER
 from crdtmesh.edge.grpc_api.linearizable_registers import confirmed_page
 from crdtmesh.edge.grpc_api.state import StateServicer
@@ -15,8 +15,8 @@ from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.linearizable_registers import current
 from crdtmesh.runtime.messages import CallFailure
+from crdtmesh.runtime.state.linearizable_registers import current
 from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2
 from simulations.world.edge import Aborted, EdgeContext

@@ -10,7 +10,7 @@ from typing import cast
 
 import pytest
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.edge.grpc_api import state
 from crdtmesh.edge.grpc_api.context import Context
 from crdtmesh.edge.unary_calls import PendingCalls

@@ -10,7 +10,7 @@ from typing import Any, NoReturn, cast
 import grpc.aio
 import pytest
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.edge.access import _CURRENT, LOCAL, Access, Principal
 from crdtmesh.edge.grpc_api import state
 from crdtmesh.edge.grpc_api.context import Context

@@ -6,8 +6,8 @@ import ipaddress
 
 import pytest
 
+from crdtmesh.common.networks import Address, AllowedNetwork
 from crdtmesh.edge.user_functions.addresses import CallbackPolicy, CallbackRefused
-from crdtmesh.networks import Address, AllowedNetwork
 
 OWN_PORT = 9001
 EVERYTHING = ("0.0.0.0/0", "::/0")

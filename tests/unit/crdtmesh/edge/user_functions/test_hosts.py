@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
+from crdtmesh.common.networks import Address
 from crdtmesh.edge.user_functions import hosts
 from crdtmesh.edge.user_functions.addresses import CallbackPolicy, Unresolved
 from crdtmesh.edge.user_functions.hosts import HttpHosts
 from crdtmesh.edge.user_functions.registrations import Registrations
-from crdtmesh.networks import Address
 from tests.unit.crdtmesh.edge.user_functions.test_host import Engine, Function, until
 from tests.unit.crdtmesh.edge.user_functions.test_registrations import request
 

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import pytest
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.node.actors.announcer import CONTRADICTIONS_MAX, Announcer
 from crdtmesh.replication.levels import ABSTAINING_KEY, voters_key
 from crdtmesh.replication.outputs import EntryKey

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from crdtmesh.config import NodeConfig
+from crdtmesh.config.settings import NodeConfig
 from crdtmesh.node.actors import own_actors
 from crdtmesh.node.actors.host_process import HostProcess
 from crdtmesh.node.actors.own_actors import OwnActors

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.node.data import backups
 from crdtmesh.node.data.backups import back_up, restore
 from crdtmesh.persistence.base import StateRecord, records_of

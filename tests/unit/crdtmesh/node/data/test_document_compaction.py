@@ -12,16 +12,16 @@ import pytest
 from pycrdt import Doc, Text
 
 from crdtmesh.crdts import Y_DOCUMENT, Operation
-from crdtmesh.crdts.y_document import news
-from crdtmesh.crdts.yjs_reader import STRING
-from crdtmesh.crdts.yjs_updates import Block, Update, pack
+from crdtmesh.crdts.yjs.library.document import Document
+from crdtmesh.crdts.yjs.y_document import news
+from crdtmesh.crdts.yjs.yjs_reader import STRING
+from crdtmesh.crdts.yjs.yjs_updates import Block, Update, pack
 from crdtmesh.engine.ports import Hooks
 from crdtmesh.node.data.document_compaction import DELAY_S, DocumentCompaction, start
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import Changed, EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.update import Update as Change
-from crdtmesh.text.document import Document
 from tests.unit.crdtmesh.replication.mesh import STOCK, Mesh, connected, increment
 
 KEYS = [EntryKey("shop", f"letter {number}", "YDocument") for number in range(8)]

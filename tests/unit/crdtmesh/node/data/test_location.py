@@ -3,8 +3,8 @@ from pathlib import Path
 
 import pytest
 
-from crdtmesh.config import NodeConfig
-from crdtmesh.entry_keys import MESH_SYSTEM
+from crdtmesh.common.entry_keys import MESH_SYSTEM
+from crdtmesh.config.settings import NodeConfig
 from crdtmesh.node.data.location import data_elsewhere, goes_with_node, missed_data, warnings_of_room
 from crdtmesh.persistence.directory_lock import lock
 from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore

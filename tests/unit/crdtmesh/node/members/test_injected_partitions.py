@@ -11,7 +11,7 @@ from collections.abc import Iterator
 import pytest
 
 import gossip
-from crdtmesh.config import NodeConfig
+from crdtmesh.config.settings import NodeConfig
 from crdtmesh.links import Channel, LinkIdentity, LinkManager, LinkOptions, PeerAddress
 from crdtmesh.node.members.injected_partitions import InjectedPartitions
 

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 import gossip
-from crdtmesh.config import NodeConfig
+from crdtmesh.config.settings import NodeConfig
 from crdtmesh.errors import ConfigError
 from crdtmesh.links import CloseReason
 from crdtmesh.node.members import membership

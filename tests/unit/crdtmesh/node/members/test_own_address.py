@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from crdtmesh.config import NodeConfig
+from crdtmesh.config.settings import NodeConfig
 from crdtmesh.errors import ConfigError
 from crdtmesh.node.members import own_address
 from crdtmesh.node.members.own_address import addresses, guess_address, require_own, successor

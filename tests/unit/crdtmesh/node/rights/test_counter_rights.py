@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 
 import pytest
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.engine.engine import Engine
 from crdtmesh.links import Channel
 from crdtmesh.node.rights import counter_rights

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import InsufficientRights
-from crdtmesh.crdts.operations import Operation
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
 from crdtmesh.node.rights.own_rights import FILE_NAME, NotAgreed, OwnRights, begin_run, forget_run, take_back

@@ -7,7 +7,7 @@ import ssl
 from pathlib import Path
 from typing import Final
 
-from crdtmesh.config import NodeConfig
+from crdtmesh.config.settings import NodeConfig
 from crdtmesh.identity.authority import Authority, new_request
 from crdtmesh.identity.names import Name, Role
 from crdtmesh.node.security.endpoint_security import EndpointSecurity

@@ -12,7 +12,7 @@ import pytest
 from click.testing import CliRunner
 
 from crdtmesh.cli.main import cli
-from crdtmesh.config import NodeConfig
+from crdtmesh.config.settings import NodeConfig
 from crdtmesh.errors import ConfigError
 from crdtmesh.identity.errors import IdentityError
 from crdtmesh.identity.keys import parse_keys

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import LevelUnreached
 from crdtmesh.node.voting import removals

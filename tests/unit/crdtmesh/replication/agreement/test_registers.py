@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from crdtmesh.crdts import values
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.core import values
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.agreement.registers import current_state
 
 

@@ -1,6 +1,6 @@
 """Writes under ballots, among voters that restart and outbid each other."""
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.agreement.ballots import Ballot
 from crdtmesh.replication.options import SECOND_NS
 from crdtmesh.replication.outputs import LevelTimeout

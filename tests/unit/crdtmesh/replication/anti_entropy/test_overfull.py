@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.values import VALUE_SIZE_BYTES_MAX
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import VALUE_SIZE_BYTES_MAX
 from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.options import ENTRY_BYTES_MAX, REPAIR_BYTES_MAX
 from crdtmesh.replication.outputs import EntryKey

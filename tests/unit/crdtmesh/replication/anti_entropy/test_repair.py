@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from crdtmesh.crdts import registry
-from crdtmesh.crdts.base import WHOLE
-from crdtmesh.crdts.clock import HybridClock
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.base import WHOLE
+from crdtmesh.crdts.core.clock import HybridClock
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.options import (
     PAYLOAD_BYTES_MAX,
     PUSH_FRAME_BYTES,

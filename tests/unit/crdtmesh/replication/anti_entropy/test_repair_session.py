@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication import messages
 from crdtmesh.replication.options import MESSAGE_BYTES_MAX, PAYLOAD_BYTES_MAX
 from crdtmesh.replication.outputs import EntryKey

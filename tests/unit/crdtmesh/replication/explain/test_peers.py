@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import random
 
-from crdtmesh.crdts.dots import ReplicaTable
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.dots import ReplicaTable
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication import messages
 from crdtmesh.replication.explain.messages import Answer, encode_answer, read_answer
 from crdtmesh.replication.explain.peers import ASKED_MAX

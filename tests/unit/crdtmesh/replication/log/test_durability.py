@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from crdtmesh.durations import NEVER_MS
+from crdtmesh.common.durations import NEVER_MS
 from crdtmesh.replication.options import POSTPONED_BYTES_MAX, ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey, Persist
 from crdtmesh.replication.update import Update

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from crdtmesh.crdts import Operation
-from crdtmesh.crdts.text_updates import pack_number
-from crdtmesh.crdts.yjs_reader import BINARY, STRING
-from crdtmesh.crdts.yjs_updates import Block, Update, pack
+from crdtmesh.crdts.yjs.text_updates import pack_number
+from crdtmesh.crdts.yjs.yjs_reader import BINARY, STRING
+from crdtmesh.crdts.yjs.yjs_updates import Block, Update, pack
 from crdtmesh.persistence.base import Record, StateRecord, StoreImage
 from crdtmesh.persistence.errors import CorruptRecord
 from crdtmesh.replication.options import ReplicationOptions

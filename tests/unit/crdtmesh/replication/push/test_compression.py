@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.scalars import pack_scalar
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.scalars import pack_scalar
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.outputs import EntryKey, SendTo
 from crdtmesh.replication.push.compression import (

@@ -8,9 +8,9 @@ from dataclasses import replace
 import pytest
 
 from crdtmesh.crdts import registry
-from crdtmesh.crdts.clock import HybridClock
-from crdtmesh.crdts.dots import ReplicaTable
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.clock import HybridClock
+from crdtmesh.crdts.core.dots import ReplicaTable
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication import messages
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey

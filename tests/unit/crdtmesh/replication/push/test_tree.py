@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from crdtmesh.crdts.codec import Reader
+from crdtmesh.crdts.core.codec import Reader
 from crdtmesh.replication import messages
 from crdtmesh.replication.options import SECOND_NS, ReplicationOptions
 from crdtmesh.replication.outputs import Committed, EntryKey

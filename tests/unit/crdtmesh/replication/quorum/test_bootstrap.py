@@ -1,6 +1,6 @@
 """A node founds a mesh, is alone for a while, and gives that up again."""
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.agreement.ballots import Ballot
 from crdtmesh.replication.agreement.registers import STAMPS_TAG, UNTIL_TAG, current
 from crdtmesh.replication.levels import MAJORITY

@@ -6,7 +6,7 @@ import itertools
 
 import pytest
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication import messages
 from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.levels import parse_level, voters_key

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from crdtmesh.crdts.codec import Reader, Writer
-from crdtmesh.crdts.dots import ReplicaTable
+from crdtmesh.crdts.core.codec import Reader, Writer
+from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.replication.errors import TokenInvalid
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import LevelTimeout

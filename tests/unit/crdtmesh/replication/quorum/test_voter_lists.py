@@ -1,9 +1,9 @@
 """Majorities while the voter list changes: nodes join, and disks are lost."""
 
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import ReplicaTable
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import ReplicaTable
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.node.data.backups import OWN_ROWS
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.fields import body_of

@@ -2,7 +2,7 @@
 
 import pytest
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.options import ENTRY_BYTES_MAX
 from crdtmesh.replication.state.durable_calls import beside

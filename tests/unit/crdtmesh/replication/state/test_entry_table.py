@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from crdtmesh.crdts import registry
-from crdtmesh.crdts.dots import ReplicaTable
+from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.replication.levels import voters_key
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.quorum.voter_lists import VoterLists

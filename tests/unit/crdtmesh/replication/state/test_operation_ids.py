@@ -6,7 +6,7 @@ from typing import NoReturn
 
 import pytest
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.options import SECOND_NS
 from crdtmesh.replication.outputs import EntryKey

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.values import PlainValue
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state import recent_changes
 from crdtmesh.replication.state.recent_changes import CHANGES_PER_COPY, EntryChange, RecentChanges

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from crdtmesh.crdts import registry, values
-from crdtmesh.crdts.dots import ReplicaTable
+from crdtmesh.crdts import registry
+from crdtmesh.crdts.core import values
+from crdtmesh.crdts.core.dots import ReplicaTable
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CodecError
-from crdtmesh.crdts.operations import Operation
 from crdtmesh.persistence.errors import CorruptRecord
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey

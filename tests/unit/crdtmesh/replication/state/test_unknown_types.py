@@ -6,7 +6,7 @@ import pytest
 
 from crdtmesh.crdts import registry
 from crdtmesh.crdts.errors import InvalidOperation, UnknownType
-from crdtmesh.crdts.set_aw import OR_SET
+from crdtmesh.crdts.sets.set_aw import OR_SET
 from crdtmesh.replication.options import SECOND_NS, ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
 from tests.unit.crdtmesh.replication.mesh import STOCK, Mesh, add, increment, remove

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
 from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, increment, remove

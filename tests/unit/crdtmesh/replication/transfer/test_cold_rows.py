@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import ReplicaTable, pack_dot
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import ReplicaTable, pack_dot
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.options import NAME_BYTES_MAX, ReplicationOptions

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from crdtmesh.crdts import registry
-from crdtmesh.crdts.clock import HybridClock
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.dots import pack_dot
+from crdtmesh.crdts.core.clock import HybridClock
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import pack_dot
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.options import BUCKETS
 from crdtmesh.replication.state.events import EntryName, EntryState

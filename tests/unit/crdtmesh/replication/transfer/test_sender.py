@@ -6,8 +6,8 @@ from itertools import count
 
 import pytest
 
-from crdtmesh.crdts.context import CausalContext
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication import messages
 from crdtmesh.replication.anti_entropy.read_repair import entry_messages
 from crdtmesh.replication.levels import voters_key

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.watch.subscription import KEPT_BATCHES_MAX, Selection, SnapshotReason
 from crdtmesh.replication.watch.watches import WatchOptions, WatchRefused

@@ -7,8 +7,8 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Kind
 from crdtmesh.runtime.errors import ErrorCode, Outcome, SpawnRefused
 from crdtmesh.runtime.messages import CallExtra, TurnEffects
-from crdtmesh.runtime.opaque_state import OpaqueState
 from crdtmesh.runtime.registry.instances import POOL_SIZE
+from crdtmesh.runtime.state.opaque_state import OpaqueState
 from tests.unit.crdtmesh.runtime.mesh import ECHO, SYSTEM, TYPE_URL, Host, Node, definition, deliver, link
 
 CUSTOMER = ActorAddress(SYSTEM, "customer")

@@ -2,9 +2,9 @@
 
 import pytest
 
-from crdtmesh.call_metadata import CALLER_METADATA
+from crdtmesh.common.call_metadata import CALLER_METADATA
+from crdtmesh.common.levels import NODE_METADATA
 from crdtmesh.engine.caller_names import CallerNames
-from crdtmesh.levels import NODE_METADATA
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome

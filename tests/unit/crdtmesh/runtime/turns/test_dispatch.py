@@ -4,9 +4,9 @@ import json
 
 import pytest
 
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import InvalidOperation
-from crdtmesh.crdts.operations import Operation
-from crdtmesh.crdts.values import PlainValue
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_CHANGED, STATE_UNCHANGED, STATE_VALUE, StateUpdate
 from tests.unit.crdtmesh.runtime.mesh import (

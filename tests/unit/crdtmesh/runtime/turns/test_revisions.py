@@ -4,14 +4,14 @@ from typing import Any
 
 import pytest
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.levels import LOCAL
-from crdtmesh.runtime import opaque_state as opaque
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Kind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import RESTORE, STATE_CHANGED, TurnEffects
-from crdtmesh.runtime.opaque_state import OpaqueState
+from crdtmesh.runtime.state import opaque_state as opaque
+from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.turns import revisions
 from tests.unit.crdtmesh.runtime.mesh import (
     CALLER,

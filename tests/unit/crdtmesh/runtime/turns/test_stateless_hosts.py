@@ -4,10 +4,10 @@ from typing import Any
 
 import pytest
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import StateUpdate, TurnEffects
-from crdtmesh.runtime.opaque_state import NO_STATE, OpaqueState
+from crdtmesh.runtime.state.opaque_state import NO_STATE, OpaqueState
 from tests.unit.crdtmesh.runtime.mesh import ECHO, LIST, STOCK, STOCK_KEY, TYPE_URL, Host, Node, definition
 
 TILL = OpaqueState("type.example/shop.Till", b"\x01", {"aisle": "3"})

@@ -1,6 +1,6 @@
 """What is put aside of large opaque states: the latest, as far as there is room."""
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.turns.superseded_states import put_aside
 from tests.unit.crdtmesh.replication.mesh import Mesh

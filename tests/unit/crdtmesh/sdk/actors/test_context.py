@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from crdtmesh.levels import OPERATION_METADATA
+from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.sdk import ActorRef, Context
 from crdtmesh.sdk.transport.times import scheduled_ms
 from crdtmesh.wire import payloads

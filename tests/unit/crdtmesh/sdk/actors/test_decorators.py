@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from crdtmesh.cron_times import parse_cron
+from crdtmesh.common.cron_times import parse_cron
+from crdtmesh.edge.adapters.registration import definitions_from
 from crdtmesh.sdk import Context, ORSet, System, action, listens, timer
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.host.host_session import registration
-from crdtmesh.wire.registration import definitions_from
 
 
 @dataclass

@@ -7,14 +7,14 @@ from typing import Any
 
 import pytest
 
-from crdtmesh.call_metadata import EVENT_METADATA
+from crdtmesh.common.call_metadata import EVENT_METADATA
+from crdtmesh.edge.adapters.registration import definitions_from
 from crdtmesh.runtime.definition import Follow, StateKind, check_definitions
 from crdtmesh.runtime.errors import RegistrationRefused
 from crdtmesh.sdk import ActorRef, Context, ORSet, System, action, follows
 from crdtmesh.sdk.actors.binding import BindingError
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.host.host_session import registration
-from crdtmesh.wire.registration import definitions_from
 from crdtmesh.wire.tags import FOLLOWS_TAG
 
 

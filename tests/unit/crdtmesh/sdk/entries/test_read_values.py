@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from crdtmesh.crdts import OR_SET, Operation, PlainValue, ReplicaTable, State
-from crdtmesh.json_values import plain_json
 from crdtmesh.sdk.client.watch import MapChange, SetChange, WatchEvent, _Shown
+from crdtmesh.sdk.entries.json_values import plain_json
 from crdtmesh.sdk.entries.read_values import JsonState, WatchedSet, readable, with_changes
 from crdtmesh.wire import payloads, values
 from crdtmesh.wire.gen.crdtmesh.v1 import values_pb2

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.sdk import Context, Host, PNCounter, System, action
 from crdtmesh.sdk.errors import DefinitionError, RegistrationRefused
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from crdtmesh.crdts import values
-from crdtmesh.crdts.dots import ReplicaTable
+from crdtmesh.crdts.core import values
+from crdtmesh.crdts.core.dots import ReplicaTable
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import InvalidOperation, InvalidValue
-from crdtmesh.crdts.json_document import JSON_DOCUMENT
-from crdtmesh.crdts.operations import Operation
+from crdtmesh.crdts.json.json_document import JSON_DOCUMENT
 from crdtmesh.crdts.state import State
 from crdtmesh.sdk import JsonDocument, JsonList, JsonObject
 

@@ -10,10 +10,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from crdtmesh.crdts import registry
+from crdtmesh.crdts.core.operations import Operation, require_operation
+from crdtmesh.crdts.core.values import INTEGER_MAX
+from crdtmesh.crdts.core.values import encode as canonical
 from crdtmesh.crdts.errors import InvalidOperation, InvalidValue
-from crdtmesh.crdts.operations import Operation, require_operation
-from crdtmesh.crdts.values import INTEGER_MAX
-from crdtmesh.crdts.values import encode as canonical
 from crdtmesh.sdk import (
     BoundedCounter,
     GCounter,

@@ -1,0 +1,1 @@
+"""Commands for actors, their calls, jobs and histories."""

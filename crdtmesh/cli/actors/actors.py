@@ -1,0 +1,145 @@
+"""`crdtmesh actors`: lists the actors that can be called, and makes instances of templates."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import json
+import secrets
+from typing import TYPE_CHECKING
+
+import click
+
+from crdtmesh.cli.support.client import client_command, fail, split_name
+from crdtmesh.cli.support.tables import echo, echo_table
+from crdtmesh.common.terminal_text import json_text, visible
+from crdtmesh.sdk.entries.json_values import payload_json
+from crdtmesh.sdk.errors import UnknownAction
+from crdtmesh.sdk.transport.refs import ActorRef
+
+if TYPE_CHECKING:
+    from crdtmesh.sdk.client.client import Client
+    from crdtmesh.sdk.client.subscriptions import ChannelMessage
+
+
+@click.group(name="actors")
+def command() -> None:
+    """List the actors that live nodes offer; spawn, stop and delete them; follow their channels."""
+
+
+@command.command(name="list")
+@click.argument("system", default="")
+@click.option("--instances", is_flag=True, help="The instances of templates instead, as they were spawned or called.")
+@client_command
+async def list_actors(client: Client, *, output: str, system: str, instances: bool) -> None:
+    """The actors of a system, or of all."""
+    system = system.removesuffix("/")  # as `state list` names one
+    if instances:
+        found = await client.instances(system)
+        if output == "json":
+            click.echo(json.dumps({"instances": [each._asdict() for each in found]}))
+        else:
+            echo_table(("ACTOR", "PARENT"), [(str(each), each.parent) for each in found])
+        return
+    actors = await client.actors(system)
+    if output == "json":
+        click.echo(json.dumps({"actors": [dataclasses.asdict(actor) for actor in actors]}))
+        return
+    if system and not actors:
+        click.echo(f"no actors in system {visible(system)}", err=True)
+    rows = [
+        (f"{actor.system}/{actor.name}", actor.state_type or "-", ",".join(actor.actions), ",".join(actor.nodes))
+        for actor in actors
+    ]
+    echo_table(("ACTOR", "STATE", "ACTIONS", "NODES"), rows)
+
+
+def _bare(context: click.Context, parameter: click.Parameter, names: tuple[str, ...]) -> tuple[str, ...]:
+    """Refuses `SYSTEM/NAME`: an instance of that whole name would come into being, and no call reach it."""
+    for name in names:
+        if "/" in name:
+            raise click.BadParameter(f"{name!r:.64} has a slash; the system is named with the template alone")
+    return names
+
+
+@command.command(name="spawn")
+@click.argument("template", metavar="[SYSTEM/]TEMPLATE")
+@click.argument("names", metavar="NAME...", nargs=-1, required=True, callback=_bare)
+@click.option("--revision", type=click.IntRange(min=0), default=0, help="Start from this earlier state, once.")
+@client_command
+async def spawn(client: Client, *, output: str, template: str, names: tuple[str, ...], revision: int) -> None:
+    """Spawn instances of a template; later calls know them by their names alone."""
+    system, parent = split_name(template)
+    await client.spawn(system, *names, parent=parent, revision=revision)
+    click.echo(json.dumps({"spawned": list(names)}) if output == "json" else f"spawned {len(names)}")
+
+
+@command.command(name="delete")
+@click.argument("actor", metavar="[SYSTEM/]ACTOR")
+@click.option("--parent", default="", metavar="TEMPLATE", help="Of an instance that was not spawned.")
+@client_command
+async def delete(client: Client, *, output: str, actor: str, parent: str) -> None:
+    """Delete an actor's state, and that it was spawned; called again, it begins anew."""
+    system, name = split_name(actor)
+    (found,) = await client.delete(system, name, parent=parent)
+    click.echo(json.dumps({"found": found}) if output == "json" else "deleted" if found else "nothing to delete")
+
+
+@command.command(name="stop")
+@click.argument("actor", metavar="[SYSTEM/]ACTOR")
+@click.option("--parent", default="", metavar="TEMPLATE", help="Of an instance that was not spawned.")
+@client_command
+async def stop(client: Client, *, output: str, actor: str, parent: str) -> None:
+    """Take an actor out of memory on all nodes; its timers rest until it is called again."""
+    system, name = split_name(actor)
+    (stopped,) = await client.stop(system, name, parent=parent)
+    click.echo(json.dumps({"stopped": stopped}) if output == "json" else "stopped" if stopped else "not in memory")
+
+
+@command.command(name="rebuild")
+@click.argument("actor", metavar="[SYSTEM/]ACTOR")
+@click.option("--parent", default="", metavar="TEMPLATE", help="Of an instance that was not spawned.")
+@client_command
+async def rebuild(client: Client, *, output: str, actor: str, parent: str) -> None:
+    """Make an actor's state of its events again, after a mended @applies; of a template those of all instances."""
+    from crdtmesh.sdk.actors.folding import REBUILD_ACTION
+
+    system, name = split_name(actor)
+    instances = [] if parent else await client.instances(system, parent=name)
+    events = 0
+    try:
+        for ref in instances or [ActorRef(system, name, parent)]:
+            events += await client.invoke(
+                system, ref.name, REBUILD_ACTION, parent=ref.parent, operation_id=secrets.token_hex(16), returns=int
+            )
+    except UnknownAction:
+        fail(f"{visible(actor)} has no @applies, so its state is not made of events", output=output)
+    count = len(instances) or 1
+    told = f"rebuilt {count} of {events} events"
+    click.echo(json.dumps({"rebuilt": count, "events": events}) if output == "json" else told)
+
+
+@command.command(name="subscribe")
+@click.argument("topic", metavar="[SYSTEM/]TOPIC")
+@click.option("--count", type=click.IntRange(min=1), default=None, help="End after so many messages.")
+@client_command
+async def subscribe(client: Client, *, output: str, topic: str, count: int | None) -> None:
+    """Print what actors broadcast on a channel, until interrupted."""
+    system, name = split_name(topic)
+    async with contextlib.aclosing(client.subscribe(system, name)) as messages:
+        async for message in messages:
+            _echo_message(message, as_json=output == "json")
+            count = None if count is None else count - 1
+            if count == 0:
+                return
+
+
+def _echo_message(message: ChannelMessage, *, as_json: bool) -> None:
+    sender = f"{message.publisher.system}/{message.publisher.name}"
+    if as_json:
+        line = {"value": payload_json(message.value), "publisher": sender, "lagged": message.lagged}
+        click.echo(json.dumps(line))
+        return
+    if message.lagged:
+        click.echo(f"missed {message.lagged} messages", err=True)
+    echo(f"{sender}  {json_text(payload_json(message.value))}")

@@ -1,0 +1,80 @@
+"""`crdtmesh calls`: the calls that wait, come again or were given up."""
+
+from __future__ import annotations
+
+import dataclasses
+import datetime as dt
+import json
+from typing import TYPE_CHECKING
+
+import click
+
+from crdtmesh.cli.support.client import DefaultGroup, client_command, fail
+from crdtmesh.cli.support.tables import echo, echo_table
+
+if TYPE_CHECKING:
+    from crdtmesh.sdk.client.client import Client
+    from crdtmesh.sdk.client.kept_calls import KeptCall
+
+
+@click.group(cls=DefaultGroup, default="list", name="calls")
+def command() -> None:
+    """List calls for later, schedules, and what was given up; retry or drop them."""
+
+
+@command.command(name="list")
+@click.option("--limit", type=click.IntRange(1, 10_000), default=1_000, show_default=True, help="So many at most.")
+@client_command
+async def list_calls(client: Client, *, output: str, limit: int) -> None:
+    """List what was given up in the last week, then what is due next; what `crdtmesh calls` alone does."""
+    from crdtmesh.sdk.client.kept_calls import kept_calls_of
+
+    calls, total, _ = await kept_calls_of(client.unary, limit, None)
+    if output == "json":
+        click.echo(json.dumps({"calls": [dataclasses.asdict(call) for call in calls]}))
+        return
+    head = ("ID", "KIND", "PHASE", "CALL", "AT", "AGAIN", "BY", "REASON")
+    echo_table(head, [_row(call) for call in calls])
+    if len(calls) < total:
+        echo(f"{len(calls)} of {total}; --limit says how many are shown", err=True)
+
+
+def _row(call: KeptCall) -> tuple[str, ...]:
+    from crdtmesh.sdk.client.jobs import JobStep
+
+    at = dt.datetime.fromtimestamp(call.at_ms // 1000, dt.UTC).astimezone()
+    argument = "" if call.argument is None else f" {json.dumps(call.argument, ensure_ascii=False)[:40]}"
+    phase = f"{call.phase}: {JobStep(call.fraction, call.text)}" if call.fraction or call.text else call.phase
+    return (
+        *(call.id, call.kind, phase, f"{call.system}/{call.actor} {call.action}{argument}"),
+        *(f"{at:%Y-%m-%d %H:%M:%S}", call.times or "-", call.by or "-", call.reason or "-"),
+    )
+
+
+@command.command(name="retry")
+@click.argument("ids", metavar="ID...", nargs=-1, required=True)
+@client_command
+async def retry(client: Client, *, output: str, ids: tuple[str, ...]) -> None:
+    """Have calls made again that were given up, or events told again that a follower fails at."""
+    _tell("retried", ids, await client.retry_calls(*ids), output)
+
+
+@command.command(name="drop")
+@click.argument("ids", metavar="ID...", nargs=-1, required=True)
+@client_command
+async def drop(client: Client, *, output: str, ids: tuple[str, ...]) -> None:
+    """Have nobody make calls any more, or end schedules.
+
+    A schedule that an actor declares ends when its host declares it no more.
+    """
+    _tell("dropped", ids, await client.drop_calls(*ids), output)
+
+
+def _tell(done: str, ids: tuple[str, ...], found: list[bool], output: str) -> None:
+    missing = [name for name, is_found in zip(ids, found, strict=True) if not is_found]
+    if output == "json":
+        click.echo(json.dumps({done: [name for name in ids if name not in missing]}))
+    elif len(missing) < len(ids):
+        click.echo(f"{done} {len(ids) - len(missing)}")
+    if missing:
+        fail(f"no such call: {', '.join(missing)}; crdtmesh calls lists them", output=output)

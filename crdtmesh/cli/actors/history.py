@@ -1,0 +1,52 @@
+"""`crdtmesh history`: the events of an actor, one on a line."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from typing import TYPE_CHECKING
+
+import click
+
+from crdtmesh.cli.support.client import client_command, split_name
+from crdtmesh.cli.support.tables import echo
+from crdtmesh.common.terminal_text import json_text, visible
+from crdtmesh.sdk.entries.json_values import payload_json
+
+if TYPE_CHECKING:
+    from crdtmesh.sdk.client.client import Client
+    from crdtmesh.sdk.entries.history import HistoryEvent
+
+
+@click.command(name="history")
+@click.argument("actor", metavar="[SYSTEM/]ACTOR")
+@click.option("--parent", default="", metavar="TEMPLATE", help="Of an instance that was not spawned.")
+@click.option("--after", type=click.IntRange(min=0), default=0, help="Only events behind this place.")
+@click.option("--follow", "-f", is_flag=True, help="Go on with what happens next, until interrupted.")
+@client_command
+async def command(client: Client, *, output: str, actor: str, parent: str, after: int, follow: bool) -> None:
+    """Show what an actor did, and who called it.
+
+    One line for each event: place, time, caller, action and event. For actors that are declared with history=.
+    """
+    system, name = split_name(actor)
+    is_empty = True
+    async with contextlib.aclosing(client.history(system, name, parent=parent, after=after, follow=follow)) as events:
+        async for event in events:
+            is_empty = False
+            _echo(event, as_json=output == "json")
+    if is_empty and output != "json":
+        where = f" behind place {after}" if after else ""
+        click.echo(f"{visible(system)}/{visible(name)} has no events{where}; actors with history= keep them", err=True)
+
+
+def _echo(event: HistoryEvent, *, as_json: bool) -> None:
+    value = payload_json(event.value)
+    if as_json:
+        fields = {**event._asdict(), "at": event.at.isoformat(timespec="milliseconds"), "value": value}
+        click.echo(json.dumps(fields))
+        return
+    at = event.at.astimezone().isoformat(sep=" ", timespec="seconds")
+    what = f"{visible(event.action)}: {visible(event.name)}" if event.name else visible(event.action)
+    said = "" if event.value is None else f" {json_text(value)}"
+    echo(f"{event.place}  {at}  {visible(event.caller) or '-'}  {what}{said}")

@@ -1,0 +1,143 @@
+"""`crdtmesh invoke`: calls an action of an actor, and prints the answer."""
+
+from __future__ import annotations
+
+import json
+from datetime import datetime
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from crdtmesh.cli.actors.schedules import schedule
+from crdtmesh.cli.support.client import JsonCommand, client_command, other_system, seconds, split_name
+from crdtmesh.cli.support.node_types import types_for
+from crdtmesh.cli.support.values import typed
+from crdtmesh.common.terminal_text import json_text, visible
+from crdtmesh.errors import ConfigError
+from crdtmesh.sdk.entries.json_values import payload_json, unknown_type
+
+if TYPE_CHECKING:
+    from crdtmesh.sdk.client.client import Client
+
+
+@click.command(cls=JsonCommand)
+@click.argument("actor", metavar="[SYSTEM/]ACTOR")
+@click.argument("action")
+@click.argument("argument", metavar="[VALUE]", required=False)
+@click.option("--async", "is_async", is_flag=True, help="Return when the call is in the actor's queue.")
+@click.option("--at", metavar="TIME", help="Make the call then: ISO 8601, in local time unless it has a zone.")
+@click.option("--delay", metavar="TIME", help="Make the call so much later: 90 seconds, 15m, 12h, 7d.")
+@click.option("--cron", metavar="TIMES", help="Make the call again and again: '0 6 * * *' is at six each day.")
+@click.option("--zone", metavar="ZONE", help="Of whose clock --cron speaks. Default: this machine's.")
+@click.option(
+    "--parent", default="", metavar="TEMPLATE", help="Which the actor is an instance of; spawns it if need be."
+)
+@click.option(
+    "--operation-id",
+    default="",
+    metavar="ID",
+    help="What was done under it is not done again; a repeat prints the same answer, or null if that was long.",
+)
+@click.option("--node", default="", metavar="NAME", help="Whose host is to run it; any by default.")
+@click.option("--everywhere", is_flag=True, help="Call it on every node that has a host of the actor.")
+@click.option("--write", metavar="LEVEL", help="local, to(n), majority or all: what the answer waits for.")
+@client_command
+async def command(  # noqa: PLR0913 - one for each option
+    client: Client,
+    *,
+    output: str,
+    actor: str,
+    action: str,
+    argument: str | None,
+    is_async: bool,
+    at: str | None,
+    delay: str | None,
+    cron: str | None,
+    zone: str | None,
+    parent: str,
+    operation_id: str,
+    node: str,
+    everywhere: bool,
+    write: str | None,
+) -> None:
+    """Call an action of an actor, and print its answer as JSON.
+
+    A protobuf message is printed with its type as "@type" beside its fields; where neither this command nor the node
+    knows its type, with "base64", its bytes. An answer of bytes is hexadecimal.
+
+    crdtmesh invoke home/shopping add milk
+
+    VALUE is JSON, or else a text: milk, 5, true; the text 5 is '"5"'. An object is keyword arguments:
+    crdtmesh invoke home/stock sell '{"amount": 3}'
+    """
+    from crdtmesh.sdk.errors import UnknownActor
+    from crdtmesh.wire.payloads import NULL, PayloadError
+
+    system, name = split_name(actor)
+    value = None if argument is None else typed(argument)
+    if value is None and argument is not None:
+        value = NULL
+    if everywhere:
+        if is_async or at or delay or cron or operation_id or write or node:
+            raise ConfigError("--everywhere: calls that wait for their answers; leave out the other options of a call")
+        await _everywhere(client, (system, name, parent), action, value, output=output)
+        return
+    if cron is not None or zone is not None:
+        if is_async or at or delay or operation_id or write or node or cron is None:
+            raise ConfigError("--cron takes --zone and --parent alone beside it, and --zone takes --cron")
+        await schedule(client, (system, name, parent), action, value, cron=cron, zone=zone, output=output)
+        return
+    if is_async or at is not None or delay is not None:
+        if write is not None or operation_id or node:
+            words = "are for calls that wait for their answer; leave out --async, --at and --delay"
+            raise ConfigError(f"--write, --operation-id and --node {words}")
+        await _send(client, (system, name, parent), action, value, at=at, delay=delay)
+        word = "queued" if at is None and delay is None else "scheduled"
+        click.echo(json.dumps({word: True}) if output == "json" else word)
+        return
+    try:
+        answer = await client.invoke(
+            system, name, action, value, parent=parent, write=write, operation_id=operation_id, node=node
+        )
+    except UnknownActor as error:
+        raise UnknownActor(f"{error}{other_system(actor)}", outcome=error.outcome) from None
+    except PayloadError:
+        raise
+    except ValueError as error:
+        raise ConfigError(f"--write: {error}") from None
+    type_url = unknown_type(answer)
+    answer = payload_json(answer, await types_for(client, type_url) if type_url else None)
+    click.echo(json.dumps({"answer": answer}) if output == "json" else json_text(answer))
+
+
+async def _everywhere(client: Client, actor: tuple[str, str, str], action: str, value: Any, *, output: str) -> None:
+    """Calls an action on every node with a host of the actor, and prints a line for each; exit code 1 if one failed."""
+    from crdtmesh.sdk.errors import CallError
+
+    system, name, parent = actor
+    found = await client.everywhere(system, name, action, value, parent=parent)
+    answers = {node: payload_json(each) for node, each in found.items() if not isinstance(each, CallError)}
+    errors = {node: each for node, each in found.items() if isinstance(each, CallError)}
+    if output == "json":
+        told = {node: {"error": str(e), "code": e.code, "outcome": e.outcome} for node, e in errors.items()}
+        click.echo(json.dumps({"answers": answers, "errors": told}))
+    else:
+        for node in found:
+            click.echo(
+                f"{node}: {json_text(answers[node]) if node in answers else f'error: {visible(str(errors[node]))}'}"
+            )
+    if errors:
+        raise SystemExit(1)
+
+
+async def _send(
+    client: Client, actor: tuple[str, str, str], action: str, value: Any, *, at: str | None, delay: str | None
+) -> None:
+    system, name, parent = actor
+    delay_s = None if delay is None else 0.0 if delay == "0" else seconds("--delay", delay)
+    try:
+        # People write local time; the client needs a time zone.
+        time = None if at is None else datetime.fromisoformat(at).astimezone()
+        await client.send(system, name, action, value, parent=parent, at=time, delay=delay_s)
+    except ValueError as error:
+        raise ConfigError(f"--at or --delay: {error}; a time is written 2030-12-31T18:00") from None

@@ -1,0 +1,84 @@
+"""`crdtmesh demo`: three nodes on this machine, one killed and restarted, and proof that all agree."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import json
+import secrets
+import shutil
+import tempfile
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import click
+
+from crdtmesh.cli.support.options import format_option
+
+if TYPE_CHECKING:
+    from crdtmesh.trial.demo import Verdict
+
+LOST_SHOWN_MAX: Final = 20
+
+
+@click.command()
+@click.option(
+    "--seconds", type=click.FloatRange(min=5), default=20.0, show_default=True, help="How long the clients call."
+)
+@click.option("--seed", type=int, help="Of what the clients do. Default: a random one, which is printed.")
+@click.option("--keep", is_flag=True, help="Keep the data and the logs.")
+@format_option
+def command(output: str, seconds: float, seed: int | None, keep: bool) -> None:
+    """Run three nodes on this machine, kill one, and prove that all agree.
+
+    Clients of each node sell, order and set prices. One node is cut off under this load for a while, another one killed
+    (SIGKILL) and restarted with its data. At the end the values on every node are compared with what the clients were
+    told. crdtmesh trial has the same mesh, to break it yourself.
+
+    Exit code 1: an acknowledged update is missing, or nodes differ.
+    """
+    from crdtmesh.errors import StartError
+    from crdtmesh.trial.demo import run
+
+    folder = Path(tempfile.mkdtemp(prefix="crdtmesh-demo-"))
+    seed = secrets.randbits(32) if seed is None else seed
+    is_json = output == "json"
+    try:
+        say = functools.partial(click.echo, err=is_json)
+        verdict = asyncio.run(run(folder, seconds=seconds, seed=seed, say=say, is_watched=not is_json))
+    except StartError as error:
+        keep = True
+        click.echo(f"error: {error}", err=True)
+        raise SystemExit(1) from None
+    except KeyboardInterrupt:
+        click.echo("stopped", err=True)
+        raise SystemExit(130) from None
+    else:
+        keep = keep or not verdict.is_kept
+        _report(verdict, output, seed)
+        raise SystemExit(0 if verdict.is_kept else 1)
+    finally:
+        if keep:
+            click.echo(f"data and logs are in {folder}", err=True)
+        else:
+            shutil.rmtree(folder, ignore_errors=True)
+
+
+def _report(verdict: Verdict, output: str, seed: int) -> None:
+    if output == "json":
+        click.echo(json.dumps(verdict.line()))
+        return
+    for line in verdict.lost[:LOST_SHOWN_MAX]:
+        click.echo(f"LOST {line}")
+    if len(verdict.lost) > LOST_SHOWN_MAX:
+        click.echo(f"LOST {len(verdict.lost) - LOST_SHOWN_MAX} more")
+    click.echo(
+        f"{verdict.calls} calls: {verdict.acknowledged} acknowledged, {verdict.unknown} unknown, "
+        f"{verdict.refused} refused (seed {seed})"
+    )
+    if verdict.converged:
+        click.echo(f"all {verdict.nodes} nodes held equal bytes {verdict.convergence_s:.2f} s after the last call")
+    else:
+        click.echo(f"the nodes still differed {verdict.convergence_s:.0f} s after the last call")
+    kept = "every acknowledged update is on every node" if verdict.is_kept else "a promise was broken"
+    click.echo(f"{verdict.restarted} node killed and restarted; {kept}")

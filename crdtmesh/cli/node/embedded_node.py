@@ -1,0 +1,84 @@
+"""Wait of `crdtmesh up` for a node that programs have started on the same data directory: only one can have it."""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+import select
+import socket
+import time
+from pathlib import Path
+from typing import Final
+
+from crdtmesh.cli.support.tables import echo
+from crdtmesh.common.terminal_text import visible
+from crdtmesh.node.data.users_socket import Hello, read_hello, start_lock_of, users_socket_of
+
+# Between two looks: for kernels without file descriptors of processes, and for nodes that start or end.
+_PERIOD_S: Final = 0.2
+
+
+def await_programs(data_dir: Path, *, as_json: bool) -> None:
+    """Returns when no program has a node on a data directory; prints which program it waits for."""
+    told = 0
+    while (found := _node_of_programs(data_dir)) is not None:
+        if found.pid != told:
+            told = found.pid
+            _tell(data_dir, found, as_json=as_json)
+        _await_end(found.pid)
+
+
+def _node_of_programs(data_dir: Path) -> Hello | None:
+    path = users_socket_of(data_dir)
+    while True:
+        with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
+            try:
+                connection.connect(os.fspath(path))
+                found = read_hello(connection)
+            except (OSError, ValueError):  # no socket, or not a node's: our node's start reports what is wrong
+                if not _is_starting(path):
+                    return None
+                found = None
+        if found is not None:
+            return found
+        time.sleep(_PERIOD_S)  # it starts, or ends
+
+
+def _is_starting(users_socket: Path) -> bool:
+    """Whether a process has the lock under which programs start their node."""
+    try:
+        with start_lock_of(users_socket).open("rb") as lock:
+            fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return True
+    except OSError:
+        return False
+    return False
+
+
+def _tell(data_dir: Path, found: Hello, *, as_json: bool) -> None:
+    if as_json:
+        told = {"event": "waiting", "data_dir": str(data_dir), "started_in": found.folder, "pid": found.pid}
+        echo(json.dumps(told), err=True)
+        return
+    where = visible(found.folder) or "a folder that is gone"
+    echo(
+        f"a program that was started in {where} has a node on {visible(str(data_dir))} (process {found.pid}); "
+        "waiting until that ends, ten seconds after its last program",
+        err=True,
+    )
+
+
+def _await_end(pid: int) -> None:
+    try:
+        process = os.pidfd_open(pid)
+    except ProcessLookupError:
+        return
+    except OSError:
+        time.sleep(_PERIOD_S)
+        return
+    try:
+        select.select([process], [], [])
+    finally:
+        os.close(process)

@@ -1,0 +1,30 @@
+"""`crdtmesh leave`: graceful leave, then the node stops."""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING
+
+import click
+
+from crdtmesh.cli.support.client import client_command
+
+if TYPE_CHECKING:
+    from crdtmesh.sdk.client.client import Client
+
+
+@click.command()
+@client_command
+async def command(client: Client, *, output: str) -> None:
+    """Leave the mesh gracefully and stop the node.
+
+    It stops when another node has all of its state, which may take longer than --timeout.
+    """
+    from crdtmesh.sdk.errors import CallTimeout
+
+    try:
+        await client.leave()
+    except CallTimeout as error:
+        message = "the node is still handing its state over; it stops by itself when another one has all of it"
+        raise CallTimeout(message, outcome=error.outcome) from None
+    click.echo(json.dumps({"left": True}) if output == "json" else "the node has left the mesh and stops")

@@ -1,0 +1,55 @@
+"""`crdtmesh trial`: a cluster on this machine to play with, and a page with buttons that break and heal it."""
+
+from __future__ import annotations
+
+import asyncio
+import importlib.util
+import random
+import shutil
+import signal
+import tempfile
+from pathlib import Path
+from typing import Final
+
+import click
+
+from crdtmesh.cli.node.browser import open_option, open_page
+
+PORT_DEFAULT: Final = 9970
+
+
+@click.command()
+@click.option("--nodes", "size", type=click.IntRange(3, 9), default=3, show_default=True, help="How many.")
+@click.option("--port", type=click.IntRange(0, 65_535), default=PORT_DEFAULT, show_default=True, help="Of the page.")
+@open_option
+@click.option("--keep", is_flag=True, help="Keep the data and the logs.")
+def command(size: int, port: int, is_opened: bool, keep: bool) -> None:
+    """Run a mesh on this machine, and a page to break and heal it.
+
+    The page has a text box for each node: pull a cable, type on both sides, plug it in, and watch the texts merge.
+    Nodes can be killed, paused and slowed down, under load if wanted. Needs no rights of the system. Ctrl-C ends it.
+    """
+    folder = Path(tempfile.mkdtemp(prefix="crdtmesh-trial-"))
+    try:
+        asyncio.run(_run(folder, size, port, is_opened=is_opened))
+    finally:
+        if keep:
+            click.echo(f"data and logs are in {folder}", err=True)
+        else:
+            shutil.rmtree(folder, ignore_errors=True)
+
+
+async def _run(folder: Path, size: int, port: int, *, is_opened: bool) -> None:
+    from crdtmesh.trial.supervisor import Supervisor
+
+    stopped = asyncio.Event()
+    for number in (signal.SIGINT, signal.SIGTERM):
+        asyncio.get_running_loop().add_signal_handler(number, stopped.set)
+    click.echo(f"starting {size} nodes on this machine", err=True)
+    if importlib.util.find_spec("pycrdt") is None:
+        click.echo("the page's text boxes need another package: pip install 'crdtmesh[text]'", err=True)
+    supervisor = Supervisor(folder, size, random.Random())  # noqa: S311 - draws what the load does
+    async with supervisor.running(port) as address:
+        click.echo(f"the mesh's page: {address}   (Ctrl-C ends it)")
+        open_page(address, is_wanted=is_opened)
+        await stopped.wait()

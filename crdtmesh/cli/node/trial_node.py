@@ -1,0 +1,17 @@
+"""A trial node: `crdtmesh up` with cables that its supervisor can pull.
+
+    python -m crdtmesh.cli.node.trial_node DESCRIPTOR [OPTION]...
+
+The descriptor is that of an inherited socket, over which the table of pulled cables comes
+(`crdtmesh.node.members.injected_partitions`).
+"""
+
+import socket
+import sys
+
+from crdtmesh.cli.node.up import command
+from crdtmesh.node.members.injected_partitions import InjectedPartitions
+
+if __name__ == "__main__":
+    control = socket.socket(fileno=int(sys.argv[1]))
+    command.main(sys.argv[2:], prog_name="crdtmesh.cli.node.trial_node", obj=InjectedPartitions(control))

@@ -1,0 +1,37 @@
+"""`crdtmesh ui`: the page of a local or a remote node, in a browser of this machine."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+import click
+
+from crdtmesh.cli.node.browser import open_option, open_page
+from crdtmesh.cli.support.client import client_command
+from crdtmesh.common.terminal_text import json_text
+
+if TYPE_CHECKING:
+    from crdtmesh.sdk.client.client import Client
+
+
+@click.command()
+@click.option("--port", type=click.IntRange(0, 65_535), default=0, help="Of the page, here. Default: a free one.")
+@open_option
+@client_command
+async def command(client: Client, *, output: str, port: int, is_opened: bool) -> None:
+    """Show a node's page.
+
+    The page is served on this machine's loopback until Ctrl-C, and asks the node by gRPC with your token or
+    certificate. So a remote node's page needs no open port of its own, and no password in a browser:
+    crdtmesh ui --endpoint tls:10.0.0.5:9980
+    """
+    from crdtmesh.ui.api import MeshApi
+    from crdtmesh.ui.feed import Feed
+    from crdtmesh.ui.server import serving, source_of
+
+    sources = {(await client.status()).name: source_of(client)}
+    async with serving(MeshApi(sources, Feed(sources)), port) as address:
+        click.echo(json_text({"page": address}) if output == "json" else f"{address}   (Ctrl-C ends it)")
+        open_page(address, is_wanted=is_opened)
+        await asyncio.Event().wait()

@@ -1,0 +1,223 @@
+"""`crdtmesh up`: runs a node until a signal or `crdtmesh leave` ends it."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import gc
+import json
+import os
+import signal
+import sys
+import time
+from collections.abc import Callable, Iterator
+from typing import TYPE_CHECKING, Final, NoReturn
+
+import click
+
+from crdtmesh.cli.interrupts import INTERRUPTED, discard_output
+from crdtmesh.cli.node.embedded_node import await_programs
+from crdtmesh.cli.node.help_groups import GroupedCommand
+from crdtmesh.cli.node.sd_notify import SystemdNotifier
+from crdtmesh.cli.support.options import config_options, format_option, load_config
+from crdtmesh.config.settings import NodeConfig
+from crdtmesh.errors import StartError
+
+if TYPE_CHECKING:
+    from crdtmesh.node.members.injected_partitions import InjectedPartitions
+    from crdtmesh.node.node import Node
+
+# New objects between two looks of the collector at the youngest ones, then how many of these looks there are between
+# two at those that outlived one, and likewise for all objects. The node answers nobody meanwhile: while a long entry is
+# built, 10,000 objects are looked at in 5 ms and 50,000 in 40 ms. All objects are looked at when there are 100 million
+# more.
+GC_THRESHOLDS: Final = (10_000, 5, 2_000)
+
+# A commit needs the interpreter three times, for some 20 µs each; by default it waits up to 5 ms every time.
+SWITCH_INTERVAL_S: Final = 0.0001
+
+_STOPS: Final = (signal.SIGINT, signal.SIGTERM)
+
+# A program that runs a node for somebody, such as `uv run`, passes Ctrl-C on, and the terminal has sent it already.
+_SAME_PRESS_S: Final = 0.5
+
+
+@click.command(cls=GroupedCommand)
+@config_options
+@format_option
+def command(output: str, **options: object) -> None:
+    """Run a node, with an actor host beside it if asked.
+
+    Ends with exit code 0 on Ctrl-C, SIGTERM or `crdtmesh leave`: calls in flight end first, and the others are told. A
+    second Ctrl-C ends it at once.
+    SIGHUP reads certificates and keys again; they are also read when their files change.
+    """
+    from crdtmesh.observability import logs, tracing
+
+    # Until the node handles signals itself, nothing has to end in order.
+    for number in _STOPS:
+        signal.signal(number, _end)
+    config = load_config(options)
+    await_programs(config.data_path, as_json=output == "json")
+    load_node()
+    stop_logs = logs.configure(config.log_level, as_json=output == "json")
+    stop_traces = tracing.set_up(config.name)
+    try:
+        with asyncio.Runner(loop_factory=loop_factory()) as runner:
+            runner.run(_run(config, as_json=output == "json", cuts=click.get_current_context().obj))
+    finally:
+        # Only the heap is left to free. Another signal can't speed that up, and would change the exit code.
+        for number in _STOPS:
+            signal.signal(number, signal.SIG_IGN)
+        stop_traces()
+        stop_logs()
+
+
+def _end(*_: object) -> NoReturn:
+    raise SystemExit(0)
+
+
+def loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
+    """The faster event loop of uvloop, when that is installed; None for asyncio's own."""
+    try:
+        import uvloop
+    except ImportError:
+        return None
+    factory: Callable[[], asyncio.AbstractEventLoop] = uvloop.new_event_loop
+    return factory
+
+
+def load_node() -> None:
+    """Imports all modules of a node, for a process that runs nothing else.
+
+    That is most of a start's processor time, and would take half as much again if the collector looked for cycles
+    meanwhile, and if aiohttp read all certificates that this machine trusts, twice: they are for clients.
+    """
+    # The actor host is started by exec, never by a bare fork: gRPC need not prepare for one, nor warn that it can't.
+    os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "false")
+    # gRPC writes past the log, whatever its format: a line for each stranger without TLS. To see them, set `info`.
+    os.environ.setdefault("GRPC_VERBOSITY", "none")
+    gc.set_threshold(*GC_THRESHOLDS)
+    with _no_certificates():
+        import crdtmesh.node.node  # noqa: F401
+    gc.collect()
+
+
+@contextlib.contextmanager
+def _no_certificates() -> Iterator[None]:
+    """Hides the system's certificate authorities from OpenSSL."""
+    found = {name: os.environ.get(name) for name in ("SSL_CERT_FILE", "SSL_CERT_DIR")}
+    os.environ.update(dict.fromkeys(found, os.devnull))
+    try:
+        yield
+    finally:
+        for name, value in found.items():
+            del os.environ[name]
+            if value is not None:
+                os.environ[name] = value
+
+
+def tune_interpreter() -> None:
+    """Tunes the interpreter for a process that makes millions of small objects, and waits for a disk.
+
+    The garbage collector skips all loaded modules, and runs less often: a call makes a few tuples
+    and no cycles, and with the default thresholds a busy node spends a quarter of its time in it. The event
+    loop gives way sooner to the thread that writes to disk, since replies wait for that.
+
+    It collects nothing: the node serves by now, and would stand still while the collector walks its first state.
+    """
+    gc.freeze()
+    gc.set_threshold(*GC_THRESHOLDS)
+    sys.setswitchinterval(SWITCH_INTERVAL_S)
+
+
+async def _run(config: NodeConfig, *, as_json: bool, cuts: InjectedPartitions | None) -> None:
+    # Only `crdtmesh.cli.node.trial_node` gives cuts: no option and no setting can.
+    from crdtmesh.node.node import Node
+
+    supervisor = SystemdNotifier()
+    node = Node(config, cuts=cuts)
+    loop = asyncio.get_running_loop()
+
+    interrupted_s = 0.0
+
+    def stop(number: int, _: object) -> None:
+        nonlocal interrupted_s
+        if number == signal.SIGINT:
+            if interrupted_s and time.monotonic() > interrupted_s + _SAME_PRESS_S:
+                _end_now(config)
+            if not interrupted_s and not as_json:
+                _say(f"stopping: calls have {config.drain_timeout_s:g} s to end; Ctrl-C again ends this node at once")
+            interrupted_s = interrupted_s or time.monotonic()
+        with contextlib.suppress(RuntimeError):  # the loop is closed
+            loop.call_soon_threadsafe(node.request_stop)
+
+    # Not by the loop's handlers: once the loop is closed, the next signal would kill the process.
+    for number in _STOPS:
+        signal.signal(number, stop)
+    # By default SIGHUP would end a node that reads a large state. Files that change meanwhile are noticed anyway.
+    loop.add_signal_handler(signal.SIGHUP, lambda: None)
+    await node.start()
+    loop.add_signal_handler(signal.SIGHUP, node.reload)
+    tune_interpreter()
+    try:
+        try:
+            _announce(node, as_json=as_json)
+        except OSError:
+            # A script that waited for the node, such as `grep -m1 ready`, has ended; or the disk of the log is
+            # full, or the terminal is gone. None of them is a reason not to serve.
+            discard_output()
+        supervisor.ready(f"node {config.name} of cluster {config.cluster}")
+        await node.stopped()
+        supervisor.stopping()
+    finally:
+        await node.stop()
+        supervisor.stopped()
+    if node.failure is not None:
+        raise StartError(node.failure)
+
+
+def _end_now(config: NodeConfig) -> NoReturn:
+    """Ends the process as a kill does, from which a node comes back with all that it has acknowledged."""
+    from crdtmesh.node.data.location import goes_with_node
+
+    is_lost = goes_with_node(config.data_path.resolve())
+    data = "what no other node has is lost" if is_lost else "what was acknowledged is on disk"
+    _say(f"ended at once: {data}; calls under way get no answer, and the others take this node for dead")
+    os._exit(INTERRUPTED)
+
+
+def _say(text: str) -> None:
+    """Writes a line to standard error within a signal handler, where its buffer may be in use."""
+    with contextlib.suppress(OSError):
+        os.write(2, f"{text}\n".encode())
+
+
+def _announce(node: Node, *, as_json: bool) -> None:
+    from crdtmesh.links.security import is_loopback
+
+    config = node.config
+    if as_json:
+        ready = {
+            "event": "ready",
+            "name": config.name,
+            "cluster": config.cluster,
+            "pid": os.getpid(),
+            "gossip": node.gossip_address,
+            "links": node.link_address,
+            "grpc": node.grpc_address,
+            "http": node.http_address,
+            "uds": str(config.socket_path),
+            "http_uds": str(config.http_socket_path),
+            "data_dir": str(config.data_path),
+        }
+        click.echo(json.dumps(ready))
+        return
+    click.echo(f"node {config.name} of cluster {config.cluster} is ready")
+    click.echo(f"  grpc    {node.grpc_address} and unix:{config.socket_path}")
+    click.echo(f"  http    {node.http_address} and unix:{config.http_socket_path}")
+    if is_loopback(config.api_address):
+        click.echo(f"  page    http://{node.http_address}/mesh/ui/")
+    click.echo(f"  gossip  {node.gossip_address}   (others: crdtmesh up --join {node.gossip_address})")
+    click.echo(f"  links   {node.link_address}")
+    click.echo(f"  data    {config.data_path}")

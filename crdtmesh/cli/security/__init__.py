@@ -1,0 +1,1 @@
+"""Commands for certificates, keys, tokens and invitations."""

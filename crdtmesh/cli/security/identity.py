@@ -1,0 +1,41 @@
+"""Options of the commands about identity: the folder of its files, and the form of a printed result."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any, Final, TypeVar
+
+import click
+
+from crdtmesh.cli.support.options import file_option, format_option
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+identity_dir_option: Final = click.option(
+    "--identity-dir",
+    type=click.Path(path_type=Path),
+    help="Where certificates and keys are. Default: ~/.config/crdtmesh/CLUSTER.",
+)
+
+
+def identity_options(function: F) -> F:
+    """Adds the options that select the identity folder of a cluster; `load_config` reads them."""
+    for option in (
+        format_option,
+        identity_dir_option,
+        click.option("--cluster", help="Whose identity. Default: crdtmesh, or what the settings say."),
+        file_option,
+    ):
+        function = option(function)
+    return function
+
+
+def show(output: str, lines: list[str], fields: Mapping[str, Any]) -> None:
+    """Prints a result: lines for people, or one JSON object."""
+    if output == "json":
+        click.echo(json.dumps(dict(fields)))
+        return
+    for line in lines:
+        click.echo(line)

@@ -1,0 +1,1 @@
+"""Commands for replicated state, locks and SQL."""

@@ -1,0 +1,358 @@
+"""`crdtmesh state`: replicated state by key, without an actor."""
+
+from __future__ import annotations
+
+import difflib
+import json
+import unicodedata
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+import click
+
+from crdtmesh.cli.state import explain, swaps, watch
+from crdtmesh.cli.support.client import (
+    JsonCommand,
+    client_command,
+    fail,
+    operation_id_option,
+    other_system,
+    parent_option,
+    parse_json,
+    read_input,
+    split_name,
+    split_prefix,
+    ttl_s,
+    type_option,
+)
+from crdtmesh.cli.support.tables import echo, echo_table
+from crdtmesh.cli.support.values import readable, type_of, typed
+from crdtmesh.common.entry_keys import split_entry_key
+from crdtmesh.common.terminal_text import visible
+from crdtmesh.errors import ConfigError
+from crdtmesh.sdk.entries.json_values import plain_json
+
+if TYPE_CHECKING:
+    from crdtmesh.sdk.client.client import Client
+    from crdtmesh.sdk.state import EntryUpdate, Session, StateEntry
+
+# Comparing a key costs about 5 µs, and a page of entries is one message.
+KEYS_COMPARED_MAX: Final = 100
+
+# Longer names of files are an error of the system.
+_FILE_NAME_CHARS_MAX: Final = 255
+
+_token_option = click.option(
+    "--token",
+    "tokens",
+    multiple=True,
+    help="Of an earlier answer, as --format json shows it: wait until this node has that too. May be repeated.",
+)
+
+_TTL_HELP: Final = "Such as 90s or 15m: it lives so long from now, or longer if it does already; or never."
+
+
+@click.group(name="state")
+def command() -> None:
+    """Read and change replicated state directly.
+
+    An actor's state is the entry under the actor's name.
+    """
+
+
+command.add_command(watch.command)
+command.add_command(explain.command)
+command.add_command(swaps.compare_and_set)
+command.add_command(swaps.swap)
+
+
+@command.command()
+@click.argument("key", metavar="[SYSTEM/]KEY")
+@type_option
+@parent_option
+@click.option(
+    "--read", metavar="LEVEL", help="local, to(n), majority or all: from how many voters it is joined. Default: local."
+)
+@_token_option
+@client_command
+async def get(
+    client: Client, *, output: str, key: str, type_name: str, parent: str, read: str | None, tokens: tuple[str, ...]
+) -> None:
+    """Print what an entry reads as.
+
+    At a level above local the entry is repaired at those voters before the answer; --type is needed then.
+    """
+    system, name = split_name(key)
+    check_level("--read", read)
+    session = _session(system, tokens)
+    entry = await client.state.get(system, name, type_name, parent=parent, read=read, session=session)
+    if entry is None:
+        hint = await _nearest_key(client, system, name, type_name) or other_system(key)
+        fail(f"no state under {system}/{name}{hint}", output=output, outcome="not_applied")
+    answer = {**_plain(entry), "token": session.tokens(system)[-1]}
+    if entry.expires_at is not None:
+        answer["expires_at"] = entry.expires_at
+    click.echo(json.dumps(answer) if output == "json" else readable(entry.type_name, entry.value))
+
+
+@command.command(name="list")
+@click.argument("prefix", metavar="[SYSTEM/][PREFIX]", default="")
+@click.option("--parent", default="", metavar="TEMPLATE", help="Only the states of this template's instances.")
+@click.option("--limit", type=click.IntRange(min=1), default=1000, show_default=True, help="Entries at most.")
+@click.option(
+    "--read", metavar="LEVEL", help="local, to(n), majority or all: from how many voters it is joined. Default: local."
+)
+@client_command
+async def list_entries(client: Client, *, output: str, prefix: str, parent: str, limit: int, read: str | None) -> None:
+    """List the entries of a system whose keys begin with a prefix.
+
+    At a level above local the entries are repaired at those voters before each page of the answer.
+    """
+    check_level("--read", read)
+    system, name = split_prefix(prefix)
+    entries: list[StateEntry] = []
+    has_more = False
+    async for entry in client.state.list(system, name, parent=parent, page_size=min(limit + 1, 1000), read=read):
+        has_more = len(entries) == limit
+        if has_more:
+            break
+        entries.append(entry)
+    if output == "json":
+        more = {"has_more": True} if has_more else {}
+        click.echo(json.dumps({"entries": [_plain(entry) for entry in entries], **more}))
+        return
+    if not entries:
+        echo(f"no entries under {visible(system)}/{visible(name)}{await _filled_systems(client, system)}", err=True)
+    if has_more:
+        echo(f"these are the first {limit}; there are more: see --limit", err=True)
+    rows = [
+        (f"{each.system}/{each.name}", each.parent or "-", each.type_name, readable(each.type_name, each.value))
+        for each in entries
+    ]
+    if any(entry.parent for entry in entries):
+        echo_table(("KEY", "PARENT", "TYPE", "VALUE"), rows)
+    else:
+        echo_table(("KEY", "TYPE", "VALUE"), [(key, *others) for key, _, *others in rows])
+
+
+@command.command(cls=JsonCommand)
+@click.argument("key", metavar="[SYSTEM/]KEY")
+@click.argument("operation", default="")
+@click.argument("arguments", metavar="[VALUE]...", nargs=-1)
+@type_option
+@parent_option
+@click.option(
+    "--write", metavar="LEVEL", help="local, to(n), majority or all: how many voters have it then. Default: local."
+)
+@operation_id_option
+@click.option("--ttl", metavar="TIME", help=f"{_TTL_HELP} Needs no OPERATION.")
+@client_command
+async def update(  # noqa: PLR0913 - one for each option
+    client: Client,
+    *,
+    output: str,
+    key: str,
+    operation: str,
+    arguments: tuple[str, ...],
+    type_name: str,
+    parent: str,
+    write: str | None,
+    operation_id: str,
+    ttl: str | None,
+) -> None:
+    """Apply one operation to an entry.
+
+    crdtmesh state update shops/milk increment 5 --type PNCounter
+    crdtmesh state update shops/milk --ttl 1h
+
+    VALUE is JSON, or else a text: milk, 5, true, '{"cents": 95}'; the text 5 is '"5"'.
+
+    When --write is not reached in --timeout the outcome is unknown: the update stays, and spreads when it can.
+    """
+    from crdtmesh.crdts.core.operations import Operation
+
+    system, name = split_name(key)
+    if not operation and ttl is None:
+        raise ConfigError("OPERATION: expected the name of one, or --ttl, got neither")
+    asked = Operation(operation, tuple(map(typed, arguments)))
+    check_level("--write", write)
+    session = _session(system, ())
+    changed, value = await client.state.update(
+        system,
+        name,
+        type_name,
+        asked if operation else (),
+        parent=parent,
+        write=write,
+        session=session,
+        operation_id=operation_id,
+        ttl=ttl_s(ttl),
+    )
+    if output == "json":
+        token = session.tokens(system)[-1]
+        click.echo(json.dumps({"changed": changed, "value": plain_json(value), "token": token}))
+    else:
+        text = readable(type_name or await type_of(client, (system, name), parent, value), value)
+        click.echo(text if changed else f"{text} (unchanged)")
+
+
+@command.command()
+@click.argument("key", metavar="[SYSTEM/]KEY")
+@type_option
+@parent_option
+@click.option("--write", metavar="LEVEL", help="local, to(n), majority or all: how many voters know it then.")
+@client_command
+async def delete(client: Client, *, output: str, key: str, type_name: str, parent: str, write: str | None) -> None:
+    """Remove an entry: what the node has seen of it. The key is free again at once."""
+    system, name = split_name(key)
+    check_level("--write", write)
+    session = _session(system, ())
+    found = await client.state.delete(system, name, type_name, parent=parent, write=write, session=session)
+    if output == "json":
+        click.echo(json.dumps({"found": found, "token": session.tokens(system)[-1]}))
+    else:
+        click.echo("deleted" if found else "nothing there")
+
+
+@command.command()
+@click.argument("updates", metavar="JSON")
+@click.option("--system", default="", help="Of all of them. Default: that of the settings.")
+@parent_option
+@click.option("--write", metavar="LEVEL", help="local, to(n), majority or all: how many voters have it then.")
+@operation_id_option
+@click.option("--ttl", metavar="TIME", help=f"Of each of them. {_TTL_HELP}")
+@client_command
+async def batch(
+    client: Client,
+    *,
+    output: str,
+    updates: str,
+    system: str,
+    parent: str,
+    write: str | None,
+    operation_id: str,
+    ttl: str | None,
+) -> None:
+    """Update several entries of one shard as one event: everywhere all of them, or none.
+
+    What is in braces decides about the shard. JSON is a list of [KEY, TYPE, OPERATION, ARGUMENT...], or - for standard
+    input; updates of one key are joined.
+
+    crdtmesh state batch '[["{o7}/lines", "ORSet", "add", "milk"], ["{o7}/total", "PNCounter", "increment", 5]]'
+    """
+    named = system or split_name("any")[0]
+    text = batch_text(updates)
+    check_level("--write", write)
+    entries = _batch(parse_json(text), parent)
+    session = _session(named, ())
+    changed, values = await client.state.update_together(
+        named, entries, write=write, session=session, operation_id=operation_id, ttl=ttl_s(ttl)
+    )
+    if output == "json":
+        shown_values = [plain_json(value) for value in values]
+        click.echo(json.dumps({"changed": changed, "values": shown_values, "token": session.tokens(named)[-1]}))
+        return
+    rows = [(each.key, readable(each.type_name, value)) for each, value in zip(entries, values, strict=True)]
+    echo_table(("KEY", "VALUE"), rows)
+
+
+def batch_text(updates: str) -> str:
+    """The JSON of a batch; `-` stands for standard input.
+
+    Raises:
+        ConfigError: the text is the name of a file.
+    """
+    if updates == "-":
+        return read_input()
+    if len(updates) <= _FILE_NAME_CHARS_MAX and Path(updates.removeprefix("@")).is_file():
+        raise ConfigError(f"JSON: {updates!r:.64} is a file; have it read by crdtmesh state batch - < FILE")
+    return updates
+
+
+def _batch(rows: Any, parent: str) -> list[EntryUpdate]:
+    """The updates of a batch, those of one key joined; with a `parent`, all keys are instances of it.
+
+    Raises:
+        ConfigError: the JSON is no list of updates.
+    """
+    from crdtmesh.crdts.core.operations import Operation
+    from crdtmesh.sdk.state import EntryUpdate
+
+    found: dict[tuple[str, str], list[Operation]] = {}
+    for number, row in enumerate(rows if isinstance(rows, list) else [rows], 1):
+        if not isinstance(row, list) or len(row) < 3 or not all(isinstance(part, str) for part in row[:3]):
+            got = json.dumps(row, ensure_ascii=False)
+            raise ConfigError(
+                f"JSON: a list of [KEY, TYPE, OPERATION, ARGUMENT...] expected; item {number} is {got:.64}"
+            )
+        found.setdefault((row[0], row[1]), []).append(Operation(row[2], tuple(row[3:])))
+    if not found:
+        raise ConfigError("JSON: at least one update expected, an empty list found")
+    return [EntryUpdate(key, type_name, operations, parent) for (key, type_name), operations in found.items()]
+
+
+def _session(system: str, tokens: tuple[str, ...]) -> Session:
+    """A session that has seen the updates of these tokens."""
+    from crdtmesh.sdk.state import Session
+
+    session = Session()
+    for token in tokens:
+        session.saw(system, token, before=())
+    return session
+
+
+def check_level(option: str, text: str | None) -> None:
+    """Refuses a text that names no level, before anything is sent.
+
+    Raises:
+        ConfigError: names the expected form.
+    """
+    from crdtmesh.common.levels import LevelInvalid
+    from crdtmesh.replication.levels import parse_level
+
+    try:
+        parse_level(text or "")
+    except LevelInvalid as error:
+        raise ConfigError(f"{option}: {error}") from None
+
+
+async def _filled_systems(client: Client, system: str) -> str:
+    """A hint that names other systems with entries, since a name without a system means the configured one."""
+    from crdtmesh.sdk.errors import CallError
+
+    try:
+        found = (await client.status()).systems
+    except CallError:
+        return ""
+    others = [f"{visible(each.system)}/" for each in found if each.entries and each.system not in (system, "_mesh")]
+    return f"; there are some under {', '.join(others)}" if others else ""
+
+
+async def _nearest_key(client: Client, system: str, name: str, type_name: str) -> str:
+    """A hint with the most similar of the first keys of the system; empty if none is similar."""
+    types: dict[str, list[str]] = {}
+    async for entry in client.state.list(system, page_size=KEYS_COMPARED_MAX):
+        types.setdefault(entry.key, []).append(entry.type_name)
+        if len(types) == KEYS_COMPARED_MAX:
+            break
+    if name in types:
+        return f" as {type_name}; it is there as {', '.join(types[name])}"
+    instances = [(key, parent) for key, parent in map(split_entry_key, types) if key == name and parent]
+    if instances:
+        return f"; did you mean '{system}/{visible(name)}' --parent '{visible(instances[0][1])}'?"
+    for each in types:
+        if unicodedata.normalize("NFC", each) == unicodedata.normalize("NFC", name):
+            letters = "".join(letter if letter.isascii() else f"\\U{ord(letter):08x}" for letter in visible(each))
+            return f"; the key is written with other code points: $'{system}/{letters}'"
+    close = difflib.get_close_matches(name, types, n=1)
+    if not close:
+        return ""
+    # As bash reads it.
+    mark = "" if close[0].isprintable() else "$"
+    return f"; did you mean {mark}'{system}/{visible(close[0])}'?"
+
+
+def _plain(entry: StateEntry) -> dict[str, Any]:
+    names = {"name": entry.name, "parent": entry.parent} if entry.parent else {}
+    value = plain_json(entry.value)
+    return {"system": entry.system, "key": entry.key, **names, "type": entry.type_name, "value": value}

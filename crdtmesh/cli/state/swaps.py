@@ -1,0 +1,95 @@
+"""`crdtmesh state compare-and-set` and `crdtmesh state swap`: agreed values."""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from crdtmesh.cli.support.client import (
+    JsonCommand,
+    client_command,
+    fail,
+    operation_id_option,
+    parent_option,
+    split_name,
+    ttl_s,
+)
+from crdtmesh.cli.support.values import typed
+from crdtmesh.sdk.entries.json_values import plain_json, shown
+
+if TYPE_CHECKING:
+    from crdtmesh.sdk.client.client import Client
+    from crdtmesh.sdk.entries.swaps import Swapped
+
+_ttl_option = click.option(
+    "--ttl", metavar="TIME", help="Such as 90s or 15m: the value lives so long from now; or never. Default: as before."
+)
+
+
+@click.command(name="compare-and-set", cls=JsonCommand)
+@click.argument("key", metavar="[SYSTEM/]KEY")
+@click.argument("expected", metavar="EXPECTED")
+@click.argument("value", metavar="VALUE")
+@_ttl_option
+@operation_id_option
+@parent_option
+@client_command
+async def compare_and_set(
+    client: Client,
+    *,
+    output: str,
+    key: str,
+    expected: str,
+    value: str,
+    ttl: str | None,
+    operation_id: str,
+    parent: str,
+) -> None:
+    """Write a value that all voters agree on, if what stands there is EXPECTED.
+
+    crdtmesh state compare-and-set shops/seat-7 null anna
+
+    Both are JSON, or else texts; null stands for nothing. When something else stands there, it is named, and the exit
+    code is 1.
+    """
+    system, name = split_name(key)
+    written = await client.state.compare_and_set(
+        *(system, name, typed(expected), typed(value)),
+        parent=parent,
+        ttl=ttl_s(ttl),
+        operation_id=operation_id,
+    )
+    if not written.applied:
+        fail(f"{system}/{name} is {shown(written.value)}", output=output, outcome="not_applied")
+    _tell(written, output)
+
+
+@click.command(cls=JsonCommand)
+@click.argument("key", metavar="[SYSTEM/]KEY")
+@click.argument("value", metavar="VALUE")
+@_ttl_option
+@operation_id_option
+@parent_option
+@client_command
+async def swap(
+    client: Client, *, output: str, key: str, value: str, ttl: str | None, operation_id: str, parent: str
+) -> None:
+    """Write a value that all voters agree on, and print the one that stood there.
+
+    VALUE is JSON, or else a text; null stands for nothing.
+    """
+    system, name = split_name(key)
+    written = await client.state.swap(
+        system, name, typed(value), parent=parent, ttl=ttl_s(ttl), operation_id=operation_id
+    )
+    _tell(written, output, is_previous=True)
+
+
+def _tell(written: Swapped[Any], output: str, *, is_previous: bool = False) -> None:
+    value, previous = plain_json(written.value), plain_json(written.previous)
+    if output == "json":
+        click.echo(json.dumps({"value": value, "previous": previous, "version": written.version}))
+    else:
+        click.echo(shown(written.previous if is_previous else written.value))

@@ -1,0 +1,271 @@
+"""Connections of commands to a running node: its address, a deadline, and errors that end a command in order."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import json
+import os
+import re
+import sys
+from collections.abc import Awaitable, Callable
+from typing import Any, Final, NoReturn, TypeVar
+
+import click
+
+from crdtmesh.cli.support.options import format_option, load_config
+from crdtmesh.cli.support.tables import echo
+from crdtmesh.common.durations import duration_ms
+from crdtmesh.common.terminal_text import visible
+from crdtmesh.common.text_files import MARK, UnreadableText, decode
+from crdtmesh.config.sources import own_endpoint
+from crdtmesh.errors import ConfigError
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+TIMEOUT_DEFAULT_S: Final = 10.0
+
+ATTEMPT_S_MIN: Final = 0.5
+"""The last attempt to connect has time to be answered, too."""
+SILENT_S_MIN: Final = 2.0
+"""After a refusal a shorter silence is no sign of a node that stands still: a busy machine holds this process up."""
+TOLD_AFTER_S: Final = 1.0
+"""After this time the command says that it waits for a node. One may be starting, as in a script, so it goes on."""
+
+# Longer JSON is shown around the place of its error.
+_SHOWN_WHOLE: Final = 64
+
+# Quotes that word processors and web pages put in place of those of JSON and of the shell.
+_TYPOGRAPHIC: Final = "\u201c\u201d\u201e\u201f\u2018\u2019\u201a\u00ab\u00bb"
+
+_NEGATIVE: Final = re.compile(r"-[\d.].*")
+
+
+parent_option: Final = click.option(
+    "--parent", default="", metavar="TEMPLATE", help="The template, when it is the state of an instance."
+)
+type_option: Final = click.option(
+    "--type", "type_name", default="", help="Such as PNCounter; needed when the key has none or several."
+)
+operation_id_option: Final = click.option(
+    "--operation-id", default="", help="What was done under this id is not done again: for a retry after `unknown`."
+)
+
+
+class JsonCommand(click.Command):
+    """A command with JSON among its arguments: `-5` is a number there, not an option."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Lets negative numbers pass: no option begins with a digit, and JSON may begin with a space."""
+        return super().parse_args(ctx, [f" {arg}" if _NEGATIVE.fullmatch(arg) else arg for arg in args])
+
+
+class DefaultGroup(click.Group):
+    """A group that is a command of its own too: without the name of a subcommand the default one runs."""
+
+    def __init__(self, *arguments: Any, default: str, **settings: Any) -> None:
+        super().__init__(*arguments, **settings)
+        self._default = default
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Puts the default's name first, unless help for the group is asked for or another one is named."""
+        if not args or (args[0].startswith("-") and args[0] not in ctx.help_option_names):
+            args = [self._default, *args]
+        return super().parse_args(ctx, args)
+
+
+def client_command(function: Callable[..., Awaitable[None]]) -> Callable[..., None]:
+    """Makes a command of an async function whose first argument is a connected client.
+
+    Adds `--endpoint`, `--timeout` and `--format`; the function gets the last one as `output`.
+    """
+
+    @click.option(
+        "--endpoint",
+        metavar="HOST:PORT|tls:HOST:PORT|unix:PATH",
+        help="Of the node. Default: $CRDTMESH_ENDPOINT, else this machine's.",
+    )
+    @click.option(
+        "--timeout", "timeout_s", type=float, default=TIMEOUT_DEFAULT_S, show_default=True, help="In seconds."
+    )
+    @format_option
+    @functools.wraps(function)
+    def command(endpoint: str | None, timeout_s: float, output: str, **arguments: Any) -> None:
+        asyncio.run(_call(function, endpoint or own_endpoint(), timeout_s, output, arguments))
+
+    return command
+
+
+def fail(message: str, *, output: str, **fields: str) -> NoReturn:
+    """Ends the command with exit code 1 and one line on standard error."""
+    if output == "json":
+        click.echo(json.dumps({"error": message, **fields}), err=True)
+    else:
+        detail = ", ".join(f"{key}: {value}" for key, value in fields.items())
+        echo(f"error: {visible(message)}" + (f" ({detail})" if detail else ""), err=True)
+    raise SystemExit(1)
+
+
+def split_name(name: str) -> tuple[str, str]:
+    """Splits `SYSTEM/NAME`; without a slash the configured default system is meant."""
+    system, slash, rest = name.partition("/")
+    if not slash:
+        return load_config({}).system, name
+    if not system or not rest:
+        raise ConfigError(f"expected SYSTEM/NAME, got {name!r:.64}")
+    return system, rest
+
+
+def split_prefix(text: str) -> tuple[str, str]:
+    """Splits `[SYSTEM/][PREFIX]`. `depot/` is a whole system, `depot/x/` its keys that begin with `x/`."""
+    return (text[:-1], "") if is_system(text) else split_name(text)
+
+
+def is_system(text: str) -> bool:
+    """Whether a text names a whole system, as `depot/` does."""
+    return text.find("/") == len(text) - 1 > 0
+
+
+def other_system(name: str) -> str:
+    """A hint for a name without a system, which may lack one; empty for other names."""
+    return "" if "/" in name else f"; in another system it is SYSTEM/{visible(name)}"
+
+
+def parse_json(text: str) -> Any:
+    """The value of an argument in JSON.
+
+    Raises:
+        ConfigError: the text is no JSON; with the place of the error.
+    """
+    bare = text.removeprefix(MARK)
+    try:
+        return json.loads(bare)
+    except json.JSONDecodeError as error:
+        if len(bare) <= _SHOWN_WHOLE and "\n" not in bare:
+            hint = json.dumps(bare.strip(_TYPOGRAPHIC).strip('"'), ensure_ascii=False)
+            raise ConfigError(f"expected JSON, got {bare!r} ({error.msg}); a text is written '{hint}'") from None
+        there = bare[max(0, error.pos - _SHOWN_WHOLE // 4) : error.pos + _SHOWN_WHOLE // 4]
+        place = f"line {error.lineno}, column {error.colno}"
+        raise ConfigError(f"expected JSON, got something else in {place}, at {there!r} ({error.msg})") from None
+    except (ValueError, RecursionError) as error:
+        raise ConfigError(f"expected JSON that can be read, got {text!r:.64} ({error!s:.128})") from None
+
+
+def seconds(option: str, text: str) -> float:
+    """The length of time that an option names.
+
+    Raises:
+        ConfigError: names the expected form.
+    """
+    try:
+        return duration_ms(text) / 1000
+    except ValueError as error:
+        raise ConfigError(f"{option}: {error}") from None
+
+
+def ttl_s(text: str | None) -> float | None:
+    """Seconds of `--ttl`; None without it, 0 for never.
+
+    Raises:
+        ConfigError: names the expected form.
+    """
+    return None if text is None else 0 if text == "never" else seconds("--ttl", text)
+
+
+async def _call(
+    function: Callable[..., Awaitable[None]], address: str, timeout_s: float, output: str, arguments: dict[str, Any]
+) -> None:
+    # gRPC logs each attempt, which would hide the one line that names the cause.
+    os.environ.setdefault("GRPC_VERBOSITY", "NONE")
+    from crdtmesh.crdts.errors import CrdtError
+    from crdtmesh.sdk.client.client import Client
+    from crdtmesh.sdk.errors import CallError
+    from crdtmesh.wire.payloads import PayloadError, UnreadableAnswer
+
+    if address.startswith("tls:"):
+        config = load_config({})
+        # Where the SDK looks; this process serves one command.
+        os.environ.setdefault("CRDTMESH_AUTHORITY", str(config.authority or config.identity.authority))
+    try:
+        client = Client(address, timeout=timeout_s)
+    except ValueError as error:
+        raise ConfigError(f"{'--endpoint' if timeout_s > 0 else '--timeout'}: {error}") from None
+    try:
+        await _wait_for_node(address, timeout_s, is_told=output != "json")
+        async with client:
+            await function(client, output=output, **arguments)
+    except CallError as error:
+        fail(str(error), output=output, code=error.code, outcome=error.outcome)
+    except UnreadableAnswer as error:
+        fail(str(error), output=output, outcome="applied")
+    except (CrdtError, PayloadError) as error:
+        fail(str(error), output=output, outcome="not_applied")
+    except ValueError as error:  # the SDK has refused an argument; nothing was sent
+        raise ConfigError(str(error)) from error
+
+
+_WHERE_NONE: Final = "start one by crdtmesh up, or name another by --endpoint, beyond this machine as tls:HOST:PORT"
+_WHERE_SILENT: Final = (
+    "a node that stands still has to be killed and started again, else look for a firewall in between"
+)
+
+
+async def _wait_for_node(address: str, timeout_s: float, *, is_told: bool) -> None:
+    """Returns when a node answers.
+
+    Raises:
+        CallError: no node answers in time, or it refuses this client.
+    """
+    from crdtmesh.sdk.errors import NotConnected, NotTrusted
+    from crdtmesh.sdk.transport.connection import open_channel
+
+    loop = asyncio.get_running_loop()
+    began_at = tried_at = loop.time()
+    refusal: NotConnected | None = None
+    while True:
+        left_s = max(round(timeout_s - (tried_at - began_at), 2), min(timeout_s, ATTEMPT_S_MIN))
+        try:
+            channel = await open_channel(address, timeout_s=left_s)
+        except NotTrusted:
+            raise
+        except NotConnected as error:
+            now = loop.time()
+            if now - tried_at < left_s - 0.005:  # timers may be that early
+                refusal = error
+            elif refusal is None or left_s > SILENT_S_MIN:
+                raise NotConnected(f"{error}; {_WHERE_SILENT}", outcome="not_applied") from None
+            if now - began_at >= timeout_s:
+                raise NotConnected(f"{refusal}; {_WHERE_NONE}", outcome="not_applied") from None
+            if is_told and now - began_at >= TOLD_AFTER_S:
+                is_told = False
+                click.echo(f"{refusal}; waiting up to {timeout_s:g} s; {_WHERE_NONE}", err=True)
+            await asyncio.sleep(0.1)
+            tried_at = loop.time()
+        else:
+            await channel.close()
+            return
+
+
+def read_input(*, first_line: bool = False) -> str:
+    """Standard input as text, in any encoding that editors save.
+
+    Args:
+        first_line: returns after the first line and the bytes that came with it, since a sender may keep the input
+            open.
+
+    Raises:
+        ConfigError: standard input is closed, or no text.
+    """
+    if sys.stdin is None:
+        raise ConfigError("standard input: it is closed")
+    try:
+        return decode(_first_line(sys.stdin.buffer) if first_line else sys.stdin.buffer.read())
+    except UnreadableText as error:
+        raise ConfigError(f"standard input: {error}") from None
+
+
+def _first_line(source: Any) -> bytes:
+    data = b""
+    while b"\n" not in data and (part := source.read1()):
+        data += part
+    return data

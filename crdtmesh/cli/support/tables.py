@@ -1,0 +1,46 @@
+"""Plain tables: columns padded with spaces, so that `awk` and people read the same."""
+
+from __future__ import annotations
+
+import unicodedata
+from collections.abc import Sequence
+from typing import Final
+
+import click
+
+from crdtmesh.common.terminal_text import visible, visible_lines
+
+_ON_OTHERS: Final = ("Mn", "Me", "Cf")
+_SKIN_TONES: Final = "\U0001f3fb\U0001f3fc\U0001f3fd\U0001f3fe\U0001f3ff"
+
+
+def echo(text: str, *, err: bool = False) -> None:
+    """Prints lines with text of users, whose control characters are made visible: they can't command the terminal."""
+    click.echo(visible_lines(text), err=err)
+
+
+def echo_table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
+    """Prints rows under a head."""
+    click.echo("\n".join(table_lines(head, rows)))
+
+
+def table_lines(head: Sequence[str], rows: Sequence[Sequence[str]]) -> list[str]:
+    """Rows under a head, in columns."""
+    rows = [[visible(cell) for cell in row] for row in rows]
+    widths = [max(map(_width, column)) for column in zip(head, *rows, strict=True)]
+    return [
+        "  ".join(cell + " " * (width - _width(cell)) for cell, width in zip(row, widths, strict=True)).rstrip()
+        for row in (head, *rows)
+    ]
+
+
+def _width(text: str) -> int:
+    """How many columns of a terminal a text takes: letters of Chinese and emoji two, marks on letters none."""
+    if text.isascii():
+        return len(text)
+    own = [
+        each
+        for before, each in zip(f" {text}", text, strict=False)
+        if before != "\u200d" and unicodedata.category(each) not in _ON_OTHERS and each not in _SKIN_TONES
+    ]
+    return sum(2 if unicodedata.east_asian_width(each) in "WF" else 1 for each in own)

@@ -1,0 +1,57 @@
+"""Metadata that a node or a host adds to one call. Pipes and forwards pass them on; effects don't have them."""
+
+from typing import Final
+
+STREAM_METADATA: Final = "crdtmesh.stream"
+"""The key of a call's role in a stream: `open:ID`, `next:ID`, `send:ID`, `done:ID` or `close:ID`."""
+
+HEADERS_METADATA: Final = "crdtmesh.headers"
+"""The key of the headers of a contract's request, as a JSON object. Its caller takes headers and a status, too."""
+
+WAITING_METADATA: Final = "crdtmesh.waiting"
+"""The key of the turns that wait for a call, which one of them has made: each as the run of its node and its number."""
+
+EVENT_METADATA: Final = "crdtmesh.event"
+"""So begin the keys of the facts that a follower gets beside an event's content: `.place`, `.at` in Unix milliseconds,
+`.name`, `.action` and `.caller`."""
+
+JOB_METADATA: Final = "crdtmesh.job"
+"""The key of the id of a job: the call is kept, and so is its answer (`crdtmesh.runtime.durable.jobs`)."""
+
+FOLD_METADATA: Final = "crdtmesh.fold"
+"""The key of the place up to which a host is to fold the events of an actor, which are then cut."""
+
+FAILURE_METADATA: Final = "crdtmesh.failure"
+"""The key of how a listener failed to take a kept message, for the publisher's action that is told of answers."""
+
+MESSAGE_METADATA: Final = "crdtmesh.message"
+"""The key of the name that the publisher gives a kept message, for the publisher's action that is told of answers."""
+
+ANSWERED_SEPARATOR: Final = "\x1f"
+"""Between the name of that action and that of the message, where both are one text."""
+
+TICK_METADATA: Final = "crdtmesh.tick"
+"""The key of the time that a call of a schedule is for, in ISO 8601 by the schedule's zone; it may run later."""
+
+CALLER_METADATA: Final = "crdtmesh.caller"
+"""The key of the name of a client, on its way from the node that let it in to the one that runs its call."""
+
+ONE_CALL: Final = frozenset(
+    {
+        CALLER_METADATA,
+        STREAM_METADATA,
+        HEADERS_METADATA,
+        WAITING_METADATA,
+        JOB_METADATA,
+        FAILURE_METADATA,
+        MESSAGE_METADATA,
+        TICK_METADATA,
+    }
+)
+"""All of them."""
+
+JOB_TTL_METADATA: Final = "crdtmesh.job-ttl"
+"""With the id of a job: for how many milliseconds its answer is kept."""
+
+JOB_TIMEOUT_METADATA: Final = "crdtmesh.job-timeout"
+"""With the id of a job: how many milliseconds it may take from its beginning on."""

@@ -1,0 +1,119 @@
+"""Certificates and keys in PEM as people save them.
+
+Mail programs quote, indent and wrap them, editors put a byte-order mark in front, `cat` joins two files within a line,
+and a secret of a build system has everything on one line. OpenSSL passes over text that it does not recognise without a
+word, such as the second authority of a file. So the blocks are found here, and handed on as OpenSSL writes them.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import getpass
+import os
+import re
+import ssl
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+from crdtmesh.common.text_files import UnreadableText, decode, has_mark
+
+HAS_PASSWORD: Final = "the private key has a password; take it away by openssl pkey -in FILE -out NEW"  # noqa: S105
+
+# Mail programs make one long dash of two.
+_DASHES: Final = "[-\u2010-\u2015]{2,5}"
+_MARK: Final = re.compile(rf"{_DASHES}(BEGIN|END)\s([A-Z0-9\s]+){_DASHES}")
+# Line ends, also as JSON and shells write them, and the marks of a quotation.
+_BETWEEN: Final = re.compile(r"\\[nr]|[\s>|]")
+_BASE64: Final = re.compile(r"[A-Za-z0-9+/]+={0,2}")
+_LINE_CHARS: Final = 64
+
+
+def pem(data: bytes) -> bytes:
+    """The certificates and keys of a PEM file as OpenSSL and gRPC want them, without the text around them.
+
+    Raises:
+        UnreadableText: there are none, one is cut off, or the file is not in the encoding that its mark names.
+    """
+    text = decode(data) if has_mark(data) else data.decode(errors="replace")
+    marks = list(_MARK.finditer(text))
+    if not marks:
+        message = "certificates or keys in PEM expected, but there is no line -----BEGIN"
+        raise UnreadableText(f"{message}; a file in DER is converted by openssl x509 or pkey, -inform der")
+    blocks = []
+    for begin, end in zip(marks[::2], [*marks[1::2], None], strict=False):
+        if begin[1] != "BEGIN" or end is None or end[1] != "END":
+            line = 1 + text[: begin.start()].count("\n")
+            raise UnreadableText(f"line {line}: a whole {_label(begin)} expected, and a part found; copy all of it")
+        blocks.append(_block(_label(begin), text[begin.end() : end.start()]))
+    return "".join(blocks).encode()
+
+
+def load_files(
+    context: ssl.SSLContext, certificate: Path, key: Path | None = None, trusted: Path | None = None
+) -> None:
+    """Has a context show a certificate, and believe those that a file holds.
+
+    Args:
+        context: of either side.
+        certificate: with its chain.
+        key: its private key; None when it stands in the certificate's file.
+        trusted: the authorities' certificates; None for no others than before.
+
+    Raises:
+        OSError: a file can't be read or used; `ssl.SSLError` is one.
+        UnreadableText: as in `pem`, or the private key is missing, or has a password that nobody can be asked for.
+    """
+    if trusted is not None:
+        with openssl_path(trusted) as found:
+            context.load_verify_locations(found)
+    with openssl_path(certificate) as found, openssl_path(key or certificate) as found_key:
+        if b"PRIVATE KEY-----" not in found_key.read_bytes():
+            raise UnreadableText(f"{key or certificate}: no private key; name its file by --certificate-key")
+        context.load_cert_chain(found, found_key, _password)
+
+
+@contextlib.contextmanager
+def openssl_path(path: Path) -> Iterator[Path]:
+    """Where OpenSSL, which takes the path of a certificate and its key only, reads a file as it was meant.
+
+    Raises:
+        OSError: it can't be read.
+        UnreadableText: as in `pem`; the file is named.
+    """
+    data = path.read_bytes()
+    try:
+        meant = pem(data)
+    except UnreadableText as error:
+        raise UnreadableText(f"{path}: {error}") from None
+    if meant == data:
+        yield path
+        return
+    handle = os.memfd_create("pem")  # a private key is not written to a disk a second time
+    try:
+        with open(handle, "wb", closefd=False) as file:
+            file.write(meant)
+        yield Path(f"/proc/self/fd/{handle}")
+    finally:
+        os.close(handle)
+
+
+def _label(mark: re.Match[str]) -> str:
+    return " ".join(mark[2].split())
+
+
+def _block(label: str, body: str) -> str:
+    bare = _BETWEEN.sub("", body).replace("=3D", "=")  # so mail programs send the sign
+    if _BASE64.fullmatch(bare):
+        body = "\n".join(bare[at : at + _LINE_CHARS] for at in range(0, len(bare), _LINE_CHARS))
+    return f"-----BEGIN {label}-----\n{body.strip()}\n-----END {label}-----\n"
+
+
+@functools.cache
+def _password() -> str:
+    """Of a private key, asked for once: OpenSSL would ask at each look, and keep the node waiting."""
+    if sys.stdin is None or not sys.stdin.isatty():
+        raise UnreadableText(HAS_PASSWORD)
+    return getpass.getpass("Password of the private key: ")

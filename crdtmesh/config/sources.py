@@ -1,0 +1,329 @@
+"""Sources of a node's settings: a file, then the environment, then flags.
+
+Sources, weakest first: defaults; `crdtmesh.toml`; Spawn's own variables; `CRDTMESH_*` variables; flags. An unknown key
+in the file or an unknown `CRDTMESH_*` variable is an error that names the nearest known one, but for the variables by
+which Kubernetes tells of services (`service_links`). Flags are read by the CLI.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import ipaddress
+import os
+import tomllib
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Final, get_args
+
+from crdtmesh.common.networks import joined
+from crdtmesh.common.text_files import UnreadableText, decode, saved_path, saved_value
+from crdtmesh.config.service_links import without_service_links
+from crdtmesh.config.settings import (
+    COUNTS,
+    ENVIRONMENT_PREFIX,
+    PORTS,
+    ApiAuth,
+    Discovery,
+    LogLevel,
+    NodeConfig,
+    nearest,
+)
+from crdtmesh.errors import ConfigError
+
+# Read by the client commands, not by the node.
+CLIENT_VARIABLES: Final = frozenset(
+    {
+        "CRDTMESH_ENDPOINT",
+        "CRDTMESH_CONFIG",
+        "CRDTMESH_TOKEN",
+        "CRDTMESH_TOKEN_FILE",
+        "CRDTMESH_CLIENT_CERTIFICATE",
+        "CRDTMESH_LOCK_TOKEN",
+    }
+)
+
+# Spawn's variables that mean the same here. `PROXY_UDS_ADDRESS` counts only with `PROXY_UDS_ENABLED`, and the folder of
+# `.proto` files only when it has some: Spawn's operator names one for every application.
+SPAWN_VARIABLES: Final[Mapping[str, str]] = {
+    "PROXY_ACTOR_SYSTEM_NAME": "system",
+    "PROXY_GRPC_INCLUDE_PROTOS_PATH": "protos",
+    "PROXY_GRPC_PORT": "grpc_port",
+    "PROXY_HTTP_PORT": "http_port",
+    "PROXY_UDS_ADDRESS": "http_socket",
+    "SPAWN_PROXY_LOGGER_LEVEL": "log_level",
+    "USER_FUNCTION_HOST": "user_function_host",
+    "USER_FUNCTION_PORT": "user_function_port",
+}
+SPAWN_CLUSTER_STRATEGIES: Final = frozenset({"kubernetes-dns", "quic_dist"})
+"""By which Spawn's operator has pods find each other: `PROXY_HEADLESS_SERVICE` names those of the system."""
+SPAWN_SOCKET: Final = "/var/run/spawn.sock"
+"""Where Spawn's proxy listens when its socket is enabled and no path is given."""
+# Spawn's levels are those of Elixir's logger, and SDKs write them in capitals as well.
+SPAWN_LOG_LEVELS: Final[Mapping[str, LogLevel]] = {
+    **dict.fromkeys(("emergency", "alert", "critical", "none"), "error"),
+    "warn": "warning",
+    "notice": "info",
+    "all": "debug",
+}
+
+_PATHS: Final = (
+    *("data_dir", "socket", "http_socket", "protos", "identity_dir"),
+    *("authority", "certificate", "certificate_key", "gossip_keys"),
+)
+
+
+def load(
+    *,
+    file: Path | None = None,
+    environment: Mapping[str, str] | None = None,
+    flags: Mapping[str, Any] | None = None,
+    defaults: Mapping[str, Any] | None = None,
+) -> NodeConfig:
+    """Merges all sources into one `NodeConfig`.
+
+    Args:
+        file: a TOML file; its keys are the attribute names. A missing file is an error.
+        environment: variables to read; None means none.
+        flags: values given on the command line; None values are skipped.
+        defaults: in place of those of `NodeConfig`.
+
+    Raises:
+        ConfigError: an unknown key, a wrong type, or a value that a check refuses.
+    """
+    merged: dict[str, Any] = dict(defaults or {})
+    if file is not None:
+        merged.update(_from_file(file))
+    given = without_service_links(environment or {})
+    merged.update(_from_environment({variable: _meant(variable, value) for variable, value in given.items()}))
+    merged.update({key: value for key, value in (flags or {}).items() if value is not None and value != ()})
+    return NodeConfig(**merged)
+
+
+def settings_file() -> Path | None:
+    """The file that nobody had to name: that of `CRDTMESH_CONFIG`, else `crdtmesh.toml` in the current folder."""
+    named = saved_path(os.environ.get("CRDTMESH_CONFIG", ""))
+    path = Path(named or "crdtmesh.toml")
+    return path if named or path.is_file() else None
+
+
+def own_endpoint() -> str:
+    """Where a program on this machine reaches its node without a token: `CRDTMESH_ENDPOINT`, else as the settings say.
+
+    Raises:
+        ConfigError: a setting can't be used.
+    """
+    if named := saved_value(os.environ.get("CRDTMESH_ENDPOINT", "")):
+        return named
+    config = load(file=settings_file(), environment=os.environ)
+    if ipaddress.ip_address(config.api_address).is_loopback:
+        return joined(config.api_address, config.grpc_port)
+    return f"unix:{config.socket_path}"
+
+
+def restored(values: Mapping[str, Any]) -> NodeConfig:
+    """The settings that `NodeConfig.dump` gave, such as another process has sent them.
+
+    Raises:
+        ConfigError: a value can't be used.
+    """
+    return NodeConfig(**settings_of(values, "settings"))
+
+
+def settings_of(values: Mapping[str, Any], source: str) -> dict[str, Any]:
+    """Plain values in the types of `NodeConfig`; those that are None are left out.
+
+    Args:
+        values: by the names of the settings: texts, numbers, lists, paths.
+        source: of them, for messages.
+
+    Raises:
+        ConfigError: there is no such setting, or a value can't be used.
+    """
+    known = [item.name for item in dataclasses.fields(NodeConfig)]
+    for key in values:
+        if key not in known:
+            if isinstance(values[key], Mapping):
+                raise ConfigError(f"{source}: unknown section {key!r:.64}; settings stand above all sections")
+            raise ConfigError(f"{source}: unknown key {key!r:.64}; {nearest(key, known)}")
+    return {key: _convert(key, value, source) for key, value in values.items() if value is not None}
+
+
+def _from_file(file: Path) -> dict[str, Any]:
+    text = ""
+    try:
+        text = decode(file.read_bytes())
+        document = tomllib.loads(text)
+    except FileNotFoundError:
+        raise ConfigError(f"config file {file} does not exist; name another by --config") from None
+    except (OSError, UnreadableText, tomllib.TOMLDecodeError) as error:
+        raise ConfigError(f"config file {file}: {error}{_invisible(text)}") from None
+    return settings_of(document, f"config file {file}")
+
+
+def _invisible(text: str) -> str:
+    """A clause that names a text's first invisible character, such as a web page's no-break space; else empty."""
+    for number, line in enumerate(text.split("\n"), 1):
+        for each in line:
+            if not each.isprintable() and each != "\t":
+                return f"; line {number} has the invisible character U+{ord(each):04X}"
+    return ""
+
+
+def _meant(variable: str, value: str) -> str:
+    """The value of a variable, without the quotes of a saved file where nobody can mean them."""
+    key = SPAWN_VARIABLES.get(variable, variable.removeprefix(ENVIRONMENT_PREFIX).lower())
+    if key == "gossip_label":  # any text, and the same on all nodes, those of earlier versions included
+        return value
+    return saved_path(value) if key in _PATHS else saved_value(value)
+
+
+def _from_environment(environment: Mapping[str, str]) -> dict[str, Any]:
+    known = [item.name for item in dataclasses.fields(NodeConfig)]
+    found = _from_spawn(environment)
+    for variable, value in sorted(environment.items()):
+        if not variable.startswith(ENVIRONMENT_PREFIX) or not value or variable in CLIENT_VARIABLES:
+            continue
+        key = variable.removeprefix(ENVIRONMENT_PREFIX).lower()
+        if key not in known:
+            hint = nearest(variable, [ENVIRONMENT_PREFIX + name.upper() for name in known])
+            raise ConfigError(f"unknown variable {variable}; {hint}")
+        found[key] = _convert(key, value, variable)
+    return found
+
+
+def _from_spawn(environment: Mapping[str, str]) -> dict[str, Any]:
+    """Spawn's variables, read as Spawn's proxy reads them: an empty one is none."""
+    given = {variable: environment[variable] for variable in SPAWN_VARIABLES if environment.get(variable)}
+    if environment.get("PROXY_UDS_ENABLED", "").lower() == "true":
+        given.setdefault("PROXY_UDS_ADDRESS", SPAWN_SOCKET)
+    else:
+        given.pop("PROXY_UDS_ADDRESS", None)
+    protos = given.get("PROXY_GRPC_INCLUDE_PROTOS_PATH")
+    if protos and not any(Path(protos).rglob("*.proto")):
+        del given["PROXY_GRPC_INCLUDE_PROTOS_PATH"]
+    if given.get("USER_FUNCTION_HOST") == "0.0.0.0":  # noqa: S104 - what Spawn's operator writes for "this machine"
+        del given["USER_FUNCTION_HOST"]
+    if level := given.get("SPAWN_PROXY_LOGGER_LEVEL", "").lower():
+        given["SPAWN_PROXY_LOGGER_LEVEL"] = SPAWN_LOG_LEVELS.get(level, level)
+    found = {
+        SPAWN_VARIABLES[variable]: _convert(SPAWN_VARIABLES[variable], value, variable)
+        for variable, value in given.items()
+    }
+    service = environment.get("PROXY_HEADLESS_SERVICE")
+    if service and environment.get("PROXY_CLUSTER_STRATEGY") in SPAWN_CLUSTER_STRATEGIES:
+        found |= {"discovery": "dns", "join": (f"{service}:{NodeConfig().gossip_port}",)}
+    return found
+
+
+def _convert(key: str, value: Any, source: str) -> Any:
+    """Brings a value from a file or a variable to the setting's type."""
+    try:
+        return _CONVERTERS[key](value)
+    except RuntimeError as error:  # of a path that begins with ~
+        raise ConfigError(f"{source}: {key} {value!r:.64}: {error}") from None
+    except (ValueError, TypeError):
+        raise ConfigError(f"{source}: {key} can't be {value!r:.64}; {_EXPECTED.get(key, 'expected text')}") from None
+
+
+def _text(value: Any) -> str:
+    if not isinstance(value, str):
+        raise TypeError
+    return value
+
+
+def _integer(value: Any) -> int:
+    if isinstance(value, bool) or not isinstance(value, int | str):
+        raise TypeError
+    return int(value)
+
+
+def _number(value: Any) -> float:
+    if isinstance(value, bool) or not isinstance(value, int | float | str):
+        raise TypeError
+    return float(value)
+
+
+def _boolean(value: Any) -> bool:
+    if isinstance(value, bool):
+        return value
+    return _WORDS[_text(value).lower()]
+
+
+def _addresses(value: Any) -> tuple[str, ...]:
+    if isinstance(value, str):
+        return tuple(part.strip() for part in value.split(",") if part.strip())
+    return tuple(_text(part) for part in value)
+
+
+def _rules(value: Any) -> tuple[str, ...]:
+    if isinstance(value, Mapping):
+        # A length of time may be a bare number of seconds.
+        return tuple(f"{pattern}={rule if type(rule) is int else _text(rule)}" for pattern, rule in value.items())
+    return _addresses(value)
+
+
+def _choice(*choices: str, **others: str) -> Any:
+    """Reads one of these words, or another one for them, in upper or lower case."""
+
+    def convert(value: Any) -> str:
+        word = others.get(_text(value).lower(), _text(value).lower())
+        if word not in choices:
+            raise ValueError
+        return word
+
+    return convert
+
+
+def _guarded_boolean(value: Any) -> bool:
+    try:
+        return _boolean(value)
+    except KeyError:
+        raise ValueError from None
+
+
+_WORDS: Final[Mapping[str, bool]] = {
+    **dict.fromkeys(("true", "1", "yes", "on"), True),
+    **dict.fromkeys(("false", "0", "no", "off"), False),
+}
+_CONVERTERS: Final[Mapping[str, Any]] = {
+    **dict.fromkeys(
+        (
+            *("name", "cluster", "system", "bind", "advertise", "api_bind", "actors", "user_function_host"),
+            *("gossip_label", "document_write"),
+        ),
+        _text,
+    ),
+    **dict.fromkeys(
+        _PATHS,
+        lambda value: Path(value if isinstance(value, Path) else _text(value)).expanduser(),
+    ),
+    **dict.fromkeys(COUNTS, _integer),
+    **dict.fromkeys(("join", "callback_allow", "gossip_allow", "origin_allow"), _addresses),
+    **dict.fromkeys(("ttl", "durability", "types"), _rules),
+    "discovery": _choice(*get_args(Discovery)),
+    "log_level": _choice(*get_args(LogLevel), warn="warning"),
+    "api_auth": _choice(*get_args(ApiAuth)),
+    **dict.fromkeys(("insecure", "reload", "votes", "document_gc"), _guarded_boolean),
+    "drain_timeout_s": _number,
+}
+_EXPECTED: Final[Mapping[str, str]] = {
+    **dict.fromkeys((*PORTS, "user_function_port"), "expected a port number"),
+    "callback_allow": "expected a list of NETWORK:PORT",
+    "gossip_allow": "expected a list of networks",
+    "origin_allow": "expected a list of origins",
+    "join": "expected a list of HOST:PORT",
+    "discovery": f"expected one of {', '.join(get_args(Discovery))}",
+    "ttl": "expected a list of PATTERN=TIME",
+    "types": "expected a list of PATTERN=TYPE",
+    "durability": "expected a list of PATTERN=MODE",
+    "log_level": f"expected one of {', '.join(get_args(LogLevel))}",
+    "api_auth": f"expected one of {', '.join(get_args(ApiAuth))}",
+    **dict.fromkeys(("insecure", "reload", "votes", "document_gc"), "expected true or false"),
+    "expected_nodes": "expected a number of nodes",
+    "activations_max": "expected a number of actors",
+    **dict.fromkeys(("memory_mb_max", "document_mb_max"), "expected a number of megabytes"),
+    "api_rate_max": "expected a number of requests in a second",
+    "push_interval_ms": "expected a number of milliseconds",
+    "ttl_wait_s": "expected a number of seconds",
+    "drain_timeout_s": "expected a number of seconds",
+}

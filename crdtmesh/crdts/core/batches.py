@@ -1,0 +1,67 @@
+"""Several operations on one store as one delta, each computed on what the ones before it left.
+
+One by one they would cost the square of their number where a type writes a value as a whole, as `UWMap` does. Such a
+type, and every type that may hold one, has a `mutate_all` of its own.
+"""
+
+from collections.abc import Sequence
+from typing import Any, Generic, TypeVar, cast
+
+from crdtmesh.crdts.core.base import DataType, Delta, Mutation
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.gil_yield import pause
+from crdtmesh.crdts.core.operations import Operation
+
+S = TypeVar("S")
+
+
+class Changes(Generic[S]):
+    """A store while operations change it, and their joined delta.
+
+    Attributes:
+        store: what the operations so far have left; a copy, so that a refusal half way leaves nothing.
+    """
+
+    __slots__ = ("_context", "_data_type", "_joined", "_nothing", "store")
+
+    def __init__(self, data_type: DataType[S], store: S, mutation: Mutation) -> None:
+        self.store = data_type.copy(store)
+        self._data_type = data_type
+        self._joined = data_type.bottom()
+        self._context = CausalContext(mutation.table)
+        # A mutation adds fresh dots only, so nothing that it brings was ever removed.
+        self._nothing = CausalContext(mutation.table)
+
+    def add(self, delta: Delta[S] | None) -> None:
+        """Joins what an operation on `store` added; None where it had no effect."""
+        pause()
+        if delta is not None:
+            self.store, _ = self._data_type.absorb(self.store, self._nothing, delta)
+            self._joined, _ = self._data_type.absorb(self._joined, self._context, delta)
+            self._context.update(delta.context)
+
+    def delta(self) -> Delta[S] | None:
+        """All of them; None if none had an effect."""
+        return Delta(self._joined, self._context) if self._context else None
+
+
+def mutate_all(
+    data_type: DataType[S], store: S, operations: Sequence[Operation], mutation: Mutation
+) -> Delta[S] | None:
+    """The joined delta of several operations; the store stays as it is.
+
+    Returns:
+        None if none of them has an effect.
+
+    Raises:
+        InvalidOperation: one of them does not fit. Dots may have been taken, which the holder takes back.
+    """
+    if len(operations) == 1:
+        return data_type.mutate(store, operations[0], mutation)
+    own: Any = getattr(data_type, "mutate_all", None)
+    if own is not None:
+        return cast("Delta[S] | None", own(store, operations, mutation))
+    changes = Changes(data_type, store, mutation)
+    for operation in operations:
+        changes.add(data_type.mutate(changes.store, operation, mutation))
+    return changes.delta()

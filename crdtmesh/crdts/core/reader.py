@@ -1,0 +1,360 @@
+"""The half of the codec that reads what anyone may have sent; see `codec` for the form of a message."""
+
+from bisect import bisect_right
+from collections.abc import Sequence
+from itertools import chain
+from operator import lt
+from typing import Any, Final
+
+from crdtmesh.crdts.core import values
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, REPLICA_ID_BYTES, Dot, ReplicaTable
+from crdtmesh.crdts.core.scalars import HEADER_SIZES, Scalar, unpack_message
+from crdtmesh.crdts.core.writer import FORMAT, ONE_DOT
+from crdtmesh.crdts.errors import CodecError, ReplicaTableFull, shorten
+
+MESSAGE_SIZE_BYTES_MAX: Final = 4 * 1024 * 1024 + 64 * 1024
+"""Largest message that is decoded by default: the hard limit of an entry, 4 MiB, and room for contexts and keys."""
+
+AMOUNT_MAX: Final = (1 << 63) - 1
+"""Greatest amount of a counter entry."""
+
+_ALIKE_MIN: Final = 8
+"""From so many on things of one form are read in columns."""
+
+_BINARY_WIDTHS: Final = {b"\xc4": 1, b"\xc5": 2, b"\xc6": 4}
+"""msgpack's binary items: first byte, and how many bytes of length follow it."""
+
+
+class Reader:
+    """Reads one message that anyone may have sent; every method raises `CodecError` for what it did not expect.
+
+    Args:
+        data: the message, or its items if somebody has unpacked it already; they are only read.
+        table: the table that the replica ids are interned into.
+        size_bytes_max: a longer message is refused unread.
+
+    Raises:
+        CodecError: too long, not flat msgpack, another format, or malformed replica ids.
+    """
+
+    __slots__ = (
+        "_at",
+        "_items",
+        "_rank_base",
+        "_rank_bases",
+        "_rank_starts",
+        "_rank_total",
+        "_replicas",
+        "_seen",
+        "_used",
+        "table",
+    )
+
+    def __init__(
+        self, data: bytes | list[Scalar], table: ReplicaTable, *, size_bytes_max: int = MESSAGE_SIZE_BYTES_MAX
+    ) -> None:
+        if isinstance(data, bytes):
+            if len(data) > size_bytes_max:
+                raise CodecError(f"message of {len(data)} bytes exceeds size_bytes_max={size_bytes_max}")
+            data = unpack_message(data)
+        items = data
+        if len(items) < 2 or type(items[0]) is not int or items[0] != FORMAT:
+            raise CodecError(f"expected format {FORMAT}, got {shorten(items[:1])}; the sender runs another version")
+        ids = items[1]
+        if type(ids) is not bytes:
+            raise CodecError(f"expected replica ids, got {shorten(ids)}")
+        self.table = table
+        # Anything may stand anywhere; whoever takes an item looks at its type.
+        self._items: list[Any] = items
+        self._at = 2
+        self._used = 0
+        number = table.find(ids)
+        self._replicas = self._intern(ids) if number is None else [number]
+        # The context read last: for a single interval its first dot, and else where each interval's ranks begin, and
+        # what to add to them for the dot. Before the first context no rank is in bounds.
+        self._rank_total = self._rank_base = 0
+        self._rank_starts: Sequence[int] = ()
+        self._rank_bases: Sequence[int] = ()
+        self._seen: set[Dot] = set()
+
+    def integer(self, greatest: int = AMOUNT_MAX, *, least: int = 0) -> int:
+        """Read an integer within closed bounds."""
+        at = self._at
+        item = self._items[at] if at < len(self._items) else None
+        if type(item) is not int or not least <= item <= greatest:
+            raise CodecError(f"expected an integer in {least} .. {greatest}, got {shorten(item)}")
+        self._at = at + 1
+        return item
+
+    def count(self) -> int:
+        """Read how many things follow; never more than there are items left, so it is safe to loop over."""
+        at = self._at + 1
+        left = len(self._items) - at
+        item = self._items[at - 1] if left >= 0 else None
+        if type(item) is int and 0 <= item <= left:
+            self._at = at
+            return item
+        raise CodecError(f"expected a number of things, of which {left} are left, got {shorten(item)}")
+
+    def text(self) -> str:
+        """Read a string."""
+        item = self._take()
+        if type(item) is not str:
+            raise CodecError(f"expected text, got {shorten(item)}")
+        return item
+
+    def binary(self) -> bytes:
+        """Read bytes."""
+        item = self._take()
+        if type(item) is not bytes:
+            raise CodecError(f"expected bytes, got {shorten(item)}")
+        return item
+
+    def value(self) -> bytes:
+        """Read a plain value, as canonical bytes."""
+        return values.canonical(self._take())
+
+    def values(self, count: int) -> list[bytes]:
+        """Read many plain values, as canonical bytes."""
+        return values.canonical_all(self._column(count))
+
+    def replica(self) -> int:
+        """Read a replica, as interned in the reader's table. Ids are mentioned in the order of the header."""
+        place = self.integer(len(self._replicas) - 1)
+        if place >= self._used:
+            if place > self._used:
+                raise CodecError(f"expected replica ids in the order of first mention, got {place} before {self._used}")
+            self._used = place + 1
+        return self._replicas[place]
+
+    def context(self) -> CausalContext:
+        """Read a context; the dots read from here on are ranks in it, until the next context."""
+        if self._seen:
+            self._seen = set()
+        at, items = self._at, self._items
+        if at < len(items) and items[at] == ONE_DOT:
+            return self._context_of_one()
+        intervals: list[tuple[Dot, Dot]] = []
+        starts: list[int] = []
+        bases: list[int] = []
+        self._rank_starts, self._rank_bases = starts, bases
+        self._rank_total = 0
+        before = b""
+        for _ in range(self.count()):
+            replica = self.replica()
+            replica_id = self.table.id_of(replica)
+            if replica_id <= before:
+                raise CodecError("expected the replicas of a context in the order of their ids, each once")
+            before = replica_id
+            self._intervals(replica << DOT_BITS, intervals, starts, bases)
+        if self._rank_total == 1:
+            raise CodecError("expected the shortest form of a context of one dot, got the general one")
+        if len(bases) == 1:
+            self._rank_base = bases[0]
+            self._rank_starts = ()
+        intervals.sort()
+        return CausalContext.of_bounds(self.table, list(chain.from_iterable(intervals)))
+
+    def _context_of_one(self) -> CausalContext:
+        at, items = self._at, self._items
+        self._at = at + 3
+        if at + 3 > len(items):
+            raise CodecError("message ends early")
+        mark, place, before = items[at], items[at + 1], items[at + 2]
+        if not (type(mark) is type(place) is type(before) is int):
+            raise CodecError("expected the mark of a context of one dot, a replica and a number")
+        used = self._used
+        if not 0 <= place <= used or not 0 <= before < N_MAX:
+            raise CodecError(f"expected the next dot of a replica of the message, got {place!r}, {before!r}")
+        if place == used:
+            if used == len(self._replicas):
+                raise CodecError(f"expected one of {used} replicas of the message, got {used}")
+            self._used = used + 1
+        dot: Dot = (self._replicas[place] << DOT_BITS) + before + 1
+        self._rank_starts, self._rank_base, self._rank_total = (), dot, 1
+        return CausalContext.of_one(self.table, dot)
+
+    def _intervals(self, base: Dot, intervals: list[tuple[Dot, Dot]], starts: list[int], bases: list[int]) -> None:
+        """Read the intervals of a replica, half open."""
+        rank = self._rank_total
+        least = 1
+        for _ in range(self.count() + 1):
+            first = least + self.integer(N_MAX - least)
+            last = first + self.integer(N_MAX - first)
+            least = last + 2
+            intervals.append((base | first, (base | last) + 1))
+            starts.append(rank)
+            bases.append((base | first) - rank)
+            rank += last - first + 1
+        self._rank_total = rank
+
+    def value_and_dots(self) -> tuple[bytes, int | frozenset[Dot]]:
+        """Read a column of one value and one of its dots, as `Writer.value_and_dots` writes them after their length."""
+        at, items = self._at, self._items
+        self._at = at + 2
+        if at + 2 > len(items):
+            raise CodecError("message ends early")
+        code = items[at + 1]
+        if type(code) is not int or not -len(items) <= code < self._rank_total:
+            raise CodecError(f"expected a rank in the context before it, got {shorten(code)}")
+        if code < 0 or self._rank_starts or self._seen:
+            return values.canonical(items[at]), self._dots_of(code)
+        dot = code + self._rank_base
+        self._seen.add(dot)
+        return values.canonical(items[at]), dot
+
+    def rank(self) -> int:
+        """Read the rank of a dot in the context read last."""
+        return self.integer(self._rank_total - 1)
+
+    def dot(self) -> Dot:
+        """Read a dot of the context read last."""
+        return self.dot_at(self.rank())
+
+    def dots(self) -> int | frozenset[Dot]:
+        """Read a dot set that is not empty."""
+        return self._dots_of(self.integer(self._rank_total - 1, least=-len(self._items)))
+
+    def dot_sets(self, count: int) -> list[int | frozenset[Dot]]:
+        """Read many dot sets, as `Writer.dot_sets` writes them."""
+        if count == 1:
+            return [self.dots()]
+        codes = self._column(count)
+        if not count:
+            return []
+        if set(map(type, codes)) != {int} or max(codes) >= self._rank_total:
+            raise CodecError("expected a column of ranks in the context before it")
+        if self._rank_starts or min(codes) < 0:
+            return [self._dots_of(code) for code in codes]
+        base = self._rank_base
+        dots: list[int | frozenset[int]] = [*self._unseen([base + rank for rank in codes])]
+        return dots
+
+    def _dots_of(self, code: int) -> int | frozenset[Dot]:
+        if code >= 0:
+            return self.dot_at(code)
+        if code == -1 or -code > len(self._items) - self._at:
+            raise CodecError(f"expected at least two dots and no more than there are items, got {-code}")
+        ranks = [self.rank() for _ in range(-code)]
+        require_ascending(ranks)
+        return frozenset(map(self.dot_at, ranks))
+
+    def dot_at(self, rank: int) -> Dot:
+        """The dot of a rank. No dot comes twice: two store entries never share one."""
+        starts = self._rank_starts
+        dot = rank + (self._rank_bases[bisect_right(starts, rank) - 1] if starts else self._rank_base)
+        if dot in self._seen:
+            raise CodecError("two entries of a store share a dot")
+        self._seen.add(dot)
+        return dot
+
+    def dots_at(self, ranks: Sequence[int]) -> list[Dot]:
+        """The dots of many ranks, as `dot_at`; in the time of C where the context is one interval."""
+        if set(map(type, ranks)) != {int} or min(ranks) < 0 or max(ranks) >= self._rank_total:
+            raise CodecError("expected a column of ranks in the context before it")
+        if self._rank_starts:
+            return [self.dot_at(rank) for rank in ranks]
+        base = self._rank_base
+        return self._unseen([base + rank for rank in ranks])
+
+    def _unseen(self, dots: list[Dot]) -> list[Dot]:
+        before = len(self._seen)
+        self._seen.update(dots)
+        if len(self._seen) != before + len(dots):
+            raise CodecError("two entries of a store share a dot")
+        return dots
+
+    def alike(self, width: int, at: int, code: int, limit: int) -> list[list[Any]]:
+        """Take things that follow each other in the same form, as columns.
+
+        Args:
+            width: how many items each of them is.
+            at: which of these tells the form.
+            code: what stands there.
+            limit: take so many at most.
+
+        Returns:
+            `width` columns, whose items nobody has looked at. They are empty where few are alike: then one by one is
+            quicker.
+        """
+        items = self._items
+        start = self._at + at
+        limit = min(limit, (len(items) - self._at) // width)
+        if limit < _ALIKE_MIN or any(items[start + width * i] != code for i in range(_ALIKE_MIN)):
+            return [[]] * width
+        count = _ALIKE_MIN
+        while count < limit and items[start + width * count] == code:
+            count += 1
+        end = self._at + width * count
+        columns = [items[first:end:width] for first in range(self._at, self._at + width)]
+        if set(map(type, columns[at])) != {int}:  # Python holds 1 == 1.0 == True
+            raise CodecError("expected a column of integers")
+        self._at = end
+        return columns
+
+    def finish(self) -> None:
+        """Refuse a message that goes on after its last item, or names replica ids that it never mentions."""
+        if self._at != len(self._items):
+            raise CodecError(f"expected the end of the message, got {len(self._items) - self._at} more items")
+        if self._used != len(self._replicas):
+            raise CodecError(f"message names {len(self._replicas)} replica ids and mentions {self._used}")
+
+    @property
+    def is_at_end(self) -> bool:
+        """Whether no item is left."""
+        return self._at == len(self._items)
+
+    @property
+    def is_at_text(self) -> bool:
+        """Whether the next item is a string."""
+        return self._at < len(self._items) and type(self._items[self._at]) is str
+
+    def _take(self) -> Scalar:
+        if self._at >= len(self._items):
+            raise CodecError("message ends early")
+        item = self._items[self._at]
+        self._at += 1
+        return item
+
+    def _column(self, count: int) -> list[Any]:
+        at = self._at
+        self._at = at + count
+        if self._at > len(self._items):
+            raise CodecError("message ends early")
+        return self._items[at : self._at]
+
+    def _intern(self, ids: bytes) -> list[int]:
+        if len(ids) % REPLICA_ID_BYTES:
+            raise CodecError(f"expected replica ids of {REPLICA_ID_BYTES} bytes, got {len(ids)} bytes in all")
+        each = [ids[i : i + REPLICA_ID_BYTES] for i in range(0, len(ids), REPLICA_ID_BYTES)]
+        if len(set(each)) != len(each):
+            raise CodecError("expected each replica id once")
+        try:
+            return list(map(self.table.intern, each))
+        except ReplicaTableFull as error:
+            raise CodecError(f"message brings too many new replica ids: {error}") from error
+
+
+def named_replica_ids(message: bytes) -> list[bytes] | None:
+    """The replica ids that the head of a message names, without reading on; None for a head that is none.
+
+    For whoever wants to see a whole message before it leaves a trace in a table.
+    """
+    start = 1 + HEADER_SIZES.get(message[0], 1) if message else 0
+    width = _BINARY_WIDTHS.get(message[start : start + 1])
+    if width is None:
+        return None
+    start += 1 + width
+    ids = message[start : start + int.from_bytes(message[start - width : start], "big")]
+    return [ids[at : at + REPLICA_ID_BYTES] for at in range(0, len(ids), REPLICA_ID_BYTES)]
+
+
+def require_ascending(keys: Sequence[int] | Sequence[bytes]) -> None:
+    """Refuse keys that are not strictly ascending: they would be unsorted, or duplicates.
+
+    Raises:
+        CodecError: some pair is out of order.
+    """
+    if not all(map(lt, keys, keys[1:])):
+        raise CodecError("expected ascending, distinct keys, got some that are not")

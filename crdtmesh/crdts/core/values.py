@@ -1,0 +1,290 @@
+"""Plain values and their canonical bytes, which are their identity inside every store.
+
+Python holds `True == 1 == 1.0`, and a set keeps one of the three; on the wire they differ. So elements, keys and
+values are identified by canonical bytes: the shortest msgpack item, floats always with 64 bits, `-0.0` as `0.0`, NaN
+refused. Lists and dicts are ext items whose payload is the canonical items one after the other; a dict's keys are
+strings in the order of their canonical bytes. Two values are equal if and only if their bytes are, and every value is
+one flat scalar (`scalars`).
+
+What comes back from `decode` is fresh and plain: lists come back as tuples, dicts as dicts.
+"""
+
+import math
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import chain
+from operator import ne
+from typing import Final, TypeAlias, TypeVar, cast
+
+import msgpack
+
+from crdtmesh.crdts.core.scalars import (
+    SHORT_BYTES_MAX,
+    Scalar,
+    pack_flat,
+    pack_header,
+    pack_scalar,
+    unpack_first,
+    unpack_message,
+    unpack_scalars,
+)
+from crdtmesh.crdts.errors import CodecError, InvalidValue, shorten
+
+PlainValue: TypeAlias = bool | int | float | str | bytes | Sequence["PlainValue"] | Mapping[str, "PlainValue"] | None
+"""Values that users may store. Sequences are lists and tuples; sets, dates and other classes have no canonical form."""
+
+T = TypeVar("T")
+
+VALUE_SIZE_BYTES_MAX: Final = 3 * 1024 * 1024
+"""Largest canonical encoding of one value. An entry holds 4 MiB (`replication.options`): room for the value that two
+writers left of a smaller one, for its context, and for what else a shared entry has."""
+
+VALUE_DEPTH_MAX: Final = 28
+"""Deepest nesting of lists and dicts: far beyond what documents need, far below Python's recursion limit of 1,000; and
+as protobuf a dict takes three messages a level, of which a parser takes 100, with up to six around the value."""
+
+INTEGER_MIN: Final = -(1 << 63)
+INTEGER_MAX: Final = (1 << 63) - 1
+"""Integers are those of 64 bits with sign, which every wire form and every client language has."""
+
+BINARY: Final = (bytes, bytearray, memoryview)
+SEQUENCES: Final = (list, tuple)
+"""What counts as bytes, and as a list: made once, since to write them as unions takes longer than to ask."""
+
+_TEXT_HEADS: Final = frozenset((*range(0xA0, 0xC0), 0xD9, 0xDA, 0xDB))
+"""First bytes of msgpack's texts."""
+
+_LIST: Final = 1
+_DICT: Final = 2
+"""Ext codes of the two containers."""
+
+_EXT_HEADS: Final = {**dict.fromkeys(range(0xD4, 0xD9), 2), 0xC7: 3, 0xC8: 4, 0xC9: 6}
+"""By the first byte of a container, where its items begin; its code stands before them."""
+
+_ONE: Final = pack_header(1)
+
+
+def encode(value: PlainValue) -> bytes:
+    """The canonical bytes of a plain value.
+
+    Raises:
+        InvalidValue: the value, or one within it, is of a type that is not plain, NaN, an integer beyond 64 bits,
+            text that is not valid Unicode, nested deeper than 28, or larger than 3 MiB.
+    """
+    is_easy = type(value) is str and value.isascii()  # by far the most frequent, and it can't fail
+    data = pack_scalar(value) if is_easy else _encode(value, 0)
+    if len(data) > VALUE_SIZE_BYTES_MAX:
+        raise InvalidValue(f"value of {len(data)} bytes exceeds {VALUE_SIZE_BYTES_MAX}; split it over several keys")
+    return data
+
+
+def encode_all(items: Sequence[PlainValue]) -> list[bytes]:
+    """The canonical bytes of many plain values; scalars take the time of C.
+
+    Raises:
+        InvalidValue: as `encode`.
+    """
+    if are_scalars(items):
+        encoded = list(map(pack_scalar, _without_signed_zeros(items)))
+        if max(map(len, encoded), default=0) <= VALUE_SIZE_BYTES_MAX:
+            return encoded
+    return [encode(item) for item in items]
+
+
+def decode(data: bytes) -> PlainValue:
+    """The plain value of canonical bytes, fresh at each call.
+
+    Raises:
+        CodecError: the bytes are not one value.
+    """
+    if len(data) < SHORT_BYTES_MAX:
+        return plain(unpack_message(_ONE + data)[0])
+    items = unpack_scalars(data)
+    if len(items) != 1:
+        raise CodecError(f"expected one value, got {len(items)}")
+    return plain(items[0])
+
+
+def items_of(canonical: bytes, count: int) -> list[Scalar]:
+    """The items of a list of so many scalars, from its canonical bytes; nothing for any other value."""
+    start = _EXT_HEADS.get(canonical[0])
+    if start is None or canonical[start - 1] != _LIST:
+        return []
+    return unpack_message(pack_header(count) + canonical[start:])
+
+
+def first_items_of(canonical: bytes, count: int) -> list[Scalar]:
+    """The first items of a list, from its canonical bytes; nothing for any other value. A long one takes no longer."""
+    start = _EXT_HEADS.get(canonical[0])
+    return [] if start is None or canonical[start - 1] != _LIST else unpack_first(canonical[start:], count)
+
+
+def is_text(canonical: bytes) -> bool:
+    """Whether canonical bytes are those of a text, in the time of a look at the first of them."""
+    return canonical[0] in _TEXT_HEADS
+
+
+def decode_all(encoded: Iterable[bytes]) -> tuple[PlainValue, ...]:
+    """The plain values of many canonical encodings, in one pass over their concatenation."""
+    return tuple(_plain_all(unpack_scalars(b"".join(encoded)), 0))
+
+
+def canonical(item: Scalar) -> bytes:
+    """The canonical bytes of an item that came out of the flat decoder.
+
+    Raises:
+        CodecError: the item is no value, or a container that is malformed, too deep or too large.
+    """
+    if type(item) is str or type(item) is int:
+        data = pack_scalar(item)
+    else:
+        plain_value = plain(item)
+        try:
+            data = _encode(plain_value, 0)
+        except InvalidValue as error:
+            raise CodecError(f"expected a plain value: {error}") from error
+    if len(data) > VALUE_SIZE_BYTES_MAX or (type(item) is int and item > INTEGER_MAX):
+        raise CodecError(f"value beyond its bounds: {shorten(item)}")
+    return data
+
+
+def canonical_all(items: Sequence[Scalar]) -> list[bytes]:
+    """The canonical bytes of many items, in time of C for scalars.
+
+    Raises:
+        CodecError: as `canonical`.
+    """
+    if len(items) > 1 and are_scalars(items):
+        encoded = list(map(pack_scalar, _without_signed_zeros(items)))
+        if max(map(len, encoded)) <= VALUE_SIZE_BYTES_MAX:
+            return encoded
+    return [canonical(item) for item in items]
+
+
+def plain(item: Scalar, depth: int = 0) -> PlainValue:
+    """The plain value of an item that came out of the flat decoder.
+
+    Args:
+        item: a scalar, or an ext item that holds a container.
+        depth: containers around this item.
+
+    Raises:
+        CodecError: the item is no plain value, or nested deeper than 28.
+    """
+    if type(item) in _PLAIN_SCALARS:
+        if (isinstance(item, int) and item > INTEGER_MAX) or (isinstance(item, float) and math.isnan(item)):
+            raise CodecError(f"expected an integer of 64 bits with sign or a number, got {shorten(item)}")
+        return cast("PlainValue", item)
+    if not isinstance(item, msgpack.ExtType):
+        raise CodecError(f"expected a plain value, got {type(item).__name__}")
+    if depth >= VALUE_DEPTH_MAX:
+        raise CodecError(f"value is nested deeper than {VALUE_DEPTH_MAX}")
+    items = _plain_all(unpack_scalars(item.data), depth + 1)
+    if item.code == _LIST:
+        return tuple(items)
+    if item.code == _DICT and len(items) % 2 == 0:
+        keys = items[::2]
+        if set(map(type, keys)) <= {str} and len(set(keys)) == len(keys):
+            return dict(zip(cast("list[str]", keys), items[1::2], strict=True))
+    raise CodecError(f"expected a list or a dict with distinct text keys, got ext code {item.code}")
+
+
+_FEW: Final = 16
+
+_PLAIN_SCALARS: Final = frozenset({str, int, bool, float, bytes, type(None)})
+
+
+def are_scalars(items: Sequence[object]) -> bool:
+    """Whether all items are scalars that have canonical bytes, found in the time of C.
+
+    What is most of a long value is looked at together: to ask each item for its type takes longer than to write it.
+    """
+    kinds = set(map(type, items))
+    if not kinds <= _PLAIN_SCALARS:
+        return False
+    if int in kinds:
+        integers = cast("Sequence[int]", items if len(kinds) == 1 else [item for item in items if type(item) is int])
+        if min(integers) < INTEGER_MIN or max(integers) > INTEGER_MAX:
+            return False
+    if str in kinds:
+        try:
+            "".join([item for item in items if isinstance(item, str)]).encode()
+        except UnicodeEncodeError:
+            return False
+    return float not in kinds or not any(map(ne, items, items))  # only NaN differs from itself
+
+
+def _without_signed_zeros(items: Sequence[T]) -> Sequence[T]:
+    """Scalars, with 0.0 in place of -0.0."""
+    if float not in set(map(type, items)):
+        return items
+    return [cast("T", item + 0.0) if isinstance(item, float) else item for item in items]
+
+
+def _plain_all(items: list[Scalar], depth: int) -> list[PlainValue]:
+    if len(items) < _FEW:  # the C functions take longer to begin than a few items do
+        return [
+            item if type(item) is str or (type(item) is int and item <= INTEGER_MAX) else plain(item, depth)
+            for item in items
+        ]
+    return cast("list[PlainValue]", items) if are_scalars(items) else [plain(item, depth) for item in items]
+
+
+def _encode(value: PlainValue, depth: int) -> bytes:
+    kind = type(value)
+    if kind is str or isinstance(value, str):
+        try:
+            return pack_scalar(value)
+        except UnicodeEncodeError as error:
+            raise InvalidValue(f"text must be valid Unicode, got {shorten(value)}") from error
+    if kind is list or kind is tuple:
+        return _encode_container(value, depth)
+    if value is None or kind is bool:
+        return pack_scalar(value)
+    if isinstance(value, int):
+        if not INTEGER_MIN <= value <= INTEGER_MAX:
+            raise InvalidValue(
+                f"integers must fit 64 bits with sign, got {shorten(value)}; store text or bytes instead"
+            )
+        return pack_scalar(int(value))
+    if isinstance(value, float):
+        if math.isnan(value):
+            raise InvalidValue("NaN equals nothing, itself included, so it can't be stored; use None")
+        return pack_scalar(value + 0.0)  # turns -0.0 into 0.0
+    if isinstance(value, BINARY):
+        return pack_scalar(bytes(value))
+    return _encode_container(value, depth)
+
+
+def _encode_container(value: PlainValue, depth: int) -> bytes:
+    if depth >= VALUE_DEPTH_MAX:
+        raise InvalidValue(f"value is nested deeper than {VALUE_DEPTH_MAX}")
+    if isinstance(value, SEQUENCES):
+        code = _LIST
+        payload = _encode_items(value, depth + 1)
+    elif isinstance(value, Mapping):
+        code = _DICT
+        payload = _encode_pairs(value, depth + 1)
+    else:
+        raise InvalidValue(
+            f"expected None, bool, int, float, str, bytes, list or dict, got {type(value).__name__}; convert it first"
+        )
+    if len(payload) > VALUE_SIZE_BYTES_MAX:
+        raise InvalidValue(f"value of {len(payload)} bytes exceeds {VALUE_SIZE_BYTES_MAX}; split it over several keys")
+    return pack_scalar(msgpack.ExtType(code, payload))
+
+
+def _encode_items(items: Sequence[PlainValue], depth: int) -> bytes:
+    if are_scalars(items):
+        return pack_flat(cast("Sequence[Scalar]", _without_signed_zeros(items)))
+    return b"".join([_encode(item, depth) for item in items])
+
+
+def _encode_pairs(pairs: Mapping[str, PlainValue], depth: int) -> bytes:
+    keys: list[object] = list(pairs)
+    for key in keys:
+        if not isinstance(key, str):
+            raise InvalidValue(f"keys of a dict must be text, got {shorten(key)}")
+    names = [_encode(key, depth) for key in pairs]
+    items = list(pairs.values())
+    encoded = encode_all(items) if are_scalars(items) else [_encode(item, depth) for item in items]
+    return b"".join(chain.from_iterable(sorted(zip(names, encoded, strict=True))))

@@ -1,0 +1,347 @@
+"""BoundedCounter: a counter that never goes below zero, without asking anyone at the time of a decrement.
+
+State: DotFun from dot to what the dot's replica did: (replica id, created, spent, transfers), the transfers as
+ascending pairs of receiver's replica id and sum. A replica moves its own sums under a fresh dot and supersedes only its
+own old one.
+Join: that of DotFun. Rights of a replica: created, minus spent, plus what was transferred to it, minus what it
+transferred. Value: `{"rights": {replica id in hex: n}, "value": sum of created - sum of spent}`.
+
+Who wins: everybody. `increment` creates rights at the replica that counts; `decrement` and `transfer` take from the
+own rights and are refused with `InsufficientRights` beyond them, before anything happens. A replica sees all of its
+own acts and perhaps not all that was given to it, so what it may spend is never more than what exists, and the sum of
+all rights is the value. Where acts that others rely on have not arrived yet, the value reads 0 rather than less.
+
+Rights belong to a replica id, and a node has a new one after each start. It hands them on when it is stopped
+(`crdtmesh.node.rights.counter_rights`). Those of a node that crashed, or that was the last one, are *stranded*: they
+count in the value and nobody can spend them, until its next run takes them back (`crdtmesh.node.rights.own_rights`), or
+a user who knows that the replica is gone for good calls `reclaim` on another one. No other node does so by itself,
+since a silent one may still be spending. `value` lists the rights of each replica.
+
+`reclaim` takes over the account and no amount: all that the gone replica did or was given, also what arrives later,
+counts for its *heir* from then on, and so along a line of heirs. Each account has one holder, so the rights still add
+up to the value. Of two concurrent claims one wins everywhere (the later in causal order, then the greater id); the
+other replica loses those rights when it hears of it, and owes what it has spent of them (`docs/decisions/crdts`).
+
+A claim is written as a transfer to an id that no replica has, made from the id of the gone one. So the
+form of rows has no room for claims: builds that know no claims read the same value, and allow nobody to spend more.
+
+There is no reset: a slot removed while others spend would take rights from under them. The removal of the key has the
+same effect on concurrent acts: they survive with their replica's whole earlier sums, and rights that were given by a
+removed slot become debts which their holder must work off first. Remove the key of a counter that nobody uses.
+After a removal nothing is kept but the dots in the context. Size: one entry for each replica id that ever counted,
+with one pair for each receiver.
+
+Another bound than zero is an offset of the application's. Source: Balegas et al., SRDS 2015, "Extending eventually
+consistent cloud databases for enforcing numeric invariants".
+"""
+
+import hashlib
+from collections.abc import Collection, Mapping
+from typing import ClassVar, Final
+
+from crdtmesh.crdts.core.base import Delta, Mutation
+from crdtmesh.crdts.core.codec import Reader, Writer, require_ascending
+from crdtmesh.crdts.core.dot_funs import DotFunType, own_dots, slots, written
+from crdtmesh.crdts.core.dots import DOT_BITS, REPLICA_ID_BYTES, Dot
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
+from crdtmesh.crdts.errors import CodecError, InsufficientRights, InvalidOperation, shorten
+
+Transfers = tuple[tuple[bytes, int], ...]
+Sums = tuple[bytes, int, int, Transfers]
+"""(replica id, created, spent, transfers); each sum only grows."""
+
+BoundedStore = dict[Dot, Sums]
+
+SUM_MAX: Final = (1 << 47) - 1
+"""Greatest sum of one replica: those of all 65,535 replicas of a table still add up to less than 2**63, so that what
+the counter reads as is an integer of 64 bits."""
+
+RECEIVERS_MAX: Final = 1_024
+"""Most receivers of one replica's transfers: 25 bytes each keep an entry under 26 KiB, a tenth of a frame; a replica id
+lasts one run, and handing rights to a thousand others within a run is a loop that went wrong."""
+
+
+class BoundedCounter(DotFunType[Sums]):
+    """A counter that never goes below zero, and asks nobody at the time of a decrement.
+
+    Each replica holds *rights*: it creates them by incrementing and spends them by decrementing.
+
+    ```
+    A   increment(5), transfer(B, 2) ──┐      A holds 3, B holds 2, value 5
+                                       ├─ meet
+    A   decrement(3) ──────────────────┤      concurrent, both allowed
+    B   decrement(2) ──────────────────┤
+                                       ├─ meet
+    A   decrement(1)  InsufficientRights      value 0, on both
+    ```
+
+    - `increment(amount=1)`: creates rights here
+    - `decrement(amount=1)`: spends rights of this replica; `InsufficientRights` if it holds fewer, and nothing
+      happens
+    - `transfer(receiver, amount)`: hands rights to another replica, named by its id in hex
+    - `reclaim(gone)`: takes over all rights of a replica that is gone for good, named by its id in hex
+
+    Reads as `{"value": 5, "rights": {"<replica id>": 3, ...}}`. Where acts that others rely on have not arrived yet,
+    the value reads 0 rather than less.
+
+    **Restarts.** Rights belong to a replica id, and a node draws a new one at each start. A node that is stopped
+    hands its rights to one that runs on. After a crash, or when it was the last one, its next run takes back what the
+    earlier ones could still spend, once a majority of the voters answers. An update that lacks such rights while the
+    node starts waits for them, within its deadline, and so does a call of an actor with such a state; for at most
+    five seconds after the node has joined. Of two copies of a data directory at most one gets them; two copies that
+    try at the same moment both go without (`rights.claimed_elsewhere` in the log). A node that is the only voter has
+    nobody to ask, so two copies of its directory that run apart both get them.
+
+    **Too few rights.** A `decrement` that is refused asks the other nodes, and each gives half of its own: try again
+    after a moment.
+
+    **A node that never comes back** leaves its rights stranded: they count in the value, and nobody can spend them
+    until you say that this run of the node is over. `InsufficientRights` names the command:
+
+    ```console
+    $ crdtmesh state update shop/stock decrement 1
+    error: BoundedCounter.decrement of 1 expected as many rights at this replica, it has 0; f781dc49... holds 10; ...
+    $ crdtmesh state update shop/stock reclaim '"f781dc496cfbd7b97cdc97a313b98f3d"'
+    $ crdtmesh state update shop/stock decrement 1
+    ```
+
+    **Reclaim** only what is over for good, such as a node whose machine is lost, on one node only, and when that node
+    has what the gone one let out: its own earlier run's is on its disk, others repair within seconds. Then the count
+    never falls below zero. No timeout decides it, because a node that is silent may still be spending. `crdtmesh
+    state explain` names the node of each replica id that it is linked with; `?` is an earlier run, or out of reach.
+    If it was not true:
+
+    - The replica still ran, or some of its acts were still on their way: what it spent is owed by the one that
+      reclaimed, which may spend again once increments have paid for it. One that still runs is refused decrements
+      until its node is restarted.
+    - Two nodes reclaimed the same at once: one of them keeps it, the same one everywhere. The other owes what it had
+      spent of it before it heard.
+
+    So the count falls below zero, and reads 0, by no more than what was spent in ignorance. `rights` shows a debt as
+    a negative number.
+
+    **Removal.** There is no reset, and a mesh refuses to delete the entry. With the library, remove the key only of a
+    counter that nobody uses: a decrement concurrent with the removal survives with its replica's whole earlier sums,
+    and its holder may have to work off rights that came from a removed replica before it can spend again.
+    """
+
+    name: ClassVar[str] = "BoundedCounter"
+    operations: ClassVar[Mapping[str, tuple[str, ...]]] = {
+        "increment": ("amount=1",),
+        "decrement": ("amount=1",),
+        "transfer": ("receiver", "amount"),
+        "reclaim": ("gone",),
+    }
+    removal: ClassVar[str] = ""
+
+    def _write(self, store: BoundedStore, operation: Operation, mutation: Mutation) -> Delta[BoundedStore] | None:
+        own_id = mutation.table.id_of(mutation.replica)
+        other = _other(operation, own_id) if operation.name in {"transfer", "reclaim"} else b""
+        amount = self._rank(store, own_id, other) if operation.name == "reclaim" else _amount(operation)
+        if amount == 0:
+            return None
+        own = own_dots(store, mutation.replica)
+        _, created, spent, transfers = store[max(own)] if own else (own_id, 0, 0, ())
+        if operation.name == "increment":
+            created += amount
+        elif operation.name == "reclaim":
+            transfers = _with(transfers, _claim_on(other), amount)
+        else:
+            self._require_rights(store, own_id, operation, amount)
+            if other:
+                transfers = _with(transfers, other, dict(transfers).get(other, 0) + amount)
+            else:
+                spent += amount
+        if max(created, spent, *(each for _, each in transfers)) > SUM_MAX or len(transfers) > RECEIVERS_MAX:
+            raise InvalidOperation(
+                f"the sums of one replica must stay below 2**47 and its receivers within {RECEIVERS_MAX}; "
+                f"{operation.name} on another node, or after a restart"
+            )
+        return written(mutation, (own_id, created, spent, transfers), own)
+
+    def _rank(self, store: BoundedStore, own_id: bytes, gone: bytes) -> int:
+        """The amount to write for a claim, so that it beats all claims known here; 0 if the claim was made before."""
+        claims = _Claims(slots(store).values())
+        if claims.holder(gone) == own_id:
+            return 0
+        _require_present(claims, own_id)
+        held = self.rights(store).get(gone, 0)
+        if held <= 0:
+            raise InvalidOperation(
+                f"{self.name}.reclaim expected a replica that holds rights, {gone.hex()} holds {held}; value lists them"
+            )
+        return claims.rank(gone) + 1
+
+    def _require_rights(self, store: BoundedStore, own_id: bytes, operation: Operation, amount: int) -> None:
+        rights = self.rights(store)
+        own = rights.pop(own_id, 0)
+        if own >= amount:
+            return
+        _require_present(_Claims(slots(store).values()), own_id)
+        richest = max(rights, key=lambda replica_id: (rights[replica_id], replica_id), default=None)
+        if richest is None or rights[richest] <= 0:
+            advice = "nobody known here holds any; increment first"
+        else:
+            advice = (
+                f"{richest.hex()} holds {rights[richest]}; have it transfer some to {own_id.hex()}. Nodes do so by "
+                "themselves, and take back what their own earlier runs held once a majority answers: try again. If "
+                "that node is gone for good: "
+                f"crdtmesh state update SYSTEM/KEY reclaim '\"{richest.hex()}\"'"
+            )
+        raise InsufficientRights(
+            f"{self.name}.{operation.name} of {amount} expected as many rights at this replica, it has {own}; {advice}"
+        )
+
+    def rights(self, store: BoundedStore) -> dict[bytes, int]:
+        """Replica id to the rights that it holds as far as this store knows, in the order of ids.
+
+        Less than zero only where acts that a decrement relied on are missing from the store, or where rights were
+        reclaimed that somebody else went on spending.
+        """
+        rows = slots(store).values()
+        claims = _Claims(rows)
+        rights: dict[bytes, int] = {}
+        for replica_id, created, spent, transfers in rows:
+            giver = claims.holder(replica_id)
+            rights[giver] = rights.get(giver, 0) + created - spent
+            for receiver, given in transfers:
+                if not claims.is_claim(receiver):
+                    rights[giver] -= given
+                    heir = claims.holder(receiver)
+                    rights[heir] = rights.get(heir, 0) + given
+        return dict(sorted(rights.items()))
+
+    def value(self, store: BoundedStore) -> dict[str, PlainValue]:
+        """The count, and who holds how much of it; see the module."""
+        rights = self.rights(store)
+        return {
+            "rights": {replica_id.hex(): held for replica_id, held in rights.items() if held},
+            "value": max(0, sum(rights.values())),
+        }
+
+    def _write_payload(self, writer: Writer, payload: Sums) -> None:
+        _, created, spent, transfers = payload  # the replica id is that of the dot
+        writer.integer(created)
+        writer.integer(spent)
+        writer.integer(len(transfers))
+        for receiver, given in transfers:
+            writer.binary(receiver)
+            writer.integer(given)
+
+    def _read_payload(self, reader: Reader, dot: Dot) -> Sums:
+        replica_id = reader.table.id_of(dot >> DOT_BITS)
+        created, spent = reader.integer(SUM_MAX), reader.integer(SUM_MAX)
+        count = reader.integer(RECEIVERS_MAX)
+        transfers = tuple([(reader.binary(), reader.integer(SUM_MAX, least=1)) for _ in range(count)])
+        receivers = [receiver for receiver, _ in transfers]
+        require_ascending(receivers)
+        if any(len(each) != REPLICA_ID_BYTES or each == replica_id for each in receivers):
+            raise CodecError(f"expected receivers of {REPLICA_ID_BYTES} bytes other than the giver")
+        if not (created or spent or transfers):
+            raise CodecError("expected an entry that counts something, got zeros")
+        return replica_id, created, spent, transfers
+
+
+class _Claims:
+    """The heirs of reclaimed replicas, according to the rows of a store.
+
+    Complexity: O(transfers) to make; none of it is kept between operations.
+    """
+
+    __slots__ = ("_claimed", "_heirs", "_ranks")
+
+    def __init__(self, rows: Collection[Sums]) -> None:
+        receivers = {receiver for row in rows for receiver, _ in row[3]}
+        # Most counters have no transfers, and then no claims.
+        named = sorted(receivers.union([row[0] for row in rows])) if receivers else []
+        self._claimed = {claim: gone for gone in named for claim in (_claim_on(gone),) if claim in receivers}
+        self._ranks: dict[bytes, tuple[int, bytes]] = {}
+        for claimant, _, _, transfers in rows if self._claimed else ():
+            for receiver, rank in transfers:
+                if receiver in self._claimed:
+                    gone = self._claimed[receiver]
+                    self._ranks[gone] = max(self._ranks.get(gone, (0, b"")), (rank, claimant))
+        self._heirs = {gone: heir for gone, (_, heir) in self._ranks.items()}
+        for gone in self._claimed.values():
+            self._shorten(gone)
+
+    def _shorten(self, gone: bytes) -> None:
+        """Lets a gone replica, and all on the way, point at the end of their line of heirs."""
+        line = {gone: None}
+        last = gone
+        while (heir := self._heirs.get(last)) is not None and heir not in line:
+            line[heir] = None
+            last = heir
+        if heir is not None:
+            # They took each other for gone. One of the circle keeps all, the same one wherever the line began.
+            circle = list(line)
+            last = min(circle[circle.index(heir) :])
+            del self._heirs[last]
+        for each in line:
+            if each != last:
+                self._heirs[each] = last
+
+    def is_claim(self, receiver: bytes) -> bool:
+        """Whether a receiver of transfers is no replica but the sign of a claim."""
+        return receiver in self._claimed
+
+    def holder(self, replica_id: bytes) -> bytes:
+        """The replica that may spend the rights of this one: itself unless they were reclaimed."""
+        return self._heirs.get(replica_id, replica_id)
+
+    def rank(self, gone: bytes) -> int:
+        """The greatest rank of the claims on a replica; 0 without any."""
+        return self._ranks.get(gone, (0, b""))[0]
+
+
+def _claim_on(gone: bytes) -> bytes:
+    """The receiver that says that the rights of a replica were taken over; the amount is the rank of the claim."""
+    return hashlib.blake2b(gone, digest_size=REPLICA_ID_BYTES, person=b"reclaim").digest()
+
+
+def _require_present(claims: _Claims, own_id: bytes) -> None:
+    holder = claims.holder(own_id)
+    if holder != own_id:
+        raise InsufficientRights(
+            f"{holder.hex()} has reclaimed the rights of this replica, which was taken for gone; restart this node"
+        )
+
+
+def _with(transfers: Transfers, receiver: bytes, given: int) -> Transfers:
+    return tuple(sorted({**dict(transfers), receiver: given}.items()))
+
+
+def _amount(operation: Operation) -> int:
+    amount: PlainValue = operation.arguments[-1] if operation.arguments else 1
+    if type(amount) is not int:
+        raise InvalidOperation(f"BoundedCounter.{operation.name} takes an int, got {shorten(amount)}")
+    if amount < 0:
+        opposite = {"increment": "decrement", "decrement": "increment"}.get(operation.name, "transfer from the other")
+        raise InvalidOperation(
+            f"BoundedCounter.{operation.name} takes 0 or more, got {shorten(amount)}; call {opposite}"
+        )
+    if amount > SUM_MAX:
+        raise InvalidOperation(f"BoundedCounter.{operation.name} takes less than 2**47, got {shorten(amount)}")
+    return amount
+
+
+def _other(operation: Operation, own_id: bytes) -> bytes:
+    """The replica that an operation names first."""
+    text = operation.arguments[0]
+    try:
+        other = bytes.fromhex(text) if isinstance(text, str) else b""
+    except ValueError:
+        other = b""
+    name = f"BoundedCounter.{operation.name}"
+    if len(other) != REPLICA_ID_BYTES or other.hex() != text:
+        raise InvalidOperation(
+            f"{name} takes a replica id of 32 hex digits first, got {shorten(text)}; value lists them"
+        )
+    if other == own_id:
+        raise InvalidOperation(f"{name} takes another replica's id, got the own; nothing to {operation.name}")
+    return other
+
+
+BOUNDED_COUNTER: Final = BoundedCounter()
+"""The data type's only instance."""

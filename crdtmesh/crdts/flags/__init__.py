@@ -1,0 +1,1 @@
+"""Flags, and votes: one flag for each replica."""

@@ -1,0 +1,62 @@
+"""EWFlag: a flag that an enable turns on over every concurrent disable. Initially off.
+
+State: a DotSet of enables, kept as a DotFun whose payload says nothing. `enable` puts a fresh dot in and supersedes
+those it has seen; `disable` supersedes them.
+Join: that of DotSet. Value: on if and only if a dot is live.
+
+Who wins: the enable. Enabling what is on is an event, since it survives disables elsewhere; disabling what is off is
+none. The removal of the key is a disable. After a disable nothing is kept but the dots in the context. An operation
+costs O(concurrent enables).
+
+Source: Almeida, Shoker, Baquero 2018, section 7.4.
+"""
+
+from collections.abc import Mapping
+from typing import ClassVar, Final
+
+from crdtmesh.crdts.core.base import Delta, Mutation
+from crdtmesh.crdts.core.codec import Reader, Writer
+from crdtmesh.crdts.core.dot_funs import DotFunType, written
+from crdtmesh.crdts.core.dots import Dot
+from crdtmesh.crdts.core.operations import Operation
+
+FlagStore = dict[Dot, bool]
+
+
+class EWFlag(DotFunType[bool]):
+    """A flag that an enable turns on over every concurrent disable.
+
+    ```
+    both read on
+    A   enable() ───┐
+                    ├─ meet ─  both read on
+    B   disable() ──┘
+    ```
+
+    - `enable()`: turns it on; enabling what is on is an event too: it saves the flag from disables elsewhere
+    - `disable()`: turns it off as far as it has seen; no effect where it is off
+
+    Reads as true or false; false at first. It is on if and only if some enable happened that no disable has seen.
+    Nothing is kept after a disable. Removing the key is a disable. Where off should win, take `DWFlag`.
+    """
+
+    name: ClassVar[str] = "EWFlag"
+    operations: ClassVar[Mapping[str, tuple[str, ...]]] = {"enable": (), "disable": ()}
+    removal: ClassVar[str] = "disable"
+
+    def _write(self, store: FlagStore, operation: Operation, mutation: Mutation) -> Delta[FlagStore] | None:
+        return written(mutation, True, list(store))
+
+    def value(self, store: FlagStore) -> bool:
+        """Whether the flag is on."""
+        return bool(store)
+
+    def _write_payload(self, writer: Writer, payload: bool) -> None:
+        """Nothing: the dot says it all."""
+
+    def _read_payload(self, reader: Reader, dot: Dot) -> bool:
+        return True
+
+
+EW_FLAG: Final = EWFlag()
+"""The data type's only instance."""

@@ -1,0 +1,459 @@
+"""Codec of JSON documents: the tree is written from the root, each place once.
+
+    place     = header (element? contents)
+    element   = shared suffix (replica n)?       in a list: its position, as the prefix shared with the element before
+                                                 and the rest; then the dot that made it
+    contents  = writes objects keys lists elements places, each as the header says
+
+Three things make the bytes few. The keys and positions above a fact are written once for all facts below them. Times
+are written as differences. One bit says that the dot of an element is that of its scalar.
+"""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import accumulate, chain, repeat
+from operator import lt, sub
+from typing import Any, Final, TypeVar
+
+from crdtmesh.crdts.core import values
+from crdtmesh.crdts.core.clock import TIME_MAX
+from crdtmesh.crdts.core.codec import Reader, Writer, require_ascending
+from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, Dot
+from crdtmesh.crdts.core.gil_yield import pause
+from crdtmesh.crdts.core.scalars import pack_scalar
+from crdtmesh.crdts.core.stores import DotSet, dot_set, dots_of
+from crdtmesh.crdts.errors import CodecError, InvalidValue
+from crdtmesh.crdts.json.json_tree import Fact, Facts, Kind, Leaf, Node, Path, Uid, scalar_leaves, uids_of
+from crdtmesh.crdts.json.positions import first_digit, require_position
+
+T = TypeVar("T")
+
+STEPS_MAX: Final = 16
+"""Longest path of a fact. With the root and an empty container at the end a document reads as at most 17 containers
+within each other, so that it fits into the outermost 28 levels of a value even four maps deep (`map_or`)."""
+
+KEY_BYTES_MAX: Final = 4096
+"""Longest key in canonical bytes. 16 of them, or of positions, leave a part of one dot within a 256 KiB frame."""
+
+POSITIONS_BYTES_MAX: Final = 64 * 1024 * 1024
+"""Most bytes of positions in a message. What they share is written once, so a short message could ask for a thousand
+times its size; the 350,000 elements of an entry of 4 MiB may still have 190 bytes each."""
+
+_WRITES: Final = 0b11
+"""In the header: how many writes there are. 0: none; 1: one; 2: several, and their number follows; 3: one, whose dot
+is the one that made the element."""
+_ONE: Final = 1
+_SEVERAL: Final = 2
+_MAKER: Final = 3
+_OBJECT: Final = 4
+_KEYS: Final = 8
+_LIST: Final = 16
+_ELEMENTS: Final = 32
+_PLACES: Final = 64
+_HEADER_MAX: Final = 127
+
+_ROW: Final = 256
+"""So many places at most are written together; a changed one among them has them written one by one."""
+
+_ONE_PACKED: Final = pack_scalar(_ONE)
+_MAKER_PACKED: Final = pack_scalar(_MAKER)
+
+
+def require_key(key: str) -> None:
+    """Refuse a key that is too long.
+
+    Raises:
+        InvalidValue: it is longer than `KEY_BYTES_MAX`, or no valid Unicode.
+    """
+    size = len(values.encode(key))
+    if size > KEY_BYTES_MAX:
+        raise InvalidValue(f"key of {size} bytes exceeds {KEY_BYTES_MAX}; keep long texts as values")
+
+
+def write_facts(facts: Facts, writer: Writer) -> None:
+    """Write a document, after its context."""
+    _Encoder(writer).place(facts.root, None, b"")
+
+
+def read_facts(reader: Reader) -> Facts:
+    """Read a document, after its context.
+
+    Raises:
+        CodecError: the items are not a canonical document.
+    """
+    decoder = _Decoder(reader)
+    decoder.root()
+    return Facts(decoder.facts)
+
+
+class _Encoder:
+    def __init__(self, writer: Writer) -> None:
+        self._writer = writer
+        self._time = 0
+
+    def place(self, node: Node | Leaf, uid: Uid | None, before: bytes) -> None:
+        """Write one place and all below.
+
+        Args:
+            node: the place.
+            uid: the element that it is, if it is one.
+            before: position of the element before it in the order of identities.
+        """
+        writer = self._writer
+        if isinstance(node, tuple):
+            self._leaf(*node, uid, before)
+            return
+        writes, objects, lists, places = (
+            [dot for dot, fact in node.facts.items() if fact.kind is kind] for kind in Kind
+        )
+        code = min(len(writes), _SEVERAL)
+        if uid is not None and writes == [uid.dot]:
+            code = _MAKER
+        writer.integer(
+            code
+            | (_OBJECT if objects else 0)
+            | (_KEYS if node.keys else 0)
+            | (_LIST if lists else 0)
+            | (_ELEMENTS if node.elements else 0)
+            | (_PLACES if places else 0)
+        )
+        if uid is not None:
+            self._element(uid, before, with_dot=code != _MAKER)
+        self._writes(node, writes)
+        _write_dots(writer, objects)
+        if node.keys:
+            self._keys(node.keys)
+        _write_dots(writer, lists)
+        if node.elements:
+            self._elements(node.elements)
+        if places:
+            writer.integer(len(places))
+            for rank, dot in writer.ranked(places):
+                writer.integer(rank)
+                writer.binary(node.facts[dot].data)
+
+    def _leaf(self, dot: Dot, fact: Fact, uid: Uid | None, before: bytes) -> None:
+        """What `place` writes of a place with one fact."""
+        writer = self._writer
+        is_maker = uid is not None and uid.dot == dot
+        if fact.kind is Kind.REGISTER:
+            writer.integer(_MAKER if is_maker else _ONE)
+        else:
+            writer.integer(_OBJECT if fact.kind is Kind.OBJECT else _LIST)
+        if uid is not None:
+            self._element(uid, before, with_dot=fact.kind is not Kind.REGISTER or not is_maker)
+        if fact.kind is Kind.REGISTER:
+            self._write(dot, fact)
+        else:
+            writer.dots(dot)
+
+    def _keys(self, keys: Mapping[str, Node | Leaf]) -> None:
+        """Write the keys of an object, scalars in a row together."""
+        self._writer.integer(len(keys))
+        names = list(keys)
+        ordered = sorted(zip(values.encode_all(names), names, strict=True))
+        for at in range(0, len(ordered), _ROW):
+            pause()
+            row = ordered[at : at + _ROW]
+            leaves = _scalars_of([keys[key] for _, key in row])
+            if leaves is not None:
+                columns = zip([name for name, _ in row], repeat(_ONE_PACKED), *self._written(leaves))
+                self._writer.packed(list(chain.from_iterable(columns)))
+                continue
+            for name, key in row:
+                self._writer.value(name)
+                self.place(keys[key], None, b"")
+
+    def _elements(self, elements: Mapping[Uid, Node | Leaf]) -> None:
+        """Write the elements of a list, together those in a row that are scalars and were not changed."""
+        self._writer.integer(len(elements))
+        ordered = sorted(elements)
+        before = b""
+        for at in range(0, len(ordered), _ROW):
+            pause()
+            row = ordered[at : at + _ROW]
+            leaves = _scalars_of([elements[uid] for uid in row])
+            if leaves is not None and [uid[2] for uid in row] == [dot for dot, _ in leaves]:
+                self._made([uid[0] for uid in row], leaves, before)
+            else:
+                for uid in row:
+                    self.place(elements[uid], uid, before)
+                    before = uid.position
+            before = row[-1].position
+
+    def _made(self, positions: list[bytes], leaves: list[Leaf], before: bytes) -> None:
+        """Write scalars as they were made: for each the header, its position, and what `_write` writes."""
+        shared = list(map(_shared, [before, *positions], positions))
+        rests = [position[length:] for position, length in zip(positions, shared, strict=True)]
+        columns = zip(  # one has no end
+            repeat(_MAKER_PACKED), map(pack_scalar, shared), map(pack_scalar, rests), *self._written(leaves)
+        )
+        self._writer.packed(list(chain.from_iterable(columns)))
+
+    def _written(self, leaves: Sequence[Leaf]) -> tuple[Iterator[bytes], Iterator[bytes], list[bytes]]:
+        """What `_write` writes of scalars in a row, as columns: ranks, differences of times, and contents."""
+        ranks = self._writer.ranks([dot for dot, _ in leaves])
+        times = [fact[2] for _, fact in leaves]
+        differences = map(sub, times, [self._time, *times])
+        self._time = times[-1]
+        return map(pack_scalar, ranks), map(pack_scalar, differences), [fact[4] for _, fact in leaves]
+
+    def _element(self, uid: Uid, before: bytes, *, with_dot: bool) -> None:
+        shared = _shared(before, uid.position)
+        self._writer.integer(shared)
+        self._writer.binary(uid.position[shared:])
+        if with_dot:
+            self._writer.replica(uid.dot >> DOT_BITS)
+            self._writer.integer(uid.dot & N_MAX)
+
+    def _writes(self, node: Node, writes: list[Dot]) -> None:
+        writer = self._writer
+        if len(writes) > 1:
+            writer.integer(len(writes))
+        for _, dot in writer.ranked(writes):
+            self._write(dot, node.facts[dot])
+
+    def _write(self, dot: Dot, fact: Fact) -> None:
+        writer = self._writer
+        writer.dot(dot)
+        writer.integer(fact.time - self._time)
+        writer.value(fact.data)
+        self._time = fact.time
+
+
+class _Decoder:
+    def __init__(self, reader: Reader) -> None:
+        self._reader = reader
+        self._time = 0
+        self._room = POSITIONS_BYTES_MAX
+        # The run of the position read last: the elements of a list are mostly in one.
+        self._run = b""
+        self.facts: dict[Dot, Fact] = {}
+
+    def root(self) -> None:
+        header = self._reader.integer(_HEADER_MAX)
+        if header == 0:
+            return
+        if header != _KEYS:
+            raise CodecError(f"a document is an object with keys, got {header}")
+        self._contents((), header, None)
+
+    def _place(self, path: Path) -> None:
+        """Read what stands under a key."""
+        header = self._reader.integer(_HEADER_MAX, least=1)
+        if header & _WRITES == _MAKER or header & _PLACES:
+            raise CodecError("only elements of lists have a dot that made them, and places")
+        self._contents(path, header, None)
+
+    def _contents(self, path: Path, header: int, maker: Dot | None) -> None:
+        if len(path) > STEPS_MAX:
+            raise CodecError(f"a document is nested deeper than {STEPS_MAX}")
+        if header & _WRITES != _MAKER:
+            self._writes(path, header & _WRITES, maker)
+        if header & _OBJECT:
+            self._marks(path, Kind.OBJECT)
+        if header & _KEYS:
+            self._keys(path)
+        if header & _LIST:
+            self._marks(path, Kind.LIST)
+        if header & _ELEMENTS:
+            self._elements(path)
+        if header & _PLACES:
+            ranks = self._several(lambda: self._moved(path))
+            require_ascending(ranks)
+
+    def _writes(self, path: Path, code: int, maker: Dot | None) -> None:
+        if code == _ONE:
+            self._write(path, maker)
+        elif code == _SEVERAL:
+            ranks = self._several(lambda: self._write(path, None), least=2)
+            require_ascending(ranks)
+
+    def _write(self, path: Path, maker: Dot | None) -> int:
+        rank = self._reader.rank()
+        dot = self._reader.dot_at(rank)
+        if dot == maker:
+            raise CodecError("an element whose only write is the one that made it has a shorter form")
+        self._scalar(path, dot)
+        return rank
+
+    def _scalar(self, path: Path, dot: Dot) -> None:
+        reader = self._reader
+        time = self._time + reader.integer(TIME_MAX, least=-TIME_MAX)
+        data = reader.value()
+        if not 0 <= time <= TIME_MAX or data[0] in _CONTAINERS:
+            raise CodecError("expected a time of 63 bits and a scalar")
+        self._time = time
+        self.facts[dot] = Fact(path, Kind.REGISTER, time, reader.table.id_of(dot >> DOT_BITS), data)
+
+    def _marks(self, path: Path, kind: Kind) -> None:
+        dots: DotSet = self._reader.dots()
+        fact = Fact(path, kind)
+        self.facts.update((dot, fact) for dot in dots_of(dots))
+
+    def _keys(self, path: Path) -> None:
+        left = self._count()
+        names: list[bytes] = []
+        while left:
+            pause()
+            found = self._keyed(path, left)
+            names += found or [self._key(path)]
+            left -= len(found) or 1
+        require_ascending(names)
+
+    def _keyed(self, path: Path, limit: int) -> list[bytes]:
+        """Read scalars under keys that follow each other; their names."""
+        if len(path) >= STEPS_MAX:
+            return []
+        keys, _, ranks, times, data = self._reader.alike(5, 1, _ONE, min(limit, _ROW))
+        if not keys:
+            return []
+        if set(map(type, keys)) != {str}:
+            raise CodecError("expected keys that are text")
+        names = values.canonical_all(keys)
+        if max(map(len, names)) > KEY_BYTES_MAX:
+            raise CodecError(f"expected keys of at most {KEY_BYTES_MAX} bytes")
+        self._scalars([(*path, key) for key in keys], self._reader.dots_at(ranks), times, data)
+        return names
+
+    def _scalars(self, paths: list[Path], dots: list[Dot], times: list[Any], data: list[Any]) -> None:
+        """What `_scalar` reads, of many in a row."""
+        if set(map(type, times)) != {int} or not values.are_scalars(data):
+            raise CodecError("expected columns of times and scalars")
+        reached = list(accumulate(times, initial=self._time))
+        if min(reached) < 0 or max(reached) > TIME_MAX:
+            raise CodecError("expected times of 63 bits")
+        self._time = reached[-1]
+        contents, table = values.canonical_all(data), self._reader.table
+        first, last = min(dots) >> DOT_BITS, max(dots) >> DOT_BITS
+        if first == last:
+            of_one = table.id_of(first)
+            self.facts.update(scalar_leaves(paths, dots, contents, times=reached[1:], replica_id=of_one))
+            return
+        for path, dot, time, content in zip(paths, dots, reached[1:], contents, strict=True):
+            self.facts[dot] = Fact(path, Kind.REGISTER, time, table.id_of(dot >> DOT_BITS), content)
+
+    def _key(self, path: Path) -> bytes:
+        name = self._reader.value()
+        key = values.decode(name)
+        if not isinstance(key, str) or len(name) > KEY_BYTES_MAX:
+            raise CodecError(f"expected a key of at most {KEY_BYTES_MAX} bytes")
+        self._place((*path, key))
+        return name
+
+    def _moved(self, path: Path) -> int:
+        rank = self._reader.rank()
+        dot = self._reader.dot_at(rank)
+        data = self._reader.binary()
+        require_position(data)
+        self.facts[dot] = Fact(path, Kind.PLACE, data=data)
+        return rank
+
+    def _elements(self, path: Path) -> None:
+        left = self._count()
+        uids: list[Uid] = []
+        while left:
+            pause()
+            before = uids[-1].position if uids else b""
+            found = self._made(path, before, left)
+            uids += found or [self._element(path, before)]
+            left -= len(found) or 1
+        if not all(map(lt, uids, uids[1:])):
+            raise CodecError("expected the elements of a list in ascending order, each once")
+
+    def _made(self, path: Path, before: bytes, limit: int) -> list[Uid]:
+        """Read scalars that follow each other in a list, as they were made."""
+        if len(path) >= STEPS_MAX:
+            return []
+        reader = self._reader
+        headers, shared, rests, ranks, times, data = reader.alike(6, 0, _MAKER, min(limit, _ROW))
+        if not headers:
+            return []
+        if set(map(type, shared)) != {int} or set(map(type, rests)) != {bytes}:
+            raise CodecError("expected columns of positions")
+        positions: list[bytes] = []
+        size = least = 0  # of the position before, and where its first digit is
+        for length, rest in zip(shared, rests, strict=True):
+            if 0 < least < length < size == length + len(rest) and rest[-1] == before[-1] and rest[0] != before[length]:
+                before = before[:length] + rest  # the next number of the run, with as many digits
+            else:
+                before = self._position(before, length, rest)
+                size, least = len(before), first_digit(before, self._run)
+            positions.append(before)
+        self._take_room(sum(map(len, positions)))
+        dots = reader.dots_at(ranks)
+        first, last = min(dots) >> DOT_BITS, max(dots) >> DOT_BITS
+        if first == last:
+            uids = uids_of(positions, reader.table.id_of(first), dots)
+        else:
+            makers = [reader.table.id_of(dot >> DOT_BITS) for dot in dots]
+            uids = [Uid(*each) for each in zip(positions, makers, dots, strict=True)]
+        self._scalars([(*path, uid) for uid in uids], dots, times, data)
+        return uids
+
+    def _position(self, before: bytes, shared: int, rest: bytes) -> bytes:
+        """Read a position, which begins like the one before it."""
+        if not 0 <= shared <= len(before) or (shared < len(before) and rest and rest[0] == before[shared]):
+            raise CodecError("a position shares more with the one before than it says, or than there is")
+        position = before[:shared] + rest
+        self._run = require_position(position, run=self._run)
+        return position
+
+    def _take_room(self, size_bytes: int) -> None:
+        self._room -= size_bytes
+        if self._room < 0:
+            raise CodecError(f"the positions of a document exceed {POSITIONS_BYTES_MAX} bytes")
+
+    def _element(self, path: Path, before: bytes) -> Uid:
+        reader = self._reader
+        header = reader.integer(_HEADER_MAX, least=1)
+        shared = reader.integer(len(before))
+        position = self._position(before, shared, reader.binary())
+        self._take_room(len(position))
+        if header & _WRITES == _MAKER:
+            dot = reader.dot()
+            uid = Uid(position, reader.table.id_of(dot >> DOT_BITS), dot)
+            self._scalar((*path, uid), dot)
+            if header == _MAKER and len(path) < STEPS_MAX:
+                return uid
+        else:
+            replica = reader.replica()
+            dot = replica << DOT_BITS | reader.integer(N_MAX, least=1)
+            uid = Uid(position, reader.table.id_of(replica), dot)
+        self._contents((*path, uid), header, uid.dot)
+        return uid
+
+    def _several(self, read: Callable[[], T], *, least: int = 1) -> list[T]:
+        return [read() for _ in range(self._count(least=least))]
+
+    def _count(self, *, least: int = 1) -> int:
+        count = self._reader.count()
+        if count < least:
+            raise CodecError(f"expected at least {least} items, got {count}")
+        return count
+
+
+_CONTAINERS: Final = frozenset((*range(0xC7, 0xCA), *range(0xD4, 0xD9)))
+"""First bytes of msgpack ext items, which lists and dicts are in canonical bytes."""
+
+
+def _scalars_of(places: Sequence[Node | Leaf]) -> list[Leaf] | None:
+    """Places that all hold one scalar and nothing else; None if one doesn't."""
+    leaves = [place for place in places if isinstance(place, tuple) and place[1][1] is Kind.REGISTER]
+    return leaves if len(leaves) == len(places) else None
+
+
+def _write_dots(writer: Writer, dots: list[Dot]) -> None:
+    several = dot_set(dots)
+    if several is not None:
+        writer.dots(several)
+
+
+def _shared(before: bytes, position: bytes) -> int:
+    """How many leading bytes two positions share."""
+    if before[:-2] == position[:-2]:  # most elements follow each other in one run, and differ in the last digit
+        length = len(position) - 2
+        if before[length : length + 1] != position[length : length + 1]:
+            return length
+    length = min(len(before), len(position))
+    differing = int.from_bytes(before[:length], "big") ^ int.from_bytes(position[:length], "big")
+    return length - (differing.bit_length() + 7) // 8

@@ -1,0 +1,301 @@
+"""JsonDocument: nested objects, lists and scalars that merge at every depth.
+
+State: DotFun from dot to a fact about one place (`json_tree`), all under one context. `set` supersedes everything that
+it has seen at its place and below, and writes the new content: each scalar, object and list gets a dot of its own.
+`delete` supersedes and writes nothing. An operation takes one run of dots, so a change of several fields is one event.
+Join: that of DotFun. Value: a dict; the empty document reads as `{}` and is no entry.
+
+Concurrent changes:
+
+- Changes of different places are all kept.
+- A deletion or replacement removes what it has seen. Content written below that place concurrently survives, together
+  with its objects and lists.
+- Of concurrent writes of one scalar the later one is read: by the hybrid clock, then by the greater replica id, as in
+  an LWWRegister. The others stay in the state until somebody writes there again (`shapes`).
+- Concurrent writes of different shapes are all kept. An object is read before a list, a list before a scalar.
+
+Lists: an element has an identity of its own, apart from its index. Elements that one replica inserts in a row stay
+together (`positions`). A move keeps the element; of concurrent moves the one to the greatest place holds. An element
+that is moved and deleted concurrently is deleted. An element that is changed and deleted concurrently stays, with the
+change. It stands where it was made, or where a move put it that the deletion had not seen.
+
+Scalars are the plain values without lists and dicts: None, bool, int, float, text, bytes.
+
+After a removal only the dots in the context are kept. A change costs O(size of the change) times the depth, and O(list)
+for the place in a list. Reading costs O(document).
+Source: Rinberg et al., "DSON: JSON CRDT using delta-mutations for document stores", VLDB 2022.
+"""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Final, TypeAlias, cast
+
+from crdtmesh.crdts.core import values
+from crdtmesh.crdts.core.base import WHOLE, Delta, Mutation, Touched
+from crdtmesh.crdts.core.clock import Stamp
+from crdtmesh.crdts.core.codec import Reader, Writer
+from crdtmesh.crdts.core.context import CausalContext, require_same_table
+from crdtmesh.crdts.core.dots import Dot
+from crdtmesh.crdts.core.operations import Operation, require_operation
+from crdtmesh.crdts.core.stores import join_dot_funs
+from crdtmesh.crdts.core.values import PlainValue
+from crdtmesh.crdts.errors import InvalidOperation, shorten
+from crdtmesh.crdts.json.json_codec import read_facts, write_facts
+from crdtmesh.crdts.json.json_edits import Draft, find, find_list, index_in, reach, require_room, steps_of
+from crdtmesh.crdts.json.json_tree import Facts, Kind, plain
+
+_Edit: TypeAlias = Callable[["JsonDocument", Facts, Draft, Operation], None]
+
+
+class JsonDocument:
+    """Nested objects, lists and scalars that merge at every depth.
+
+    ```
+    both read {"order": {"item": "milk", "lines": [{"n": 1}, {"n": 2}]}}
+
+    A   set(["order", "item"], "oats")     ──┐
+        move(["order", "lines"], 0, 1)       ├─ meet ─  {"order": {"item": "oats", "lines": [{"n": 2}, {"n": 7}]}}
+    B   set(["order", "lines", 0, "n"], 7) ──┘
+    ```
+
+    B changed the element that A moved: it has the new content at the new place.
+
+    - `set(path, value)`: puts a value there, in place of all that is there; makes the objects on the way; the path
+      `[]` takes a dict and replaces the document
+    - `update(path, fields)`: sets several keys of an object in one event, and leaves its others
+    - `insert(path, index, value)`: puts an element into the list at the path; -1 is the end; makes the list where
+      nothing is
+    - `extend(path, items)`: puts elements at the end of a list
+    - `move(path, index, to)`: takes an element elsewhere in its list; it stays the same element
+    - `delete(path)`: takes a key or an element away
+    - `clear()`: empties the document
+
+    A path is a list of keys and indices, such as `["order", "lines", 0, "n"]`, at most 16 steps long; keys have at
+    most 4 KiB. It reads as a dict, with lists as lists. An empty document is no entry.
+
+    ```
+    $ crdtmesh state update shops/order set '["lines"]' '[]' --type JsonDocument
+    $ crdtmesh state update shops/order insert '["lines"]' 0 '{"item": "milk"}' --type JsonDocument
+    ```
+
+    In a Python actor the state acts as dicts and lists do:
+
+    ```python
+    ctx.state["order"]["item"] = "oats"
+    ctx.state["order"]["lines"].insert(0, {"n": 3})
+    ctx.state["order"]["lines"].move(0, 1)
+    ```
+
+    ## Who wins
+
+    - two different places are changed: both changes are kept
+    - one scalar is written twice: the later write is read (hybrid clock, then the greater replica id); the other is
+      kept until somebody writes there again
+    - one place gets an object, a list and a scalar: all are kept; the object is read before the list before the
+      scalar
+    - a place is deleted or replaced, and something below it is written: what was written survives, alone; what had
+      been seen is gone
+    - two replicas insert in a row at one place: each row stays together, forwards and backwards; which row comes
+      first is arbitrary, and the same everywhere
+    - an element is moved twice: one of the two places holds, the same everywhere; it is never doubled
+    - an element is moved and changed: both
+    - an element is deleted and changed: it stays, with what was changed
+    - an element is deleted and moved: it is deleted
+    - a list is set anew twice, also as a part of what is set: the elements of both, one list after the other: what
+      both wrote is there twice
+    - a list is replaced, and an element is inserted into the old one: the new list, with the inserted element
+
+    `JSON_DOCUMENT.shapes(store, path)` of the library reads everything that is kept at a place.
+
+    Who saves a list as a whole, such as the tags of an article, should keep it as one value of an `LWWMap` or
+    `LWWRegister`, or change only what differs.
+
+    A container that survived its deletion only by what was put into it lives as long as that; `set` it anew to keep
+    it.
+    """
+
+    name: Final = "JsonDocument"
+    operations: Final[Mapping[str, tuple[str, ...]]] = {
+        "set": ("path", "value"),
+        "update": ("path", "fields"),
+        "insert": ("path", "index", "value"),
+        "extend": ("path", "items"),
+        "move": ("path", "index", "to"),
+        "delete": ("path",),
+        "clear": (),
+    }
+
+    def bottom(self) -> Facts:
+        """The empty document."""
+        return Facts()
+
+    def is_bottom(self, store: Facts) -> bool:
+        """Whether nothing is said about the document."""
+        return not store.facts
+
+    def dots(self, store: Facts) -> Iterator[Dot]:
+        """The live dots."""
+        return iter(store.facts)
+
+    def copy(self, store: Facts) -> Facts:
+        """A store that can be changed independently; facts are immutable and shared."""
+        return Facts(store.facts.copy())
+
+    def restrict(self, store: Facts, keep: Callable[[Dot], bool]) -> Facts:
+        """The facts whose dot is to be kept."""
+        return Facts({dot: fact for dot, fact in store.facts.items() if keep(dot)})
+
+    def join(self, a: Facts, a_context: CausalContext, b: Facts, b_context: CausalContext) -> Facts:
+        """The join, as a new store."""
+        require_same_table(a_context, b_context)
+        return Facts(join_dot_funs(a.facts, a_context, b.facts, b_context))
+
+    def absorb(self, store: Facts, context: CausalContext, delta: Delta[Facts]) -> tuple[Facts, Touched]:
+        """The join in place; O(delta) times the depth."""
+        return store, WHOLE if store.absorb(context, delta) else ()
+
+    def mutate(self, store: Facts, operation: Operation, mutation: Mutation) -> Delta[Facts] | None:
+        """The delta of an operation.
+
+        Setting and moving have an effect even if the document reads the same afterwards; deleting an absent key,
+        extending by nothing and moving to the same index have none.
+        """
+        require_operation(self.name, operation, self.operations)
+        values.encode(tuple(operation.arguments))  # refuses what is no plain value, before any dot is taken
+        draft = Draft(mutation)
+        _EDITS[operation.name](self, store, draft, operation)
+        return draft.finish()
+
+    def stamp(self, store: Facts) -> Stamp | None:
+        """The greatest stamp of all scalars."""
+        written = {(fact.time, fact.replica_id) for fact in store.facts.values() if fact.kind is Kind.REGISTER}
+        return Stamp(*max(written)) if written else None
+
+    def value(self, store: Facts) -> dict[str, PlainValue]:
+        """The document, as a fresh dict; keys in the order of their bytes."""
+        if not store.root.weight:
+            return {}
+        return cast("dict[str, PlainValue]", plain(store.root))
+
+    def shapes(self, store: Facts, path: Sequence[str | int]) -> dict[str, PlainValue]:
+        """Everything that is kept at a place, whichever is read: `object`, `list`, and `scalars`, the oldest first.
+
+        Raises:
+            InvalidOperation: the path leads nowhere.
+        """
+        node = find(store.root, steps_of(path))
+        if node is None:
+            raise InvalidOperation(f"JsonDocument: nothing is at {shorten(path)}")
+        found: dict[str, PlainValue] = {}
+        if node.is_object:
+            found["object"] = plain(node)
+        if node.is_list:
+            found["list"] = tuple(plain(node.elements[uid]) for _, uid in node.order)
+        if node.writes:
+            found["scalars"] = values.decode_all(write[2] for write in node.writes)
+        return found
+
+    def encode(self, store: Facts, writer: Writer) -> None:
+        """Write the tree of facts; see `json_codec`."""
+        write_facts(store, writer)
+
+    def decode(self, reader: Reader) -> Facts:
+        """Read a tree of facts."""
+        return read_facts(reader)
+
+    def takes_long(self, store: Facts, operation: Operation) -> bool:
+        """Whether a short operation takes long on a long document: it takes much away, or is the first one here."""
+        if not store.has_tree or operation.name == "clear":
+            return True
+        if operation.name not in {"delete", "set"} or not operation.arguments:
+            return False
+        try:
+            found = find(store.root, steps_of(operation.arguments[0]))
+        except InvalidOperation:
+            return False  # whoever applies it is told
+        return found is not None and found.weight > _MUCH
+
+    def _set(self, store: Facts, draft: Draft, operation: Operation) -> None:
+        path, value = operation.arguments
+        steps = steps_of(path)
+        if not steps:
+            self._replace_all(store, draft, value)
+            return
+        spot = reach(store.root, steps)
+        require_room(spot.path, value)
+        draft.make_way(spot)
+        draft.replace(spot, value)
+
+    def _replace_all(self, store: Facts, draft: Draft, value: PlainValue) -> None:
+        if not isinstance(value, Mapping):
+            raise InvalidOperation(f"JsonDocument.set of the root takes a dict, got {shorten(value)}")
+        require_room((), value)
+        draft.supersede(store.facts.items())
+        draft.write_fields((), value)
+
+    def _update(self, store: Facts, draft: Draft, operation: Operation) -> None:
+        path, fields = operation.arguments
+        steps = steps_of(path)
+        if not isinstance(fields, Mapping):
+            raise InvalidOperation(f"JsonDocument.update takes a dict of fields, got {shorten(fields)}")
+        if not fields:
+            return
+        spots = [reach(store.root, [*steps, key]) for key in sorted(fields, key=values.encode)]
+        for spot in spots:
+            require_room(spot.path, fields[cast("str", spot.path[-1])])
+        draft.make_way(spots[0])
+        # All of it first: the stamp that the writes share is above all that they replace.
+        for spot in spots:
+            draft.vacate(spot)
+        draft.write_fields(spots[0].path[:-1], fields)
+
+    def _insert(self, store: Facts, draft: Draft, operation: Operation) -> None:
+        path, index, value = operation.arguments
+        spot, node = find_list(store.root, steps_of(path), may_be_absent=True)
+        at = index_in(len(node.order) + 1, index)
+        require_room(spot.path, (value,))
+        draft.insert(spot, node, at, (value,))
+
+    def _extend(self, store: Facts, draft: Draft, operation: Operation) -> None:
+        path, items = operation.arguments
+        if not isinstance(items, list | tuple):
+            raise InvalidOperation(f"JsonDocument.extend takes a list of items, got {shorten(items)}")
+        spot, node = find_list(store.root, steps_of(path), may_be_absent=True)
+        require_room(spot.path, items)
+        draft.insert(spot, node, len(node.order), items)
+
+    def _move(self, store: Facts, draft: Draft, operation: Operation) -> None:
+        path, index, to = operation.arguments
+        spot, node = find_list(store.root, steps_of(path))
+        at, target = index_in(len(node.order), index), index_in(len(node.order), to)
+        if at != target:
+            draft.move(spot, node, at, target)
+
+    def _delete(self, store: Facts, draft: Draft, operation: Operation) -> None:
+        steps = steps_of(operation.arguments[0])
+        if not steps:
+            raise InvalidOperation(
+                "JsonDocument.delete takes the path of a key or an element; clear empties the document"
+            )
+        node = find(store.root, steps)
+        if node is not None:
+            draft.supersede(node.all_facts())
+
+    def _clear(self, store: Facts, draft: Draft, operation: Operation) -> None:
+        draft.supersede(store.facts.items())
+
+
+# As many facts take some milliseconds.
+_MUCH: Final = 1_000
+
+_EDITS: Final[Mapping[str, _Edit]] = {
+    "set": JsonDocument._set,
+    "update": JsonDocument._update,
+    "insert": JsonDocument._insert,
+    "extend": JsonDocument._extend,
+    "move": JsonDocument._move,
+    "delete": JsonDocument._delete,
+    "clear": JsonDocument._clear,
+}
+
+JSON_DOCUMENT: Final = JsonDocument()
+"""The data type's only instance."""

@@ -1,0 +1,473 @@
+"""Store of a JSON document: one DotFun from dot to *fact*, and the tree that is read off it.
+
+A document nests objects in lists in objects, all under one causal context. Each dot stands or falls by itself in a
+join, so the nesting takes no part in it: a fact says where it is, and the join of documents is that of one DotFun. The
+tree is an index over the facts. It is built when it is first needed, and `absorb` keeps it up to date, so a change
+costs O(size of the change). Deltas have no tree.
+
+    fact       path, kind, and what the kind holds
+    path       steps from the root: text leads to an object's key, `Uid` to a list's element
+    REGISTER   (time, replica id, canonical scalar): a write of a scalar, as in an LWWRegister
+    OBJECT     here is an object, perhaps an empty one
+    LIST       here is a list, perhaps an empty one
+    PLACE      (position): the element was moved there
+
+A place where replicas wrote different shapes concurrently holds all of them. An element without content is not in its
+list, wherever it was moved meanwhile.
+"""
+
+from bisect import bisect_left, insort
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from enum import IntEnum
+from functools import partial
+from itertools import repeat
+from typing import Final, NamedTuple, TypeAlias, cast
+
+from crdtmesh.crdts.core import values
+from crdtmesh.crdts.core.base import Delta
+from crdtmesh.crdts.core.context import CausalContext, require_same_table
+from crdtmesh.crdts.core.dots import Dot
+from crdtmesh.crdts.core.gil_yield import with_pauses
+from crdtmesh.crdts.core.stores import are_news, spans, spoken_dots
+
+
+class Kind(IntEnum):
+    """What a fact says."""
+
+    REGISTER = 0
+    OBJECT = 1
+    LIST = 2
+    PLACE = 3
+
+
+class Uid(NamedTuple):
+    """The identity of a list element: where it was made, and the dot that made it.
+
+    Ordered by position, then by replica id and number of the dot: the order of elements that were not moved, the same
+    everywhere.
+    """
+
+    position: bytes
+    replica_id: bytes
+    dot: Dot
+
+
+Step: TypeAlias = str | Uid
+Path: TypeAlias = tuple[Step, ...]
+
+
+class Fact(NamedTuple):
+    """What one dot says; never changed.
+
+    Facts are ordered so that of two under one dot, which only a replica id used twice brings about, all replicas keep
+    the same.
+    """
+
+    path: Path
+    kind: Kind
+    time: int = 0
+    replica_id: bytes = b""
+    data: bytes = b""
+
+    def __lt__(self, other: tuple[object, ...]) -> bool:
+        assert isinstance(other, Fact)
+        return self._rank() < other._rank()
+
+    def __gt__(self, other: tuple[object, ...]) -> bool:
+        assert isinstance(other, Fact)
+        return self._rank() > other._rank()
+
+    def _rank(self) -> tuple[object, ...]:
+        """Comparable whatever the steps: text sorts before elements."""
+        return [(step,) if isinstance(step, str) else ("", *step) for step in self.path], self[1:]
+
+
+Leaf: TypeAlias = tuple[Dot, Fact]
+"""A place of which one thing is said, and that is no move: what most of a long document is. It takes no `Node`."""
+
+
+def scalar_leaves(
+    paths: Iterable[Path], dots: Iterable[Dot], data: Iterable[bytes], *, times: Iterable[int], replica_id: bytes
+) -> Iterator[Leaf]:
+    """Scalars of one writer, each with its dot; made in the time of C."""
+    rows = zip(paths, repeat(Kind.REGISTER), times, repeat(replica_id), data)  # two have no end
+    return zip(dots, map(_new_fact, rows), strict=True)
+
+
+def uids_of(positions: Iterable[bytes], replica_id: bytes, dots: Iterable[Dot]) -> list[Uid]:
+    """Elements that one replica made; in the time of C."""
+    return list(map(_new_uid, zip(positions, repeat(replica_id), dots)))  # one has no end
+
+
+# What `Fact(...)` and `Uid(...)` do, without a call of Python for each.
+_new_fact: Final = cast("Callable[[tuple[object, ...]], Fact]", partial(tuple.__new__, Fact))
+_new_uid: Final = cast("Callable[[tuple[object, ...]], Uid]", partial(tuple.__new__, Uid))
+
+
+class Node:
+    """One place of a document, with all that is nested in it.
+
+    Attributes:
+        facts: what is said of the place itself.
+        keys: places under it, by key.
+        elements: places under it, by identity of the element.
+        weight: facts here and below that make something visible: all but places.
+    """
+
+    __slots__ = ("_order", "elements", "facts", "keys", "weight")
+
+    def __init__(self) -> None:
+        self.facts: dict[Dot, Fact] = _NO_FACTS
+        self.keys: dict[str, Node | Leaf] = _NO_KEYS
+        self.elements: dict[Uid, Node | Leaf] = _NO_ELEMENTS
+        self.weight = 0
+        self._order: list[tuple[bytes, Uid]] | None = None
+
+    @property
+    def is_object(self) -> bool:
+        """Whether an object is to be seen here, perhaps among other shapes."""
+        return any(fact.kind is Kind.OBJECT for fact in self.facts.values()) or any(
+            weight_of(child) for child in self.keys.values()
+        )
+
+    @property
+    def is_list(self) -> bool:
+        """Whether a list is to be seen here, perhaps among other shapes."""
+        return any(fact.kind is Kind.LIST for fact in self.facts.values()) or any(
+            weight_of(child) for child in self.elements.values()
+        )
+
+    @property
+    def writes(self) -> list[tuple[int, bytes, bytes]]:
+        """The scalars written here, each as (time, replica id, canonical value), the one that holds last."""
+        return sorted(fact[2:] for fact in self.facts.values() if fact.kind is Kind.REGISTER)
+
+    def place_of(self, uid: Uid) -> bytes:
+        """Where the element that this node is the content of stands: the greatest place it was moved to."""
+        return max((fact.data for fact in self.facts.values() if fact.kind is Kind.PLACE), default=uid.position)
+
+    @property
+    def order(self) -> list[tuple[bytes, Uid]]:
+        """The visible elements in the order of the list, each behind its place; only read it."""
+        if self._order is None:
+            self._order = sorted(
+                [
+                    (uid[0] if isinstance(child, tuple) else child.place_of(uid), uid)
+                    for uid, child in with_pauses(self.elements.items())
+                    if weight_of(child)
+                ]
+            )
+        return self._order
+
+    @property
+    def scalar(self) -> bytes | None:
+        """The canonical value of a place that holds one scalar and nothing else; None for every other."""
+        if len(self.facts) == 1 and not self.keys and not self.elements:
+            for fact in self.facts.values():
+                return fact.data if fact.kind is Kind.REGISTER else None
+        return None
+
+    def all_facts(self) -> Iterator[tuple[Dot, Fact]]:
+        """The facts here and below, visible or not."""
+        yield from self.facts.items()
+        for child in (*self.keys.values(), *self.elements.values()):
+            if isinstance(child, tuple):
+                yield child
+            else:
+                yield from child.all_facts()
+
+    def child(self, step: Step) -> "Node | None":
+        """The place a step away, as a node from here on."""
+        found = self.has(step)
+        if not isinstance(found, tuple):
+            return found
+        dot, fact = found
+        node = Node()
+        node.facts = {dot: fact}
+        node.weight = 1
+        self.attach(step, node)
+        return node
+
+    def has(self, step: Step) -> "Node | Leaf | None":
+        """What is a step away, as it is kept."""
+        return self.keys.get(step) if isinstance(step, str) else self.elements.get(step)
+
+    # --- kept up by the tree
+
+    def attach(self, step: Step, child: "Node | Leaf") -> None:
+        """Put a place under this one."""
+        if isinstance(step, str):
+            if self.keys is _NO_KEYS:
+                self.keys = {}
+            self.keys[step] = child
+        else:
+            if self.elements is _NO_ELEMENTS:
+                self.elements = {}
+            self.elements[step] = child
+
+    def detach(self, step: Step) -> None:
+        """Take a place away."""
+        if isinstance(step, str):
+            del self.keys[step]
+        else:
+            del self.elements[step]
+
+    def show(self, uid: Uid, place: bytes) -> None:
+        """Enter an element into the order."""
+        if self._order is None:
+            return
+        if self._order and self._order[-1] < (place, uid):
+            self._order.append((place, uid))
+        else:
+            insort(self._order, (place, uid))
+
+    def hide(self, uid: Uid, place: bytes) -> None:
+        """Take an element out of the order."""
+        if self._order is not None:
+            del self._order[bisect_left(self._order, (place, uid))]
+
+
+_ENTERED_MAX: Final = 1024
+_ENTERED_SHIFT: Final = 3
+"""Where more facts than this, and than an eighth of a document, come or go at once, its tree is built anew when it is
+next needed: that costs less than to change it fact by fact, and not in the same turn of the loop."""
+
+# Shared by all nodes that hold none, which saves a leaf 200 bytes; `attach` and `_enter` replace them.
+_NO_FACTS: Final[dict[Dot, Fact]] = {}
+_NO_KEYS: Final[dict[str, Node | Leaf]] = {}
+_NO_ELEMENTS: Final[dict[Uid, Node | Leaf]] = {}
+
+
+def weight_of(place: Node | Leaf) -> int:
+    """How many facts make something visible at a place and below."""
+    return 1 if isinstance(place, tuple) else place.weight
+
+
+def scalar_of(place: Node | Leaf) -> bytes | None:
+    """The canonical value of a place that holds one scalar and nothing else; None for every other."""
+    if isinstance(place, tuple):
+        fact = place[1]
+        return fact.data if fact.kind is Kind.REGISTER else None
+    return place.scalar
+
+
+class Facts:
+    """DotFun⟨Fact⟩: a document, or a delta of one.
+
+    Attributes:
+        facts: the function itself. Changing it from outside breaks the tree; `mutate` and queries only read it.
+    """
+
+    __slots__ = ("_root", "facts")
+    __hash__ = None  # type: ignore[assignment]  # it is mutable
+
+    def __init__(self, facts: dict[Dot, Fact] | None = None) -> None:
+        self.facts: dict[Dot, Fact] = {} if facts is None else facts
+        self._root: Node | None = None
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, Facts):
+            return NotImplemented
+        return self.facts == other.facts
+
+    def __repr__(self) -> str:
+        return f"Facts({self.facts!r})"
+
+    @property
+    def root(self) -> Node:
+        """The tree. Built once, in time of the document; stays current from then on."""
+        root = self._root
+        if root is None:
+            root = Node()
+            _enter_all(root, self.facts)
+            self._root = root
+        return root
+
+    @property
+    def has_tree(self) -> bool:
+        """Whether `root` takes no time."""
+        return self._root is not None
+
+    def absorb(self, context: CausalContext, delta: Delta["Facts"]) -> bool:
+        """Join a delta into this document in place.
+
+        Returns:
+            Whether it became different.
+        Complexity: O(facts of the document or dots of the delta's context, whichever are fewer), times the depth.
+        """
+        require_same_table(context, delta.context)
+        theirs = delta.store.facts
+        if not theirs and 0 < len(self.facts) <= len(delta.context) and spans(delta.context, self.facts):
+            self.facts, self._root = {}, None
+            return True
+        gone = [dot for dot in spoken_dots(self.facts, delta.context) if dot not in theirs] if self.facts else []
+        if max(len(gone), len(theirs)) > max(_ENTERED_MAX, len(self.facts) >> _ENTERED_SHIFT):
+            self._root = None
+        for dot in gone:
+            self._discard(dot)
+        if are_news(context, theirs):
+            news: Mapping[Dot, Fact] = theirs
+        else:
+            news = {dot: fact for dot, fact in theirs.items() if self._is_news(context, dot, fact)}
+            for dot in news:
+                if dot in self.facts:
+                    self._discard(dot)
+        self.facts.update(news)
+        if self._root is not None:
+            _enter_all(self._root, news)
+        return bool(gone or news)
+
+    def _is_news(self, context: CausalContext, dot: Dot, fact: Fact) -> bool:
+        ours = self.facts.get(dot)
+        return dot not in context if ours is None else ours != fact and ours < fact
+
+    def _discard(self, dot: Dot) -> None:
+        fact = self.facts.pop(dot)
+        if self._root is not None:
+            _withdraw(self._root, dot, fact)
+
+
+def plain(place: Node | Leaf) -> values.PlainValue:
+    """What a place reads as, fresh: the object there, else the list, else the scalar that was written last."""
+    if isinstance(place, tuple):
+        fact = place[1]
+        if fact.kind is not Kind.REGISTER:
+            return {} if fact.kind is Kind.OBJECT else ()
+        return values.decode(fact.data)
+    if place.is_object:
+        shown = [key for key, child in place.keys.items() if weight_of(child)]
+        keys = [key for _, key in sorted(zip(values.encode_all(shown), shown, strict=True))]
+        return dict(zip(keys, _plain_all([place.keys[key] for key in with_pauses(keys)]), strict=True))
+    if place.is_list:
+        return tuple(_plain_all([place.elements[uid] for _, uid in with_pauses(place.order)]))
+    return values.decode(place.writes[-1][2])
+
+
+def _plain_all(places: Sequence[Node | Leaf]) -> Sequence[values.PlainValue]:
+    """What several places read as; the scalars among them are decoded in one pass."""
+    scalars = [scalar_of(place) for place in with_pauses(places)]
+    found = [scalar for scalar in scalars if scalar is not None]
+    decoded = values.decode_all(found)
+    if len(found) == len(places):
+        return decoded
+    following = iter(decoded)
+    return [plain(place) if scalar is None else next(following) for place, scalar in zip(places, scalars, strict=True)]
+
+
+def _enter_all(root: Node, facts: Mapping[Dot, Fact]) -> None:
+    """Add many facts to a tree.
+
+    A list that is written at once has a fact for each element, and the way to the list is the same for all: it is
+    followed once.
+    """
+    above: Path = ()
+    trail = [root]
+    # What stands under the last place of the trail. It is without entries until something is to be seen there.
+    keys: dict[str, Node | Leaf] = _NO_KEYS
+    elements: dict[Uid, Node | Leaf] = _NO_ELEMENTS
+    added = 0
+    for leaf in with_pauses(facts.items()):
+        path = leaf[1][0]
+        if path[:-1] == above and leaf[1][1] is not Kind.PLACE:
+            step = path[-1]
+            if isinstance(step, str):
+                if keys and step not in keys:
+                    keys[step] = leaf
+                    added += 1
+                    continue
+            elif elements and step not in elements:
+                elements[step] = leaf
+                added += 1
+                trail[-1].show(step, step[0])
+                continue
+        _weigh(trail, added)
+        trail = _enter(root, *leaf)
+        above, added = path[:-1], 0
+        is_seen = trail[-1].weight > 0
+        keys, elements = (trail[-1].keys, trail[-1].elements) if is_seen else (_NO_KEYS, _NO_ELEMENTS)
+    _weigh(trail, added)
+
+
+def _weigh(trail: list[Node], added: int) -> None:
+    for place in trail:
+        place.weight += added
+
+
+def _enter(root: Node, dot: Dot, fact: Fact) -> list[Node]:
+    """Add a fact to a tree; the places from the root to the one above it."""
+    path = fact.path
+    with_place = fact.kind is Kind.PLACE
+    if path and not with_place:
+        above = _trail(root, path[:-1])
+        if above[-1].has(path[-1]) is None:
+            above[-1].attach(path[-1], (dot, fact))
+            _weigh(above, 1)
+            for depth in range(len(path) - 1):
+                if above[depth + 1].weight == 1:
+                    _show(above, path, depth)
+            step = path[-1]
+            if not isinstance(step, str):
+                above[-1].show(step, step.position)
+            return above
+    trail = _trail(root, path)
+    node = trail[-1]
+    if with_place and node.weight:
+        _hide(trail, path, len(path) - 1)
+    if node.facts is _NO_FACTS:
+        node.facts = {}
+    node.facts[dot] = fact
+    if with_place:
+        if node.weight:
+            _show(trail, path, len(path) - 1)
+        return trail[:-1]
+    _weigh(trail, 1)
+    for depth in range(len(path)):
+        if trail[depth + 1].weight == 1:
+            _show(trail, path, depth)
+    return trail[:-1]
+
+
+def _withdraw(root: Node, dot: Dot, fact: Fact) -> None:
+    """Take a fact out of a tree, and places that hold nothing any more."""
+    trail = _trail(root, fact.path)
+    node = trail[-1]
+    with_place = fact.kind is Kind.PLACE
+    for depth in range(len(fact.path)) if not with_place else [len(fact.path) - 1]:
+        weight = trail[depth + 1].weight
+        if weight == 1 or (with_place and weight):
+            _hide(trail, fact.path, depth)
+    del node.facts[dot]
+    if with_place and node.weight:
+        _show(trail, fact.path, len(fact.path) - 1)
+    if not with_place:
+        for place in trail:
+            place.weight -= 1
+    for depth in reversed(range(len(fact.path))):
+        child = trail[depth + 1]
+        if child.facts or child.keys or child.elements:
+            break
+        trail[depth].detach(fact.path[depth])
+
+
+def _trail(root: Node, path: Path) -> list[Node]:
+    """The places from the root along a path, made where they are missing."""
+    trail = [root]
+    for step in path:
+        child = trail[-1].child(step)
+        if child is None:
+            child = Node()
+            trail[-1].attach(step, child)
+        trail.append(child)
+    return trail
+
+
+def _show(trail: list[Node], path: Path, depth: int) -> None:
+    step = path[depth]
+    if isinstance(step, Uid):
+        trail[depth].show(step, trail[depth + 1].place_of(step))
+
+
+def _hide(trail: list[Node], path: Path, depth: int) -> None:
+    step = path[depth]
+    if isinstance(step, Uid):
+        trail[depth].hide(step, trail[depth + 1].place_of(step))

@@ -1,0 +1,1 @@
+"""Maps, whose values are of the other types."""

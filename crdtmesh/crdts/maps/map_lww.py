@@ -1,0 +1,48 @@
+"""LWWMap: a map from text to values, of which the last write holds for each key.
+
+State: DotMap from key to the DotFun of `LWWRegister`, all under one context.
+Join: that of DotMap and DotFun. Value: key to the value with the greatest stamp.
+
+Who wins: of concurrent puts of a key the later stamp, then the greater replica id. A put wins over a removal that has
+not seen it: a removal takes out what it has seen, whatever the stamps say. Putting the same value again is an event.
+After a removal nothing is kept but the dots in the context. A put costs O(concurrent puts of the key); taking in what
+supersedes dots elsewhere costs O(keys).
+
+Source: Almeida, Shoker, Baquero 2018, section 7.5; stamps as in `register_lww`.
+"""
+
+from collections.abc import Mapping
+from typing import Any, ClassVar, Final
+
+from crdtmesh.crdts.core.base import DataType
+from crdtmesh.crdts.maps.typed_maps import TypedMap
+from crdtmesh.crdts.registers.register_lww import LWW_REGISTER
+
+
+class LWWMap(TypedMap):
+    """A map from text to values; the later write of a key holds.
+
+    ```
+    both read {k: 1}
+    A   put(k, 2) ──┐
+                    ├─ meet ─  both read {k: 2}: a put survives a removal that has not seen it
+    B   remove(k) ──┘
+    ```
+
+    - `put(key, value)`: writes the value of a key over all that it has seen; the same value again is an event
+    - `remove(key)`: removes the values of the key that it has seen; no effect where there are none
+    - `clear()`: does so for all keys that it has seen
+
+    Reads as key to value. For each key it does what `LWWRegister` does: of concurrent puts the later one holds, by
+    the hybrid clock, then the greater replica id. A put wins over a removal that has not seen it, whatever the stamps
+    say. Keys are text. Nothing is kept of a removed key.
+    """
+
+    name: ClassVar[str] = "LWWMap"
+    operations: ClassVar[Mapping[str, tuple[str, ...]]] = {"put": ("key", "value"), "remove": ("key",), "clear": ()}
+    inner: ClassVar[DataType[Any]] = LWW_REGISTER
+    updates: ClassVar[Mapping[str, str]] = {"put": "set"}
+
+
+LWW_MAP: Final = LWWMap()
+"""The data type's only instance."""

@@ -1,0 +1,142 @@
+"""ORMap: a map whose values are of any registered type, maps included; removing a key resets what it has seen of it.
+
+State: DotMap from (key, type) to the nested store, all under one context. Keys are text. A key that two replicas make
+with different types concurrently holds both, and they are never joined.
+Join: that of DotMap, recursively. Value: `{key: {type: value}}`, without entries that hold no dot or no key: an empty
+ORSet or map is an absent key.
+
+Who wins: an update concurrent with a removal of its key survives, but only as much of it as the nested type lets
+survive its own reset (reset-remove). What the removal has seen is gone, at every depth. `remove` without a type removes
+the key with all its types. Where all that an update builds on should survive with it, use `UWMap`; where nothing of it
+should, `RWMap`.
+After a removal nothing is kept but the dots in the context. An update costs what the nested one does; taking in a
+removal costs O(entries).
+
+A value of a type that this node does not know is kept, joined, removed with its key and passed on, and does not show.
+
+`update(key, type, operation, *arguments)` carries a nested operation; for a map in a map, the arguments are again those
+of `update`. Maps nest up to 4 deep.
+Source: Almeida, Shoker, Baquero 2018, section 7.5; reset-remove as Riak's maps.
+"""
+
+from collections.abc import Mapping, Sequence
+from typing import Any, ClassVar, Final, cast
+
+from crdtmesh.crdts.core import values
+from crdtmesh.crdts.core.base import DataType, Delta, Mutation, Touched
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.gil_yield import with_pauses
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
+from crdtmesh.crdts.errors import CodecError, shorten
+from crdtmesh.crdts.maps.mixed_maps import MixedMap, held, shown
+from crdtmesh.crdts.maps.nested import Nested
+
+_GONE_MAX: Final = 64
+"""Removed keys that an index may hold beside as many as there are live ones, before it is made anew."""
+
+
+class KeyAndType(MixedMap):
+    """The base of `ORMap` and `UWMap`: entries named by key and type, and removals of the dots that were seen."""
+
+    operations: ClassVar[Mapping[str, tuple[str, ...]]] = {
+        "update": ("key", "type", "operation", "*arguments"),
+        "remove": ("key", "type=any"),
+        "clear": (),
+    }
+
+    def type_of(self, entry: bytes) -> DataType[Any]:
+        """The nested type of an entry."""
+        return held(key_and_type(entry)[1])
+
+    def _write(self, store: Nested, operation: Operation, mutation: Mutation) -> Delta[Nested] | None:
+        key, kind = self._key(operation), operation.arguments[1:]
+        values.encode(tuple(kind))
+        return self._removed(store, entries_of(store, key, *kind), mutation)
+
+    def absorb(self, store: Nested, context: CausalContext, delta: Delta[Nested]) -> tuple[Nested, Touched]:
+        """The join in place; see `NestedType.absorb`."""
+        if store.named is not None:
+            for entry in delta.store.keys:
+                key = key_and_type(entry)[0]
+                known = store.named.get(key, ())
+                if entry not in known:
+                    store.named[key] = (*known, entry)
+        return super().absorb(store, context, delta)
+
+    def _update(
+        self, store: Nested, key: str, kind: str, operations: Sequence[Operation], mutation: Mutation
+    ) -> Delta[Nested] | None:
+        return self._updated(store, values.encode((key, kind)), operations, mutation)
+
+    def value(self, store: Nested) -> dict[str, PlainValue]:
+        """Key to type to what the entry reads as, keys in the order of their bytes."""
+        read: dict[str, dict[str, PlainValue]] = {}
+        for entry in with_pauses(sorted(store.keys)):
+            key, kind = key_and_type(entry)
+            value, is_shown = self._read(entry, store.keys[entry])
+            if is_shown:
+                read.setdefault(key, {})[kind] = value
+        return cast("dict[str, PlainValue]", read)
+
+    def _read(self, entry: bytes, inner: Any) -> tuple[PlainValue, bool]:
+        """The value of an entry, and whether it shows at all."""
+        return shown(self.type_of(entry), inner)
+
+
+class ORMap(KeyAndType):
+    """A map from text to values of any type, maps included.
+
+    ```
+    both read {k: ORSet {old}}
+    A   update(k, ORSet, add, "new") ──┐
+                                       ├─ meet ─  both read {k: ORSet {new}}
+    B   remove(k) ─────────────────────┘
+    ```
+
+    - `update(key, type, operation, *arguments)`: carries out an operation of the type under the key, and makes the
+      entry if it is not there
+    - `remove(key, type=any)`: resets what it has seen under the key, at every depth
+    - `clear()`: does so for all keys that it has seen
+
+    Reads as key to type to value. An entry is a key *and* a type: a key that two replicas make with two types holds
+    both. An entry that holds nothing, such as a set whose last element was removed, is absent.
+
+    Concurrent updates of one entry merge as their type says. An update concurrent with a removal of its key survives,
+    as far as it would survive the type's own reset: of a set the elements added meanwhile, of an `ExactCounter` the
+    amounts added meanwhile, of a `PNCounter` its replica's whole count. `UWMap` and `RWMap` answer otherwise.
+
+    Types that can't be reset (`BoundedCounter`) are refused as values; there is no `put` of a ready-made value:
+    `remove` and `update` in one turn replace. Maps nest up to 4 deep; for one in another, the arguments are again
+    those of `update`. A value of a type that a node does not know is kept and passed on, and does not show.
+    """
+
+    name: ClassVar[str] = "ORMap"
+
+
+def entries_of(store: Nested, key: str, kind: PlainValue = None) -> list[bytes]:
+    """The entries of a key, of all types or of one. O(entries) the first time, and after as many removals."""
+    if store.named is None or len(store.named) > 2 * len(store.keys) + _GONE_MAX:
+        named: dict[str, tuple[bytes, ...]] = {}
+        for entry in store.keys:
+            name = key_and_type(entry)[0]
+            named[name] = (*named.get(name, ()), entry)
+        store.named = named  # whole, since others may read a copy that shares this store
+    found = [entry for entry in store.named.get(key, ()) if entry in store.keys]
+    return found if kind is None else [entry for entry in found if key_and_type(entry)[1] == kind]
+
+
+def key_and_type(entry: bytes) -> tuple[str, str]:
+    """The name of an entry.
+
+    Raises:
+        CodecError: these are no bytes of a key and a type.
+    """
+    match values.items_of(entry, 2):
+        case [str(key), str(kind)]:
+            return key, kind
+    raise CodecError(f"expected a key and a type, got {shorten(entry)}")
+
+
+OR_MAP: Final = ORMap()
+"""The data type's only instance."""

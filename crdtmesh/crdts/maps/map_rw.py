@@ -1,0 +1,223 @@
+"""RWMap: a map of values of any type, in which the removal of a key wins over every concurrent update of it.
+
+State: DotMap from key to a *cell*, all under one context. A cell is a DotMap of its removals that stand, as a DotFun
+from dot to the dot's lasting name, and of nested stores by (type, names of the removals that the store's updates had
+seen). An update puts what the nested operation adds under the names of the removals that stand where it is made; a
+removal supersedes all that it has seen of the cell and puts its own dot.
+Join: that of DotMap and DotFun, recursively. Value: `{key: {type: value}}`, from those stores that have seen every
+removal that stands; what other stores hold is *beaten*, and does not show.
+
+Who wins: the removal. An update counts if and only if it has seen each removal of its key that stands, whatever was
+updated since. `remove` of an absent key is an event too: it beats updates elsewhere. `reset`, and the removal of a key
+around the map, forget the updates and removals they have seen and remove nothing: an update concurrent with a reset
+survives it as the nested type lets it survive its own.
+
+A removed key keeps its name and one dot until a reset has seen it. What is beaten stays until the next removal of its
+key or reset has seen it, or until its own replica updates the entry. An update costs what the nested one does and
+O(stores of the cell); taking in what supersedes dots elsewhere costs O(keys).
+Source: the remove-wins set, Bieniusa et al. 2012, at the level of keys.
+"""
+
+from collections.abc import Mapping, Sequence
+from functools import lru_cache
+from typing import Any, ClassVar, Final, cast
+
+from crdtmesh.crdts.core import values
+from crdtmesh.crdts.core.base import DataType, Delta, Mutation
+from crdtmesh.crdts.core.batches import mutate_all
+from crdtmesh.crdts.core.codec import Reader, Writer
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dot_funs import DotFunType
+from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, REPLICA_ID_BYTES, Dot, ReplicaTable
+from crdtmesh.crdts.core.gil_yield import with_pauses
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
+from crdtmesh.crdts.errors import CodecError, shorten
+from crdtmesh.crdts.maps.mixed_maps import MixedMap, decode_within, held, shown
+from crdtmesh.crdts.maps.nested import Nested, NestedType
+
+Names = frozenset[bytes]
+"""Lasting names of dots: a replica id and six bytes of n, which mean the same in every table and after the dot died."""
+
+_NAME_BYTES: Final = REPLICA_ID_BYTES + 6
+
+_NAMES_REMEMBERED: Final = 1_024
+"""Most keys were never removed, and hold one of a few types."""
+
+
+class RWMap(MixedMap):
+    """A map from text to values of any type, in which the removal of a key wins over every concurrent update of it.
+
+    ```
+    both read {k: ORSet {old}}
+    A   update(k, ORSet, add, "new") ───────────┐
+                                                ├─ meet ─  both read {k: ORSet {late}}
+    B   remove(k)                               │
+        update(k, ORSet, add, "late") ──────────┘
+    ```
+
+    A's update has not seen B's removal, so it is beaten for good; B's own has.
+
+    Operations: `update(key, type, operation, *arguments)`, `remove(key)`, `reset()`. It reads as key to type to
+    value. Maps nest up to 4 deep. `remove` counts for an absent key too. A removed key keeps its name until a
+    `reset`, which forgets the updates and removals it has seen.
+    """
+
+    name: ClassVar[str] = "RWMap"
+    removal: ClassVar[str] = "reset"
+    operations: ClassVar[Mapping[str, tuple[str, ...]]] = {
+        "update": ("key", "type", "operation", "*arguments"),
+        "remove": ("key",),
+        "reset": (),
+    }
+
+    def type_of(self, entry: bytes) -> DataType[Any]:
+        """The cell; refuses what is no text."""
+        if not values.is_text(entry):
+            raise CodecError(f"expected text as a key, got {shorten(entry)}")
+        return _CELL
+
+    def _write(self, store: Nested, operation: Operation, mutation: Mutation) -> Delta[Nested] | None:
+        return self._updated(store, values.encode(self._key(operation)), (Operation("remove"),), mutation)
+
+    def _update(
+        self, store: Nested, key: str, kind: str, operations: Sequence[Operation], mutation: Mutation
+    ) -> Delta[Nested] | None:
+        entry = values.encode(key)
+        cell = store.keys.get(entry)
+        return self._under(entry, _CELL.updated(Nested() if cell is None else cell, kind, operations, mutation))
+
+    def value(self, store: Nested) -> dict[str, PlainValue]:
+        """Key to type to what the entry reads as, keys in the order of their bytes."""
+        ordered = sorted(store.keys)
+        read = [_CELL.value(store.keys[entry]) for entry in with_pauses(ordered)]
+        return {str(key): kinds for key, kinds in zip(values.decode_all(ordered), read, strict=True) if kinds}
+
+    def _decode_inner(self, kind: DataType[Any], reader: Reader, depth: int) -> Any:
+        return _CELL._decode(reader, depth)
+
+
+class _Removals(DotFunType[bytes]):
+    """The removals of a key that stand: dot to name. The cell makes and reads them."""
+
+    name: ClassVar[str] = "RWMap"
+    operations: ClassVar[Mapping[str, tuple[str, ...]]] = {}
+    removal: ClassVar[str] = ""
+
+    def _write(self, store: dict[Dot, bytes], operation: Operation, mutation: Mutation) -> None:
+        """Nothing: it has no operations."""
+
+    def value(self, store: dict[Dot, bytes]) -> None:
+        """Nothing."""
+
+    def _write_payload(self, writer: Writer, payload: bytes) -> None:
+        """Nothing: the dot says it all."""
+
+    def _read_payload(self, reader: Reader, dot: Dot) -> bytes:
+        return _name_of(dot, reader.table)
+
+
+class _Cell(NestedType):
+    """The store under one key; an entry is `()` for the removals, `(type,)` or `(type, names)` for a nested store."""
+
+    name: ClassVar[str] = "RWMap"
+    removal: ClassVar[str] = ""
+    operations: ClassVar[Mapping[str, tuple[str, ...]]] = {"remove": ()}
+
+    def type_of(self, entry: bytes) -> DataType[Any]:
+        """The nested type of an entry."""
+        return _REMOVALS if entry == _STANDING else held(_type_and_names(entry)[0])
+
+    def _write(self, store: Nested, operation: Operation, mutation: Mutation) -> Delta[Nested] | None:
+        dot = mutation.next_dot()
+        standing = {dot: _name_of(dot, mutation.table)}
+        return Delta(Nested({_STANDING: standing}), CausalContext(mutation.table, (dot, *self.dots(store))))
+
+    def updated(
+        self, store: Nested, kind: str, operations: Sequence[Operation], mutation: Mutation
+    ) -> Delta[Nested] | None:
+        """The delta of operations on the value of one type."""
+        data_type = held(kind)
+        counting, beaten = _parted(store, kind)
+        delta = mutate_all(data_type, _merged(data_type, counting), operations, mutation)
+        if delta is None:
+            return None
+        entry = _entry(kind, _standing(store))
+        own = (dot for inner in beaten for dot in data_type.dots(inner) if dot >> DOT_BITS == mutation.replica)
+        context = delta.context.union(CausalContext(mutation.table, own))
+        return Delta(Nested() if data_type.is_bottom(delta.store) else Nested({entry: delta.store}), context)
+
+    def value(self, store: Nested) -> dict[str, PlainValue]:
+        """Type to what the stores that count read as."""
+        kinds = {_type_and_names(entry)[0] for entry in store.keys if entry != _STANDING}
+        read: dict[str, PlainValue] = {}
+        for kind in sorted(kinds):
+            data_type = held(kind)
+            value, is_shown = shown(data_type, _merged(data_type, _parted(store, kind)[0]))
+            if is_shown:
+                read[kind] = value
+        return read
+
+    def _decode_inner(self, kind: DataType[Any], reader: Reader, depth: int) -> Any:
+        return decode_within(kind, reader, depth)
+
+
+def _standing(cell: Nested) -> Names:
+    return frozenset(cell.keys.get(_STANDING, {}).values())
+
+
+def _parted(cell: Nested, kind: str) -> tuple[list[Any], list[Any]]:
+    """The stores of a type that count, and those that are beaten.
+
+    A removal that a later one has seen stands no more, and who has seen the later one has seen it too. So it is enough
+    to ask for those that stand.
+    """
+    standing = _standing(cell)
+    counting: list[Any] = []
+    beaten: list[Any] = []
+    for entry, inner in sorted(cell.keys.items(), key=lambda item: item[0]):
+        if entry != _STANDING:
+            named, seen = _type_and_names(entry)
+            if named == kind:
+                (counting if standing <= seen else beaten).append(inner)
+    return counting, beaten
+
+
+def _merged(data_type: DataType[Any], stores: list[Any]) -> Any:
+    """The union of stores that one context speaks for: none has removed anything of another."""
+    if len(stores) == 1:
+        return stores[0]
+    merged, nothing = data_type.bottom(), CausalContext(_NO_TABLE)
+    for store in stores:
+        merged = data_type.join(merged, nothing, store, nothing)
+    return merged
+
+
+def _name_of(dot: Dot, table: ReplicaTable) -> bytes:
+    return table.id_of(dot >> DOT_BITS) + (dot & N_MAX).to_bytes(_NAME_BYTES - REPLICA_ID_BYTES, "big")
+
+
+def _entry(kind: str, seen: Names) -> bytes:
+    return values.encode((kind, tuple(sorted(seen))) if seen else (kind,))
+
+
+@lru_cache(maxsize=_NAMES_REMEMBERED)
+def _type_and_names(entry: bytes) -> tuple[str, Names]:
+    """The name of a nested store; raises CodecError for a name that no update writes."""
+    parts = values.decode(entry)
+    if isinstance(parts, tuple) and 1 <= len(parts) <= 2 and isinstance(parts[0], str):
+        names = parts[1] if len(parts) == 2 else ()
+        if isinstance(names, tuple) and all(isinstance(name, bytes) and len(name) == _NAME_BYTES for name in names):
+            seen = frozenset(cast("tuple[bytes, ...]", names))
+            if _entry(parts[0], seen) == entry:
+                return parts[0], seen
+    raise CodecError(f"expected a type and names of removals, got {shorten(parts)}")
+
+
+_STANDING: Final = values.encode(())
+_REMOVALS: Final = _Removals()
+_CELL: Final = _Cell()
+_NO_TABLE: Final = ReplicaTable()
+
+RW_MAP: Final = RWMap()
+"""The data type's only instance."""

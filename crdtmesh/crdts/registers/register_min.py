@@ -1,0 +1,39 @@
+"""MinRegister: the least number that anyone has set. In all else it is `register_max`.
+
+Who wins: the smaller number, whenever it was set. `clear` removes the numbers it has seen; a concurrent set that
+lowered the value survives it. After a removal nothing is kept but the dots in the context.
+"""
+
+from typing import ClassVar, Final
+
+from crdtmesh.crdts.registers.register_max import ExtremeRegister
+
+
+class MinRegister(ExtremeRegister):
+    """The least number that anyone has set. `set` with a number that is not smaller has no effect.
+
+    ```
+    A   set(9) ──────┐               reads 7
+                     ├─ meet ─
+    B   set(7) ──────┘               reads 7
+
+        both read 7
+    A   clear() ─────┐               reads 5
+                     ├─ meet ─
+    B   set(5) ──────┘               reads 5: the clear had not seen it
+    ```
+
+    - `set(number)`: takes an int or a float in
+    - `clear()`: removes the numbers it has seen; a concurrent set that lowered the value survives
+
+    Reads as the number, or None. Removing the key does what `clear` does: the register starts again from nothing, and
+    no old minimum comes back. An int and a float that are equal are ordered by their canonical bytes, so that all
+    replicas read the same one.
+    """
+
+    name: ClassVar[str] = "MinRegister"
+    is_greatest: ClassVar[bool] = False
+
+
+MIN_REGISTER: Final = MinRegister()
+"""The data type's only instance."""

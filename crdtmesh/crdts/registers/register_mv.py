@@ -1,0 +1,86 @@
+"""MVRegister: a register that keeps all concurrently written values until somebody decides.
+
+State: DotFun from dot to a value in canonical bytes. `set` puts its value under a fresh dot and supersedes all that it
+has seen. `resolve` does so only where it sees several values, and has no effect elsewhere: of two replicas that resolve
+one conflict, one after the other, the second writes nothing.
+Join: that of DotFun. Value: the distinct live values, in the order of their canonical bytes; empty for a register that
+was never set, or cleared. Equal values written concurrently stay two dots in the store and read as one.
+
+Who wins: of concurrent writes nobody, all are kept, those of `resolve` too. A later write replaces what it has seen.
+`clear`, and the removal of the key, remove what they have seen; a concurrent write survives.
+After a removal nothing is kept but the dots in the context. Size: one value for each concurrent write. An operation
+costs O(siblings).
+
+Source: Shapiro et al. 2011, section 3.2.2; as DotFun in Almeida, Shoker, Baquero 2018.
+"""
+
+from collections.abc import Mapping
+from typing import ClassVar, Final
+
+from crdtmesh.crdts.core import values
+from crdtmesh.crdts.core.base import Delta, Mutation
+from crdtmesh.crdts.core.codec import Reader, Writer
+from crdtmesh.crdts.core.dot_funs import DotFunType, written
+from crdtmesh.crdts.core.dots import Dot
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
+
+SiblingStore = dict[Dot, bytes]
+
+
+class MVRegister(DotFunType[bytes]):
+    """A register that keeps all concurrently written values until somebody decides.
+
+    ```
+    A   set(1) ──┐
+                 ├─ meet ─  both read (1, 2);  then A: resolve(2), both read (2)
+    B   set(2) ──┘
+    ```
+
+    ```
+    both read (1, 2)
+    A   resolve(2) ──┐
+                     ├─ meet ─  both read (2, 3): a resolution is a write, and nobody wins over a concurrent one
+    B   set(3)     ──┘
+    ```
+
+    - `set(value)`: writes a value over all that it has seen
+    - `resolve(value)`: the same, where it sees several values; elsewhere it has no effect
+    - `clear()`: removes what it has seen; a concurrent write survives
+
+    It reads as a list of the distinct values, in the order of their canonical bytes: empty when nothing was set, of
+    one value in the usual case. Equal values that were written concurrently read as one.
+
+    The value of a `resolve` is made of those that are there. With the library, `state.resolve(max)` asks a function
+    for it, only when there are several; in an actor `ctx.state.resolve(max)` does; from a shell:
+
+    ```sh
+    crdtmesh state update shops/price resolve 2 --type MVRegister
+    ```
+
+    Two replicas that settle one conflict with the same function write the same value, and so end with one.
+    """
+
+    name: ClassVar[str] = "MVRegister"
+    operations: ClassVar[Mapping[str, tuple[str, ...]]] = {"set": ("value",), "resolve": ("value",), "clear": ()}
+    removal: ClassVar[str] = "clear"
+
+    def _write(self, store: SiblingStore, operation: Operation, mutation: Mutation) -> Delta[SiblingStore] | None:
+        value = values.encode(operation.arguments[0])
+        if operation.name == "resolve" and len(set(store.values())) < 2:
+            return None
+        return written(mutation, value, list(store))
+
+    def value(self, store: SiblingStore) -> tuple[PlainValue, ...]:
+        """The distinct values, in the order of their canonical bytes."""
+        return values.decode_all(sorted(set(store.values())))
+
+    def _write_payload(self, writer: Writer, payload: bytes) -> None:
+        writer.value(payload)
+
+    def _read_payload(self, reader: Reader, dot: Dot) -> bytes:
+        return reader.value()
+
+
+MV_REGISTER: Final = MVRegister()
+"""The data type's only instance."""

@@ -1,0 +1,63 @@
+"""TwoPhaseSet: a set whose removed elements never return.
+
+State: DotMap from element, in canonical bytes, to the dots of its adds, and a second one to the dots of its removals.
+`add` puts a dot where it sees neither; `remove` puts one in the second map and supersedes the adds it has seen.
+Join: that of DotMap and DotSet. Value: the elements with a live add and no live removal, in the order of their
+canonical bytes.
+
+Who wins: a removal, over every add of the element, whether before, concurrent or later, and also when the replica
+that removes has not heard of the element. Adding what is in or removed, and removing what is removed, are no events.
+
+`reset`, and the removal of the key, forget the adds and removals they have seen, exactly: after that the elements may
+be added again. Until then each removed element keeps one dot and its bytes: that is what the guarantee costs. Where
+elements return, use `ORSet`.
+Source: Shapiro et al. 2011, "A comprehensive study of convergent and commutative replicated data types", section 3.3.
+"""
+
+from collections.abc import Mapping
+from typing import ClassVar, Final
+
+from crdtmesh.crdts.core.base import Delta, Mutation
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.keyed_dots import ADDED, REMOVED, AddRemoveType
+from crdtmesh.crdts.core.stores import KeyedDots, dots_of
+
+
+class TwoPhaseSet(AddRemoveType):
+    """A set whose removed elements never return.
+
+    A removal wins over every add of the element, whether it came before, concurrently or later.
+
+    ```
+    A   add("k17") ─────┐                    reads {}
+                        ├─ meet ─
+    B   remove("k17") ──┘                    reads {}: B removed what it had not heard of
+
+    later:  A   add("k17")                   no effect
+    ```
+
+    Use it for what is used up once: revoked keys, spent vouchers. Where elements return, use `ORSet`.
+
+    - `add(element)`: puts the element in, unless it was removed
+    - `remove(element)`: takes it out for good, whether or not it is in
+    - `reset()`: forgets the adds and removals it has seen; those concurrent with it survive
+
+    Reads as the elements. Each removed element keeps its bytes and one dot until `reset` or until the key is removed;
+    after either, elements may be added again.
+    """
+
+    name: ClassVar[str] = "TwoPhaseSet"
+    operations: ClassVar[Mapping[str, tuple[str, ...]]] = {"add": ("element",), "remove": ("element",), "reset": ()}
+
+    def _write(self, store: KeyedDots, name: str, element: bytes, mutation: Mutation) -> Delta[KeyedDots] | None:
+        added = store.keys.get(ADDED + element)
+        if REMOVED + element in store.keys or (name == "add" and added is not None):
+            return None
+        dot = mutation.next_dot()
+        superseded = () if added is None else dots_of(added)
+        key = (ADDED if name == "add" else REMOVED) + element
+        return Delta(KeyedDots({key: dot}), CausalContext.of_write(mutation.table, dot, superseded))
+
+
+TWO_PHASE_SET: Final = TwoPhaseSet()
+"""The data type's only instance."""

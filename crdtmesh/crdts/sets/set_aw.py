@@ -1,0 +1,74 @@
+"""ORSet: a set in which an add wins over every concurrent removal of the same element. No tombstones.
+
+State: DotMap from element, in canonical bytes, to the dots of its adds. `add` puts a fresh dot in place of all dots
+of the element that it has observed; `remove` and `clear` supersede the dots they have observed and put nothing.
+Join: that of DotMap and DotSet. Value: the elements with a live dot, in the order of their canonical bytes.
+
+Who wins: an element is in if and only if some add of it happened that no removal has seen. `True`, `1`, `1.0` and "1"
+are four elements.
+
+After a removal nothing is kept but the dots in the context. Size: one dot for each element in the steady state.
+Source: Bieniusa et al. 2012, "An optimized conflict-free replicated set"; Almeida, Shoker, Baquero 2018.
+"""
+
+from collections.abc import Mapping
+from typing import ClassVar, Final
+
+from crdtmesh.crdts.core import values
+from crdtmesh.crdts.core.base import Delta, Mutation
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.keyed_dots import UNMARKED, KeyedDotsType
+from crdtmesh.crdts.core.stores import KeyedDots, dots_of
+from crdtmesh.crdts.core.values import PlainValue
+
+
+class ORSet(KeyedDotsType):
+    """A set in which an add wins over every concurrent removal.
+
+    ```
+    both read {x}
+    A   add("x") ─────┐
+                      ├─ meet ─  both read {x}
+    B   remove("x") ──┘
+    ```
+
+    - `add(element)`: puts the element in; adding what is in is an event too: it saves the element from removals
+      elsewhere
+    - `remove(element)`: takes the element out; no effect where it is not in
+    - `clear()`: takes all out that it has seen
+
+    Reads as the elements, in the order of their canonical bytes. An element is in if and only if some add of it
+    happened that no removal has seen; so a `remove` or `clear` never takes out what it has not heard of, and an add
+    that has seen a removal brings the element back.
+
+    Nothing is kept of a removed element. Removing the key does what `clear` does. Where a removal should win, take
+    `RWSet`.
+    """
+
+    name: ClassVar[str] = "ORSet"
+    operations: ClassVar[Mapping[str, tuple[str, ...]]] = {"add": ("element",), "remove": ("element",), "clear": ()}
+    kinds: ClassVar[tuple[bytes, ...]] = UNMARKED
+    emptied_by: ClassVar[str] = "clear"
+
+    def _write(self, store: KeyedDots, name: str, element: bytes, mutation: Mutation) -> Delta[KeyedDots] | None:
+        observed = store.keys.get(element)
+        if observed is None:
+            if name == "remove":
+                return None
+            dot = mutation.next_dot()
+            return Delta(KeyedDots({element: dot}), CausalContext.of_one(mutation.table, dot))
+        dot = mutation.next_dot()
+        added = KeyedDots({element: dot} if name == "add" else None)
+        return Delta(added, CausalContext.of_write(mutation.table, dot, dots_of(observed)))
+
+    def contains(self, store: KeyedDots, element: PlainValue) -> bool:
+        """Whether an element is in the set, without reading the set out."""
+        return values.encode(element) in store.keys
+
+    def value(self, store: KeyedDots) -> tuple[PlainValue, ...]:
+        """The elements, in the order of their canonical bytes."""
+        return values.decode_all(sorted(store.keys))
+
+
+OR_SET: Final = ORSet()
+"""The data type's only instance."""

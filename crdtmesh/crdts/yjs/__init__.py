@@ -1,0 +1,1 @@
+"""Text and whole documents in the update format of Yjs."""

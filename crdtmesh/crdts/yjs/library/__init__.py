@@ -1,0 +1,19 @@
+"""Sequences of characters, by a library that an extra installs: `pip install 'crdtmesh[text]'`.
+
+`crdtmesh.crdts.yjs.text` decides which data is replicated, and when a text begins and ends; here is only a library's
+work on the updates of one text. `crdts.yjs.text` imports this package when a text is first changed or read.
+"""
+
+import re
+from importlib.metadata import PackageNotFoundError, version
+from typing import Final
+
+# Earlier ones lose characters, and other packages may bring them: those of Jupyter want one.
+_OLDEST: Final = (0, 14)
+
+try:
+    _found = version("pycrdt")
+except PackageNotFoundError as _error:
+    raise ImportError("it is not installed") from _error
+if tuple(map(int, re.findall(r"\d+", _found)[:2])) < _OLDEST:
+    raise ImportError(f"release {'.'.join(map(str, _OLDEST))} or a later one expected, {_found} found")

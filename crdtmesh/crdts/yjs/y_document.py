@@ -1,0 +1,467 @@
+"""YDocument: a whole Yjs document, as editors write it: text, XML, maps and arrays under any names.
+
+State: DotFun from dot to an update, version 1 of Yjs, as editors and actors write it.
+Join: that of DotFun. Value: one update with the whole document, equal bytes for equal documents; two zeros for none.
+
+Who wins: what editors write concurrently is merged as Yjs does it, since every editor has all updates in the end. Two
+updates that claim the same items with different contents, which only a client id used twice can bring about, would
+leave libraries apart for ever: here that holds whose writer's replica id is smaller, on all nodes.
+
+`clear` takes away what it has seen. An editor that still has the document open brings it back with its next sync.
+
+Size: an update for each event, until there are 32 of one writer and they weigh as much as what it merged before:
+then its next one has all that it has written, without what is deleted, and supersedes the others. One of 16 KiB is not
+merged again. `rewrite` does the same for updates of all writers, some at a time (`yjs_rewriting`). Two that do it at
+once leave both results, which say the same. What one of them has brought, a concurrent `clear` has not seen.
+
+An update whose predecessors are missing is kept, and shows when they come. A large one lies under several dots
+(`yjs_pieces`). No library is needed: `yjs_merging` puts updates together, and `yjs_updates` checks each one, from
+whomever it comes.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import chain
+from typing import Final
+
+from crdtmesh.crdts.core.base import WHOLE, Delta, Mutation, Touched
+from crdtmesh.crdts.core.clock import Stamp
+from crdtmesh.crdts.core.codec import Reader, Writer
+from crdtmesh.crdts.core.context import CausalContext, require_same_table
+from crdtmesh.crdts.core.dots import Dot, replica_of
+from crdtmesh.crdts.core.operations import Operation, require_operation
+from crdtmesh.crdts.core.stores import join_dot_funs, read_dot_fun, spoken_dots, write_dot_fun
+from crdtmesh.crdts.errors import CodecError, InvalidOperation, shorten
+from crdtmesh.crdts.yjs.yjs_coverage import Coverage
+from crdtmesh.crdts.yjs.yjs_merging import EMPTY, condensed, contradiction, gathered, merged
+from crdtmesh.crdts.yjs.yjs_pieces import Piece, check, cut_up, groups_of, is_part, put_together, updates_of
+from crdtmesh.crdts.yjs.yjs_rewriting import FULL_BYTES, Outline, outline, wasteful
+from crdtmesh.crdts.yjs.yjs_updates import ROOTS_MAX, Span, Update, pack, parse
+
+MERGED_COUNT: Final = 32
+"""Updates of one writer before they are merged: each merging sends what the writer has written, once more."""
+
+MERGED_BYTES_MAX: Final = 256 * 1024
+"""Most that is merged at once."""
+
+_PIECE_BYTES: Final = 12
+"""The size of a piece in an encoded state besides its update, about."""
+
+
+class Updates:
+    """DotFun⟨Piece⟩: a document, or a delta of one.
+
+    Attributes:
+        live: the function itself; `mutate` and queries only read it.
+        rewritten: how often an update came whose items hold in place of others that were there, under the same names.
+        edition: another object after each join that may have changed what the document reads as; copies share it.
+    """
+
+    __slots__ = ("_coverage", "_news", "_outlines", "_value", "edition", "live", "rewritten")
+    __hash__ = None  # type: ignore[assignment]  # it is mutable
+
+    def __init__(self, live: dict[Dot, Piece] | None = None) -> None:
+        self.live: dict[Dot, Piece] = {} if live is None else live
+        self.rewritten = 0
+        self.edition = object()
+        # What is made of them when somebody asks. The first is kept up to date from then on.
+        self._coverage: Coverage | None = None
+        self._value: bytes | None = None
+        # A piece that was found to bring nothing but these news, until something is joined.
+        self._news: tuple[bytes, Update] | None = None
+        # By the first dot of an update, for `rewrite`.
+        self._outlines: dict[Dot, Outline] = {}
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, Updates):
+            return NotImplemented
+        return self.live == other.live
+
+    def __repr__(self) -> str:
+        return f"Updates({self.live!r:.200})"
+
+    def in_order(self) -> Iterator[Update]:
+        """The updates in the order that all nodes share."""
+        for _, update in updates_of(self.live):
+            yield parse(update)
+
+    def coverage(self) -> Coverage:
+        """The items that the updates name; from then on `rewritten` counts."""
+        if self._coverage is None:
+            self._coverage = Coverage(self.in_order())
+        return self._coverage
+
+    def value(self) -> bytes:
+        """The document that these updates make, as one update."""
+        if self._value is None:
+            self._value = pack(merged(self.in_order())) if self.live else EMPTY
+        return self._value
+
+    def wasteful(self, deleted: Mapping[int, Sequence[Span]]) -> list[tuple[list[Dot], bytes]]:
+        """Updates that are worth being written anew as one without what is deleted, each with its dots."""
+        found = [(dots, known) for dots in groups_of(self.live) if (known := self._outline(dots)) is not None]
+        chosen = [found[at][0] for at in wasteful([known for _, known in found], deleted)]
+        return [(dots, update) for dots in chosen if (update := put_together(self.live, dots)) is not None]
+
+    def absorb(self, context: CausalContext, delta: Delta["Updates"]) -> bool:
+        """Join a delta in place; whether anything became different."""
+        require_same_table(context, delta.context)
+        live, theirs = self.live, delta.store.live
+        added = {
+            dot: piece
+            for dot, piece in theirs.items()
+            if (dot not in context if (ours := live.get(dot)) is None else ours < piece)
+        }
+        is_all_live = len(delta.context) == len(theirs)  # what people write, nearly always
+        removed = [] if is_all_live else [dot for dot in spoken_dots(live, delta.context) if dot not in theirs]
+        if not (added or removed):
+            return False
+        self._value = None
+        edition = self.edition
+        self.edition = object()
+        look = None if self._takes_news(added, removed) else self._look_at(added, removed, edition)
+        if self._outlines:
+            for dot in (*removed, *added):
+                self._outlines.pop(dot, None)
+        for dot in removed:
+            del live[dot]
+        live.update(added)
+        if look is not None:
+            self.rewritten += look()
+        return True
+
+    def expect(self, data: bytes, update: Update) -> None:
+        """Notes a piece that takes nothing away, and the news that it brings: it is not compared when it is joined."""
+        self._news = data, update
+
+    def _takes_news(self, added: Mapping[Dot, Piece], removed: Sequence[Dot]) -> bool:
+        """Keeps the coverage up to date with a piece that brings nothing but news, as what people write does."""
+        coverage, expected, self._news = self._coverage, self._news, None
+        if coverage is None or len(added) != 1:
+            return False
+        [piece] = added.values()
+        if expected is not None and expected[0] is piece.update:
+            update = expected[1]
+        elif removed or is_part(piece.update):
+            return False
+        else:
+            update = parse(piece.update)
+            if not coverage.goes_on(update):
+                return False
+        coverage.add(update)
+        return True
+
+    def _look_at(
+        self, added: Mapping[Dot, Piece], removed: Sequence[Dot], edition: object
+    ) -> Callable[[], bool] | None:
+        """Keeps the coverage up to date with pieces that come and go, and the edition if they change nothing.
+
+        Returns:
+            What says, when they have, whether items hold in place of others; None where none can.
+        """
+        coverage, self._coverage = self._coverage, None
+        news = None if coverage is None else _whole(added)
+        if coverage is None or news is None:
+            return None
+        if not removed and not any(map(coverage.meets, news)):  # what people write, nearly always
+            if all(map(coverage.has, news)):
+                self.edition = edition
+            for update in news:
+                coverage.add(update)
+            self._coverage = coverage
+            return None
+        gone = _whole({dot: self.live[dot] for dot in removed})
+        if gone is None:
+            return None
+        items, before = Coverage(news), Coverage(gone)
+        has_others = any(coverage.clashes(update, before) for update in news)
+        brings_nothing = all(map(coverage.has, news))
+        # Who writes updates anew leaves nothing out; a `clear` does.
+        if all(map(items.has, gone)):
+            for update in news:
+                coverage.add(update)
+            self._coverage = coverage
+        if has_others:
+            known = self._about(items)
+
+            def has_replaced() -> bool:
+                is_replaced = contradiction(known, self._about(items)) is not None
+                if self._coverage is not None and brings_nothing and not is_replaced:
+                    self.edition = edition
+                return is_replaced
+
+            return has_replaced
+        if {*map(replica_of, removed)} <= {*map(replica_of, added)}:
+            is_changed = False  # a writer that merges its own updates, or nothing but news
+        else:
+            is_changed = contradiction(gathered(gone), gathered(news)) is not None
+        if self._coverage is not None and brings_nothing and not is_changed:
+            self.edition = edition
+        return (lambda: True) if is_changed else None
+
+    def _about(self, items: Coverage) -> Update:
+        """All updates that name some items, as one."""
+        found = []
+        for dots in groups_of(self.live):
+            known = self._outline(dots)
+            if known is not None and items.touches(known.written):
+                found.append(put_together(self.live, dots) or EMPTY)
+        return gathered(map(parse, found))
+
+    def _outline(self, dots: Sequence[Dot]) -> Outline | None:
+        """The outline of the update of some dots; None if they make none."""
+        known = self._outlines.get(dots[0])
+        if known is None:
+            update = put_together(self.live, dots)
+            if update is not None:
+                known = self._outlines[dots[0]] = outline(parse(update), len(update))
+        return known
+
+
+class YDocument:
+    """A whole Yjs document, as the editors for it write it: texts, XML, maps and arrays under any names.
+
+    ```
+    both have the paragraph "milk"
+    editor at A   types "oat " in front   ──┐
+                                            ├─ meet ─  both editors show "oat milk, eggs"
+    editor at B   types ", eggs" behind   ──┘
+    ```
+
+    - `merge(update)`: takes in an update of Yjs, version 1; one that brings nothing has no effect
+    - `clear()`: takes the whole document away
+    - `rewrite()`: writes some of it anew where that makes it smaller; it reads the same. Nodes do it by themselves
+
+    It reads as bytes: one update with the whole document, which `Y.applyUpdate` and its relatives take; `0000` when
+    it is empty. Equal documents read as equal bytes on all nodes.
+
+    Nothing that editors write concurrently is lost; who comes first is Yjs's rule. A client id that two editors use
+    at once would leave their libraries apart for ever: here the update of the smaller replica id holds on all nodes,
+    and a node refuses an update that contradicts what it has. An update whose predecessors are missing is kept, and
+    shows when they come. `clear` takes away what it has seen; an editor that still has the document open brings it
+    back.
+
+    An update has less than 8 MiB, a document 64 MiB or [what the settings say](../../operating.md#settings), and
+    4,096 names of texts, maps and arrays; what is more is refused and changes nothing. A node reads a document of 10
+    MiB in some 20 ms. It writes to its disk what has changed of one. Nodes merge updates, so that a document takes
+    about what a library writes for it. What is deleted keeps its place, some bytes each, for ever.
+
+    Take [Text](text.md) for characters that actors and commands write by index, and `YDocument` for what people have
+    open in an editor. No key of an `ORMap`, `UWMap` or `RWMap` can hold one.
+
+    Nodes need no library for it: updates are checked, joined and put together by [our own
+    code](../../decisions/crdts/documents-need-no-library.md).
+    """
+
+    name: Final = "YDocument"
+    operations: Final[Mapping[str, tuple[str, ...]]] = {"merge": ("update",), "clear": (), "rewrite": ()}
+
+    def bottom(self) -> Updates:
+        """No document."""
+        return Updates()
+
+    def is_bottom(self, store: Updates) -> bool:
+        """Whether the store holds nothing."""
+        return not store.live
+
+    def dots(self, store: Updates) -> Iterator[Dot]:
+        """The live dots."""
+        return iter(store.live)
+
+    def copy(self, store: Updates) -> Updates:
+        """A store that can be changed independently; updates are immutable and shared."""
+        copied = Updates(store.live.copy())
+        copied._value, copied.rewritten, copied.edition = store._value, store.rewritten, store.edition
+        copied._outlines = store._outlines.copy()
+        return copied
+
+    def restrict(self, store: Updates, keep: Callable[[Dot], bool]) -> Updates:
+        """The updates whose dot is to be kept."""
+        return Updates({dot: update for dot, update in store.live.items() if keep(dot)})
+
+    def join(self, a: Updates, a_context: CausalContext, b: Updates, b_context: CausalContext) -> Updates:
+        """The join, as a new store."""
+        require_same_table(a_context, b_context)
+        return Updates(join_dot_funs(a.live, a_context, b.live, b_context))
+
+    def absorb(self, store: Updates, context: CausalContext, delta: Delta[Updates]) -> tuple[Updates, Touched]:
+        """The join in place; O(updates of the store or dots of the delta, whichever are fewer)."""
+        return store, WHOLE if store.absorb(context, delta) else ()
+
+    def mutate(self, store: Updates, operation: Operation, mutation: Mutation) -> Delta[Updates] | None:
+        """The delta of an operation; merging what is there already, and clearing nothing, have none."""
+        require_operation(self.name, operation, self.operations)
+        if operation.name == "merge":
+            data, update = _read(operation)
+            if store.coverage().goes_on(update):  # what people write, nearly always
+                superseded, data = _merged(store, mutation, data)
+                store.expect(data, update)
+                return _written([data], superseded, mutation)
+        return self.mutate_all(store, (operation,), mutation)
+
+    def mutate_all(self, store: Updates, operations: Sequence[Operation], mutation: Mutation) -> Delta[Updates] | None:
+        """The delta of several operations; what they merge is one update."""
+        for operation in operations:
+            require_operation(self.name, operation, self.operations)
+        edits = [operation for operation in operations if operation.name != "rewrite"]
+        if not edits:
+            return self._rewritten(store, mutation) if operations else None
+        given = [None if operation.name == "clear" else _read(operation) for operation in edits]
+        superseded: list[Dot] = []
+        if None in given:
+            given = given[len(given) - given[::-1].index(None) :]
+            superseded = list(store.live)
+            store = self.bottom()
+        news = _news(store, [each for each in given if each is not None])
+        if not news:
+            if not superseded:
+                return None
+            return Delta(self.bottom(), CausalContext(mutation.table, (mutation.next_dot(), *superseded)))
+        pieces = _together(news)
+        if not superseded:
+            superseded, pieces[0] = _merged(store, mutation, pieces[0])
+        return _written(pieces, superseded, mutation)
+
+    def _rewritten(self, store: Updates, mutation: Mutation) -> Delta[Updates] | None:
+        """Some updates as one, where that saves enough."""
+        found = store.wasteful({} if mutation.keeps_deleted else store.coverage().deleted)
+        if not found:
+            return None
+        update = _together_anew(store, [data for _, data in found], mutation)
+        return _written([update], [dot for dots, _ in found for dot in dots], mutation)
+
+    def stamp(self, store: Updates) -> Stamp | None:
+        """None: this type has no stamps."""
+        return None
+
+    def value(self, store: Updates) -> bytes:
+        """The whole document, as one update."""
+        return store.value()
+
+    def encode(self, store: Updates, writer: Writer) -> None:
+        """Write the updates by their dots."""
+        write_dot_fun(store.live, writer, lambda piece: writer.binary(piece.update))
+
+    def decode(self, reader: Reader) -> Updates:
+        """Read updates, each of which is checked."""
+
+        def read(dot: Dot) -> Piece:
+            update = reader.binary()
+            check(update)
+            return Piece(reader.table.id_of(replica_of(dot)), update)
+
+        return Updates(read_dot_fun(reader, read))
+
+
+def news(store: Updates, old: Updates) -> bytes:
+    """The changes between an older state of a document and this one, as one update: all of it if the older is empty."""
+    fresh = [update for _, update in updates_of({dot: store.live[dot] for dot in store.live.keys() - old.live.keys()})]
+    return fresh[0] if len(fresh) == 1 else pack(gathered(map(parse, fresh)))
+
+
+def _whole(pieces: Mapping[Dot, Piece]) -> list[Update] | None:
+    """The updates that pieces make, which came or went together; None if parts of some are elsewhere."""
+    found = [*updates_of(pieces)]
+    return [parse(update) for _, update in found] if len(pieces) == sum(len(dots) for dots, _ in found) else None
+
+
+def _written(updates: Iterable[bytes], superseded: Sequence[Dot], mutation: Mutation) -> Delta[Updates]:
+    writer = mutation.table.id_of(mutation.replica)
+    live = {mutation.next_dot(): Piece(writer, data) for update in updates for data in cut_up(update)}
+    if len(live) == 1 and not superseded:
+        return Delta(Updates(live), CausalContext.of_one(mutation.table, *live))
+    return Delta(Updates(live), CausalContext(mutation.table, (*live, *superseded)))
+
+
+def _together_anew(store: Updates, updates: Iterable[bytes], mutation: Mutation) -> bytes:
+    """Some updates of a document as one, without deleted contents unless the holder keeps these."""
+    both = gathered(map(parse, updates))
+    return pack(both if mutation.keeps_deleted else condensed(both, store.coverage().deleted))
+
+
+def _read(operation: Operation) -> tuple[bytes, Update]:
+    """The update of a `merge`, checked."""
+    [given] = operation.arguments
+    if not isinstance(given, bytes | bytearray | memoryview):
+        raise InvalidOperation(f"YDocument.merge takes the bytes of an update of Yjs, got {shorten(given)}")
+    data = bytes(given)
+    if is_part(data):
+        raise InvalidOperation("YDocument.merge: expected an update of Yjs, got one that begins with a long zero")
+    try:
+        return data, parse(data, roots_max=ROOTS_MAX)
+    except CodecError as error:
+        raise InvalidOperation(f"YDocument.merge: {error}") from error
+
+
+def _news(store: Updates, given: list[tuple[bytes, Update]]) -> list[tuple[bytes, Update]]:
+    """Those updates that bring something to a document.
+
+    Raises:
+        InvalidOperation: one has other items than the document, under names that are taken.
+    """
+    known = store.coverage()
+    news: list[tuple[bytes, Update]] = []
+    brought = Coverage()
+    for data, update in given:
+        if known.meets(update) and not any(data == piece.update for piece in store.live.values()):
+            _compare(store, update)
+        if news and brought.meets(update):
+            _require_agreement(gathered(each for _, each in news), update)
+        if not (known.has(update) or (news and brought.has(update))):
+            news.append((data, update))
+            brought.add(update)
+    if not brought.roots <= known.roots and len(brought.roots | known.roots) > ROOTS_MAX:
+        raise InvalidOperation(f"YDocument.merge: a document of at most {ROOTS_MAX} names of roots expected, got more")
+    return news
+
+
+def _compare(store: Updates, update: Update) -> None:
+    """Compare an update with the pieces of a document, the small ones first: editors send back what they just got."""
+    seen, items = Coverage(), Update(update.runs, {})
+    parts = {dot: piece for dot, piece in store.live.items() if is_part(piece.update)}
+    small = sorted((piece.update for dot, piece in store.live.items() if dot not in parts), key=len)
+    for data in chain(small, (update for _, update in updates_of(parts))):
+        other = parse(data)
+        if Coverage([other]).meets(items):
+            _require_agreement(other, items)
+            seen.add(other)
+            if seen.has(items):
+                return
+
+
+def _together(news: list[tuple[bytes, Update]]) -> list[bytes]:
+    """Updates, the small ones as one."""
+    large = [data for data, _ in news if len(data) > FULL_BYTES]
+    small = [(data, update) for data, update in news if len(data) <= FULL_BYTES]
+    if len(small) > 1:
+        return [pack(gathered(update for _, update in small)), *large]
+    return [*(data for data, _ in small), *large]
+
+
+def _require_agreement(document: Update, update: Update) -> None:
+    client = contradiction(document, update)
+    if client is not None:
+        raise InvalidOperation(
+            f"YDocument.merge: client {client} has written something else here; each copy of a document that is "
+            "edited needs a client id of its own"
+        )
+
+
+def _merged(store: Updates, mutation: Mutation, data: bytes) -> tuple[list[Dot], bytes]:
+    """The updates of a replica that its next one supersedes where there are many, and that one with all of them."""
+    if len(store.live) < MERGED_COUNT or len(store.live) % 8:
+        return [], data
+    own = sorted((len(piece.update), dot) for dot, piece in store.live.items() if replica_of(dot) == mutation.replica)
+    own = [(length, dot) for length, dot in own if not is_part(store.live[dot].update)]
+    size, loose = len(data), []
+    for length, dot in own:
+        size += length + _PIECE_BYTES
+        if length >= FULL_BYTES or size > MERGED_BYTES_MAX:
+            break
+        loose.append(dot)
+    if len(loose) < MERGED_COUNT or size < 2 * len(store.live[loose[-1]].update):
+        return [], data
+    return loose, _together_anew(store, [*(store.live[dot].update for dot in sorted(loose)), data], mutation)
+
+
+Y_DOCUMENT: Final = YDocument()
+"""The data type's only instance."""

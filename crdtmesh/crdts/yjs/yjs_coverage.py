@@ -1,0 +1,138 @@
+"""Coverage of a Yjs document: the items that its updates bring and delete, as ranges. It tells what a new one adds."""
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Mapping, Sequence
+from operator import itemgetter
+from typing import Final
+
+from crdtmesh.crdts.yjs.yjs_updates import Block, Span, Update, root_of
+
+_FIRST: Final = itemgetter(0)
+_LAST: Final = itemgetter(1)
+
+
+class Coverage:
+    """The clocks of each client that some updates speak of, those included that wait for others.
+
+    Attributes:
+        deleted: client to what is deleted of it, in order and apart.
+        roots: names of roots, as encoded.
+    """
+
+    __slots__ = ("_written", "deleted", "roots")
+
+    def __init__(self, updates: Iterable[Update] = ()) -> None:
+        self._written: dict[int, list[Span]] = {}
+        self.deleted: dict[int, list[Span]] = {}
+        self.roots: set[bytes] = set()
+        for update in updates:
+            self.add(update)
+
+    def add(self, update: Update) -> None:
+        """Take an update in. Complexity: O(update · log of the spans)."""
+        for client, blocks in update.runs.items():
+            spans = self._written.setdefault(client, [])
+            for start, end in rows(blocks):
+                put(spans, start, end)
+            for block in blocks:
+                if block.parent and block.item is None:
+                    self.roots.add(root_of(block.parent))
+        for client, deleted in update.deleted.items():
+            spans = self.deleted.setdefault(client, [])
+            for start, end in deleted:
+                put(spans, start, end)
+
+    def meets(self, update: Update) -> bool:
+        """Whether some of the items of an update are there."""
+        for client, blocks in update.runs.items():
+            known = self._written.get(client)
+            # Nearly always somebody goes on behind all that they have written.
+            if known and blocks[0].start < known[-1][1] and meet({client: rows(blocks)}, self._written):
+                return True
+        return False
+
+    def goes_on(self, update: Update) -> bool:
+        """Whether an update has items, all of them behind those that are there of their clients, and no new root."""
+        for client, blocks in update.runs.items():
+            known = self._written.get(client)
+            if known and blocks[0].start < known[-1][1]:
+                return False
+            for block in blocks:
+                if block.parent and block.item is None and root_of(block.parent) not in self.roots:
+                    return False
+        return bool(update.runs)
+
+    def touches(self, written: Mapping[int, Iterable[Span]]) -> bool:
+        """Whether some items are there, given as the clocks of each client."""
+        return meet(written, self._written)
+
+    def clashes(self, update: Update, but: "Coverage") -> bool:
+        """Whether some of the items of an update are there, others than those that `but` has."""
+        return any(
+            outside(self._written.get(client, ()), *span) != [span]
+            for client, blocks in update.runs.items()
+            for start, end in rows(blocks)
+            for span in outside(but._written.get(client, ()), start, end)
+        )
+
+    def has(self, update: Update) -> bool:
+        """Whether an update brings nothing."""
+        return all(
+            not outside(mine.get(client, ()), start, end)
+            for mine, theirs in (
+                (self._written, {client: rows(blocks) for client, blocks in update.runs.items()}),
+                (self.deleted, update.deleted),
+            )
+            for client, spans in theirs.items()
+            for start, end in spans
+        )
+
+
+def rows(blocks: Iterable[Block]) -> list[Span]:
+    """The clocks of a client's blocks, those together that follow each other."""
+    found: list[Span] = []
+    for block in blocks:
+        if found and found[-1][1] == block.start:
+            found[-1] = found[-1][0], block.end
+        else:
+            found.append((block.start, block.end))
+    return found
+
+
+def meet(written: Mapping[int, Iterable[Span]], others: Mapping[int, Sequence[Span]]) -> bool:
+    """Whether some clocks are among others, which are in order and apart."""
+    return any(
+        outside(others[client], start, end) != [(start, end)]
+        for client, spans in written.items()
+        if client in others
+        for start, end in spans
+    )
+
+
+def put(spans: list[Span], start: int, end: int) -> None:
+    """Add clocks to spans that are in order and apart."""
+    if not spans or start > spans[-1][1]:
+        spans.append((start, end))
+        return
+    if start == spans[-1][1]:
+        spans[-1] = spans[-1][0], end
+        return
+    first = last = bisect_left(spans, start, key=_LAST)
+    while last < len(spans) and spans[last][0] <= end:
+        start, end = min(start, spans[last][0]), max(end, spans[last][1])
+        last += 1
+    spans[first:last] = [(start, end)]
+
+
+def outside(spans: Sequence[Span], start: int, end: int) -> list[Span]:
+    """Of some clocks those that are in none of the spans, which are in order and apart."""
+    found = []
+    for first, last in spans[max(bisect_right(spans, start, key=_FIRST) - 1, 0) :]:
+        if first >= end:
+            break
+        if first > start:
+            found.append((start, first))
+        start = max(start, last)
+    if start < end:
+        found.append((start, end))
+    return found

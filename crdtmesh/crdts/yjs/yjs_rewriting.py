@@ -1,0 +1,162 @@
+"""Rewriting of a Yjs document: chooses the updates that become one, small ones and those with deleted contents.
+
+Updates are a union, so any of them can be replaced by one that has what they have. Those that speak of the same items
+go together: of two contents under one name the one in the earlier update holds, and must go on to hold.
+
+A rewriting takes a bounded part of a document, whatever its size, and saves a sixth of that at the least. So what a
+document takes stays near what a library would write, and an edit costs a few times its own size.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final, NamedTuple
+
+from crdtmesh.crdts.yjs.yjs_coverage import meet, outside, put, rows
+from crdtmesh.crdts.yjs.yjs_reader import DELETED
+from crdtmesh.crdts.yjs.yjs_updates import GC, Span, Update
+
+FULL_BYTES: Final = 16 * 1024
+"""An update of this size is left alone as long as its contents are wanted."""
+
+_LOOSE_BYTES_MAX: Final = 4 * FULL_BYTES
+"""Of smaller ones together: all of them are written at each checkpoint."""
+
+STEP_BYTES_MAX: Final = 2 * FULL_BYTES
+_BLOCKS_MAX: Final = 4 * 1024
+"""Of what is rewritten at once: 0.2 s at worst, for a text of single letters. A single update may have more bytes."""
+
+_PIECE_WASTE: Final = 128
+"""What an update costs beside its contents: its dot, its clients, neighbours that are named again, and its handling."""
+
+_LARGE_BYTES: Final = 256
+"""A content of this size is weighed by itself, smaller ones with their neighbours."""
+
+_TRIES_MAX: Final = 8
+
+
+class Outline(NamedTuple):
+    """What an update has, as far as it matters here.
+
+    Attributes:
+        size_bytes: its size.
+        blocks: how many there are.
+        written: client to the clocks that it speaks of.
+        contents: client, first clock, the one behind the last, and bytes of what can be deleted.
+    """
+
+    size_bytes: int
+    blocks: int
+    written: dict[int, list[Span]]
+    contents: list[tuple[int, int, int, int]]
+
+
+def outline(update: Update, size_bytes: int) -> Outline:
+    """The outline of an update."""
+    contents: list[tuple[int, int, int, int]] = []
+    for client, blocks in update.runs.items():
+        is_open = False
+        for block in blocks:
+            size = len(block.content)
+            if block.kind & 0x1F in {GC, DELETED}:
+                is_open = False
+            elif is_open and size < _LARGE_BYTES and contents[-1][2] == block.start:
+                _, first, _, before = contents[-1]
+                contents[-1] = client, first, block.end, before + size
+            else:
+                contents.append((client, block.start, block.end, size))
+                is_open = size < _LARGE_BYTES
+    written = {client: rows(blocks) for client, blocks in update.runs.items()}
+    return Outline(size_bytes, sum(map(len, update.runs.values())), written, contents)
+
+
+def wasteful(outlines: Sequence[Outline], deleted: Mapping[int, Sequence[Span]]) -> list[int]:
+    """Places of the updates that are to be rewritten together now; none where little would be saved.
+
+    Args:
+        outlines: of all updates of a document.
+        deleted: client to what is deleted of it, in order and apart.
+
+    Complexity: O(updates · log of what is deleted).
+    """
+    waste = []
+    seen: dict[int, list[Span]] = {}
+    for each in outlines:
+        gone = _bytes_within(each.contents, deleted) + _bytes_within(each.contents, seen)
+        waste.append(_PIECE_WASTE + min(gone, each.size_bytes))
+        _add(seen, each.written)
+    ranked = [at for at, each in enumerate(outlines) if each.blocks <= _BLOCKS_MAX]
+    ranked.sort(key=lambda at: waste[at] / outlines[at].size_bytes, reverse=True)
+    for _ in range(_TRIES_MAX):
+        chosen = _worthwhile(ranked, outlines, waste) or _loose(ranked, outlines)
+        if not chosen:
+            return []
+        together = _with_others_of(chosen, outlines)
+        if sum(outlines[at].blocks for at in together) <= _BLOCKS_MAX:
+            return sorted(together)
+        ranked = [at for at in ranked if at not in together]
+    return []
+
+
+def _worthwhile(ranked: Sequence[int], outlines: Sequence[Outline], waste: Sequence[int]) -> list[int]:
+    """A large update, or the most of the first small ones, of which a sixth is saved."""
+    small = [at for at in ranked if outlines[at].size_bytes <= STEP_BYTES_MAX]
+    if len(small) < len(ranked):
+        for at in ranked:
+            size = outlines[at].size_bytes
+            if size > STEP_BYTES_MAX and 6 * (waste[at] - _PIECE_WASTE) >= size:
+                return [at]
+    size = blocks = count = 0
+    saved = -_PIECE_WASTE
+    for number, at in enumerate(small, 1):
+        size += outlines[at].size_bytes
+        blocks += outlines[at].blocks
+        saved += waste[at]
+        if size > STEP_BYTES_MAX or blocks > _BLOCKS_MAX:
+            break
+        if 6 * saved >= size:
+            count = number
+    return small[:count]
+
+
+def _loose(ranked: Iterable[int], outlines: Sequence[Outline]) -> list[int]:
+    """Of many small updates the smallest, which make a full one."""
+    loose = sorted((outlines[at].size_bytes, at) for at in ranked if outlines[at].size_bytes < FULL_BYTES)
+    if sum(size for size, _ in loose) <= _LOOSE_BYTES_MAX:
+        return []
+    chosen: list[int] = []
+    total = blocks = 0
+    for size, at in loose:
+        total += size
+        blocks += outlines[at].blocks
+        if total > STEP_BYTES_MAX or blocks > _BLOCKS_MAX:
+            break
+        chosen.append(at)
+    return chosen if len(chosen) > 1 else []
+
+
+def _bytes_within(contents: Iterable[tuple[int, int, int, int]], spans: Mapping[int, Sequence[Span]]) -> int:
+    """About how much of contents lies within some clocks."""
+    size_bytes = 0
+    for client, start, end, size in contents:
+        if client in spans:
+            others = sum(last - first for first, last in outside(spans[client], start, end))
+            size_bytes += size * (end - start - others) // (end - start)
+    return size_bytes
+
+
+def _add(spans: dict[int, list[Span]], written: Mapping[int, Iterable[Span]]) -> None:
+    for client, own in written.items():
+        for start, end in own:
+            put(spans.setdefault(client, []), start, end)
+
+
+def _with_others_of(chosen: Iterable[int], outlines: Sequence[Outline]) -> set[int]:
+    """Updates with all others that speak of the same items."""
+    together: set[int] = set()
+    spans: dict[int, list[Span]] = {}
+    new = set(chosen)
+    while new:
+        for at in new:
+            _add(spans, outlines[at].written)
+        together |= new
+        new = {at for at, each in enumerate(outlines) if at not in together and meet(each.written, spans)}
+    return together

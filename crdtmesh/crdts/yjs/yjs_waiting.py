@@ -1,0 +1,129 @@
+"""Items of a Yjs document that lean on what is not there yet: kept out of the library, and let in when it has come.
+
+A library has a place for such updates too. What comes out of there depends on the order in which they came, and each
+costs as much as all that wait: an editor that sends updates which never can be applied would bring a node to a stop.
+Here whatever waits is kept by what it waits for, and an update costs O(its blocks · log of what waits).
+"""
+
+from collections.abc import Iterable, Mapping
+from heapq import heappop, heappush
+from typing import Final
+
+from crdtmesh.crdts.yjs.yjs_coverage import outside, put
+from crdtmesh.crdts.yjs.yjs_reader import DELETED, TYPE
+from crdtmesh.crdts.yjs.yjs_updates import GC, Block, Place, Span, Update, cut, pack, parse
+
+_ONE_BLOCK: Final = b"\x01\x01"
+"""How an update with one block of one client begins."""
+
+_Waiting = tuple[int, int, int, list[Block], int]
+"""The clock that has to be there, a number that breaks ties, and the client and the blocks that wait, from one on."""
+
+
+class Waiting:
+    """Stands before a document of the library, which gets what `take` returns and nothing else."""
+
+    __slots__ = ("_blocks", "_clocks", "_count", "_deleted", "_emptied", "_gone", "_types")
+
+    def __init__(self) -> None:
+        # How far each client's items have been let in, and by client what waits for more of them.
+        self._clocks: dict[int, int] = {}
+        self._blocks: dict[int, list[_Waiting]] = {}
+        # What is deleted: of items that are not in, and of those that are.
+        self._deleted: dict[int, list[Span]] = {}
+        self._gone: dict[int, list[Span]] = {}
+        self._count = 0
+        # What others can be in: types, and places that may have been some.
+        self._types: set[Place] = set()
+        self._emptied: dict[int, list[Span]] = {}
+
+    def take(self, data: bytes) -> bytes | None:
+        """Take an update in; what of it is news and can be applied now, with what waited for it, or None for nothing.
+
+        Raises:
+            CodecError: it is no update.
+        """
+        update = parse(data)
+        ready: dict[int, list[Block]] = {}
+        going = [(client, blocks, 0) for client, blocks in update.runs.items()]
+        while going:
+            client, blocks, at = going.pop()
+            self._let_in(client, blocks, at, ready)
+            waiting = self._blocks.get(client, [])
+            while waiting and waiting[0][0] <= self._clocks.get(client, 0):
+                _, _, other, those, first = heappop(waiting)
+                going.append((other, those, first))
+        deleted = self._known(update.deleted, ready) if update.deleted or self._deleted else {}
+        if not (ready or deleted):
+            return None
+        # A keystroke is one block, and comes in as it is.
+        if data.startswith(_ONE_BLOCK) and ready == update.runs and deleted == update.deleted:
+            return data
+        return pack(Update(ready, deleted))
+
+    def has(self, data: bytes) -> bool:
+        """Whether an update brings nothing but what is in.
+
+        Raises:
+            CodecError: it is no update.
+        """
+        update = parse(data)
+        return all(blocks[-1].end <= self._clocks.get(client, 0) for client, blocks in update.runs.items()) and not any(
+            outside(self._gone.get(client, ()), start, end)
+            for client, spans in update.deleted.items()
+            for start, end in spans
+        )
+
+    def _let_in(self, client: int, blocks: list[Block], first: int, ready: dict[int, list[Block]]) -> None:
+        """Let blocks of a client in, up to one that has to wait."""
+        for at in range(first, len(blocks)):
+            block, clock = blocks[at], self._clocks.get(client, 0)
+            if block.end <= clock:
+                continue
+            missing = self._missing(client, block, clock)
+            if missing is not None:
+                self._count += 1
+                heappush(self._blocks.setdefault(missing[0], []), (missing[1], self._count, client, blocks, at))
+                return
+            part = cut(client, block, max(block.start, clock), block.end)
+            if part.item is not None and not self._holds(part.item):
+                part = Block(part.start, part.end, GC, None, None, b"", None, b"")
+            if part.kind & 0x1F == TYPE:
+                self._types.add((client, part.start))
+            elif part.kind & 0x1F in {GC, DELETED}:
+                put(self._emptied.setdefault(client, []), part.start, part.end)
+            ready.setdefault(client, []).append(part)
+            self._clocks[client] = block.end
+
+    def _holds(self, place: Place) -> bool:
+        """Whether an item can be in another one; a library fails at one that is in a text or a number."""
+        return place in self._types or not outside(self._emptied.get(place[0], ()), place[1], place[1] + 1)
+
+    def _missing(self, client: int, block: Block, clock: int) -> Place | None:
+        """A client whose clock must get further before a block can be there, and how far."""
+        if block.start > clock:
+            return client, block.start
+        for place in (block.left, block.right, block.item):
+            if place is not None and self._clocks.get(place[0], 0) <= place[1]:
+                return place[0], place[1] + 1
+        return None
+
+    def _known(self, deleted: Mapping[int, Iterable[Span]], grown: Iterable[int]) -> dict[int, list[Span]]:
+        """Of what is deleted that whose items are in, without what was told before; the rest waits."""
+        known: dict[int, list[Span]] = {}
+        for client in {**deleted, **dict.fromkeys(grown)}:
+            spans = self._deleted.pop(client, [])
+            for start, end in deleted.get(client, ()):
+                put(spans, start, end)
+            clock = self._clocks.get(client, 0)
+            kept = [(max(start, clock), end) for start, end in spans if end > clock]
+            if kept:
+                self._deleted[client] = kept
+            gone = self._gone.get(client, [])
+            news = [part for start, end in spans if start < clock for part in outside(gone, start, min(end, clock))]
+            if news:
+                known[client] = news
+                self._gone[client] = gone
+                for start, end in news:
+                    put(gone, start, end)
+        return known

@@ -1,0 +1,47 @@
+"""Spawn's projections: actors that follow others, and are told the state that an action left.
+
+They have one order for all events of a source, so each source is followed once, whichever of its actions they follow.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final
+
+from crdtmesh.common.levels import LevelKind
+from crdtmesh.runtime.definition import ActorDefinition, Follow, Kind, StateKind
+from crdtmesh.wire.gen.spawn.actors.actor_pb2 import ActorSettings, EventsRetentionStrategy
+
+DAY_MS: Final = 24 * 3_600_000
+"""How long events are kept unless the settings say otherwise, as Spawn does."""
+
+_FOR_EVER_MS: Final = 100 * 366 * DAY_MS
+
+
+def projected(definition: ActorDefinition, settings: ActorSettings) -> ActorDefinition:
+    """An actor's definition with Spawn's settings of projections applied: it follows others, or is followed."""
+    projection = settings.projection_settings
+    if definition.kind is Kind.PROJECTION and projection.subjects:
+        routes: dict[str, dict[str, str]] = {}
+        since_ms: dict[str, int] = {}
+        for subject in projection.subjects:
+            routes.setdefault(subject.actor, {}).setdefault(subject.source_action, subject.action)
+            at_ms = subject.start_time.ToMilliseconds()
+            since_ms[subject.actor] = min(at_ms, since_ms.get(subject.actor, at_ms))
+        follows = [
+            Follow("", source, from_start=True, routes=tuple(actions.items()), since_ms=since_ms[source])
+            for source, actions in routes.items()
+        ]
+        return replace(definition, kind=Kind.NAMED, is_stateful=True, follows=(*definition.follows, *follows))
+    level = definition.write_level
+    is_agreed = not definition.is_available and (level is None or level.kind in (LevelKind.MAJORITY, LevelKind.ALL))
+    if projection.sourceable and definition.state is StateKind.OPAQUE and is_agreed and not definition.history_ms:
+        kept_ms = _kept_ms(projection.events_retention_strategy)
+        return replace(definition, history_ms=kept_ms, tells_states=True)
+    return definition
+
+
+def _kept_ms(strategy: EventsRetentionStrategy) -> int:
+    if strategy.WhichOneof("strategy") == "infinite" and strategy.infinite:
+        return _FOR_EVER_MS
+    return strategy.duration_ms if strategy.duration_ms > 0 else DAY_MS

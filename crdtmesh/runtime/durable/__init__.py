@@ -1,0 +1,1 @@
+"""Work that outlives its node: delayed calls, timers, cron schedules, jobs, durable messages, projections."""

@@ -1,0 +1,177 @@
+"""Commands about kept calls, for operators: list them, have them made again, drop them, and make a schedule.
+
+The reply to each comes like that to a call, behind the commit of its changes.
+"""
+
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from crdtmesh.crdts.core import values
+from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.durable.call_list import CallList, LocalCallReport, id_of, read_told
+from crdtmesh.runtime.durable.cron_schedules import CronSchedule
+from crdtmesh.runtime.durable.scheduler import Scheduler
+from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.messages import CALLS, STATE_CHANGED, STATE_UNCHANGED, CallerId, CallFailure
+from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.phases import TurnPhase
+from crdtmesh.runtime.registry.records import Turn
+from crdtmesh.runtime.routing.peers import PeerCalls
+from crdtmesh.runtime.routing.router import Router
+from crdtmesh.runtime.state.durable_calls import CallKind
+from crdtmesh.runtime.turns.replies import Replies
+from crdtmesh.runtime.turns.results import refusal
+
+# A node that does not answer by then is left out of the list.
+PEER_TIMEOUT_MS: Final = 2_000
+
+_ALL: Final = ActorAddress("", CALLS)
+
+
+class CallCommands:
+    """The commands of operators about kept calls, at one node."""
+
+    def __init__(
+        self,
+        kernel: Kernel,
+        *,
+        scheduler: Scheduler,
+        workflows: WorkflowRunner,
+        routes: PeerCalls,
+        router: Router,
+        replies: Replies,
+    ) -> None:
+        self._kernel = kernel
+        self._scheduler = scheduler
+        self._list: CallList = scheduler.list
+        self._workflows = workflows
+        self._routes = routes
+        self._router = router
+        self._replies = replies
+
+    def list(self, caller: CallerId, call_id: int, count: int) -> None:
+        """Replies with so many rows at most: a plain value of their number and the `ListedCall`s, encoded."""
+        if (turn := self._admit(caller, call_id)) is None:
+            return
+        found = self._list.told()
+        awaited = 1
+
+        def told(payload: bytes) -> None:
+            nonlocal awaited
+            awaited -= 1
+            theirs = read_told(payload)
+            found.rows.extend(theirs.rows)
+            found.tries.update(theirs.tries)
+            if not awaited:
+                rows, total = self._list.rows(count, found)
+                self._replies.hold(turn, "", values.encode([total, rows]))
+
+        for node in sorted(self._routes.reachable):
+            awaited += 1
+            self._workflows.learn(node, CALLS, told, timeout_ms=PEER_TIMEOUT_MS, now_ns=self._kernel.now_ns)
+        told(LocalCallReport([], {}).encode())
+
+    def asked(self, turn: Turn, _: ActorAddress, now_ns: int) -> None:
+        """Another node makes a list, or has the follower tried again that it names."""
+        found = self._list.told()
+        self._scheduler.followers.retry(turn.call[4].decode(errors="replace"))
+        self._replies.reply(turn, "", found.encode())
+
+    def retry(self, caller: CallerId, call_id: int, name: str) -> None:
+        """Has a call made again that was given up, or an event told again; STATE_UNCHANGED if there is none of that id.
+
+        Only the node that has a follower knows that it is stuck, so the others are asked.
+        """
+        if (turn := self._admit(caller, call_id)) is None:
+            return
+        given_up = self._scheduler.given_up
+        if (found := next((each for each in given_up if id_of(each.key) == name), None)) is not None:
+            self._change(turn, partial(given_up.retry, found))
+            return
+        awaited = {"", *self._routes.reachable}
+
+        def told(node: str, payload: bytes) -> None:
+            rows = read_told(payload).rows if node in awaited else []
+            if any(row.id == name and row.kind == CallKind.EVENT for row in rows):
+                awaited.clear()
+                self._replies.hold(turn, STATE_CHANGED, b"")
+            elif awaited == {node}:
+                self._replies.hold(turn, STATE_UNCHANGED, b"")
+            awaited.discard(node)
+
+        for node in sorted(self._routes.reachable):
+            answer = partial(told, node)
+            self._workflows.learn(
+                node, CALLS, answer, payload=name.encode(), timeout_ms=PEER_TIMEOUT_MS, now_ns=self._kernel.now_ns
+            )
+        told("", self._list.told().encode() if self._scheduler.followers.retry(name) else b"")
+
+    def drop(self, caller: CallerId, call_id: int, name: str) -> None:
+        """Has nobody make a call, or ends a schedule; the reply is STATE_UNCHANGED where there is none of that id."""
+        if (turn := self._admit(caller, call_id)) is None:
+            return
+        cron = next((each for each in self._scheduler.crons if id_of(each.key) == name), None)
+        if cron is not None:
+            self._end(turn, cron)
+            return
+        given_up, schedules = self._scheduler.given_up, self._scheduler.schedules
+        drops = {id_of(key): partial(schedules.clear, key) for _, key in schedules.all()}
+        drops.update({id_of(each.key): partial(given_up.drop, each.key) for each in given_up})
+        self._change(turn, drops.get(name))
+
+    def schedule(self, caller: CallerId, call_id: int, cron: CronSchedule) -> None:
+        """Makes a schedule, or gives the one of this actor, action and times another argument."""
+        turn = self._admit(caller, call_id, cron.actor, cron.action)
+        if turn is None or self._router.refuses_unknown(turn, cron.actor) or self._router.refuses_action(turn):
+            return
+        if not self._kernel.keeps_work:
+            words = "not all nodes run a version that knows schedules; crdtmesh status names the others"
+            self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, words)
+            return
+        before = self._scheduler.crons.find(cron.key)
+        if before is not None:
+            cron = cron._replace(last_ms=before.last_ms)
+        self._agree(turn, cron.key, cron._replace(last_ms=cron.last_ms or self._kernel.wall_ms))
+
+    def _end(self, turn: Turn, cron: CronSchedule) -> None:
+        if cron.by:
+            self._agree(turn, cron.key, None)
+            return
+        words = f"actor {cron.actor} declares this schedule; it ends when its host declares it no more"
+        self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, words)
+
+    def _agree(self, turn: Turn, key: EntryKey, schedule: CronSchedule | None) -> None:
+        turn.phase = TurnPhase.HELD
+
+        def done(answer: CallFailure | str) -> None:
+            if isinstance(answer, CallFailure):
+                self._replies.fail(turn, answer.code, answer.outcome, answer.message)
+            elif answer == STATE_UNCHANGED:
+                words = "the schedule was changed at the same time; look at it, and try again"
+                self._replies.fail(turn, ErrorCode.UNDONE, Outcome.NOT_APPLIED, words)
+            else:
+                self._replies.reply(turn, answer, b"")
+
+        self._scheduler.crons.change(key, schedule, done=done)
+
+    def _change(self, turn: Turn, change: Callable[..., None] | None) -> None:
+        if change is None:
+            self._replies.hold(turn, STATE_UNCHANGED, b"")
+            return
+        try:
+            change(wall_ms=self._kernel.wall_ms)
+        except ReplicationError as error:
+            code, words = refusal(error)
+            self._replies.fail(turn, code, Outcome.NOT_APPLIED, words)
+            return
+        turn.has_written = True
+        self._replies.hold(turn, STATE_CHANGED, b"")
+
+    def _admit(self, caller: CallerId, call_id: int, actor: ActorAddress = _ALL, action: str = CALLS) -> Turn | None:
+        return self._router.admit(
+            self._replies.caller(caller), (call_id, actor, action, "", b"", 0, None), now_ns=self._kernel.now_ns
+        )

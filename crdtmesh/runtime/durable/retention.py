@@ -1,0 +1,113 @@
+"""Ageing: has histories cut of actors that nobody calls.
+
+An actor that writes looks after its own events (`archiving`). For all others the node that owns them looks at their
+states, a few at a time, and has those written again that have events which are over: by an update that changes nothing,
+as anybody could make it. Events that are over are folded, cut and removed by that update as by any other write.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from itertools import islice
+from typing import Final
+
+from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.state.operation_ids import SEPARATOR
+from crdtmesh.replication.update import Update
+from crdtmesh.runtime.address import ActorAddress, address_of, state_key
+from crdtmesh.runtime.definition import OPAQUE_TYPE, ActorDefinition
+from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
+from crdtmesh.runtime.messages import CallFailure
+from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.state.history.archiving import CHECK_MS_MAX, CHECK_MS_MIN, CHECKS_PER_RETENTION
+from crdtmesh.runtime.state.history.reading import entries_of, has_events_before
+
+AGEING_MARK: Final = f"{SEPARATOR}ageing"
+"""Behind the name of a template or actor, in the place of an entry: its histories are looked at."""
+
+# States that are looked at together, in some 5 ms, and the time until the next ones: a million take three hours.
+_AT_ONCE: Final = 16
+_PAUSE_NS: Final = 200_000_000
+
+# Writes that one state gets in a row: the first cuts its history, and each later one removes some blocks.
+_WRITES_MAX: Final = 8
+
+_MS_NS: Final = 1_000_000
+
+
+class RetentionSweep:
+    """The histories that hosts of this node offer.
+
+    Args of the constructor:
+        schedules: says when to look.
+        workflows: make the updates.
+        owns: whether an actor is this node's to call.
+    """
+
+    def __init__(
+        self, kernel: Kernel, schedules: ScheduledCalls, workflows: WorkflowRunner, owns: Callable[[ActorAddress], bool]
+    ) -> None:
+        self._kernel = kernel
+        self._schedules = schedules
+        self._workflows = workflows
+        self._owns = owns
+        self._history_ms: dict[EntryKey, int] = {}
+        # The states that are still to be looked at.
+        self._left: dict[EntryKey, Iterator[EntryKey]] = {}
+        kernel.replica.remove_with(self._belongings)
+
+    def declare(self, definition: ActorDefinition) -> None:
+        """A host offers an actor."""
+        key = EntryKey(definition.address.system, f"{state_key(definition.address)}{AGEING_MARK}", OPAQUE_TYPE)
+        is_new = definition.history_ms and key not in self._history_ms
+        self._history_ms[key] = definition.history_ms
+        if is_new:
+            self._rest(key)
+
+    def due(self, key: EntryKey) -> None:
+        """Looks at some states of an actor or template."""
+        history_ms = self._history_ms.get(key, 0)
+        if not history_ms:  # a host declares it without a history now
+            self._history_ms.pop(key, None)
+            return
+        left = self._left.get(key) or self._states(key.system, key.key.removesuffix(AGEING_MARK))
+        some = list(islice(left, _AT_ONCE))
+        for state in some:
+            if self._owns(address_of(*state[:2])):
+                self._look(state, history_ms, _WRITES_MAX)
+        if len(some) == _AT_ONCE:
+            self._left[key] = left
+            self._schedules.again(key, now_ns=self._kernel.now_ns, after_ns=_PAUSE_NS)
+        else:
+            self._left.pop(key, None)
+            self._rest(key)
+
+    def _belongings(self, key: EntryKey) -> Sequence[EntryKey]:
+        """The entries of a history that are kept beside an entry that has expired."""
+        return entries_of(self._kernel.replica, key) if key.type_name == OPAQUE_TYPE else ()
+
+    def _rest(self, key: EntryKey) -> None:
+        """Looks again after a part of the time for which events are kept."""
+        rest_ms = min(max(self._history_ms[key] // CHECKS_PER_RETENTION, CHECK_MS_MIN), CHECK_MS_MAX)
+        self._schedules.again(key, now_ns=self._kernel.now_ns, after_ns=rest_ms * _MS_NS)
+
+    def _states(self, system: str, name: str) -> Iterator[EntryKey]:
+        yield EntryKey(system, name, OPAQUE_TYPE)
+        yield from self._kernel.replica.keys(system, f"{name}{INSTANCE_SEPARATOR}", OPAQUE_TYPE)
+
+    def _look(self, state: EntryKey, history_ms: int, writes: int) -> None:
+        """Has a state written again while it has events that are over."""
+        kernel = self._kernel
+        if not writes or not has_events_before(kernel.replica, state, kernel.wall_ms - history_ms):
+            return
+
+        def go_on(answer: CallFailure | str) -> None:
+            if not isinstance(answer, CallFailure):
+                self._look(state, history_ms, writes - 1)
+
+        self._workflows.change(Update(state, (), wants_value=False), (), now_ns=kernel.now_ns, done=go_on)
+
+
+def is_ageing(key: EntryKey) -> bool:
+    """Whether a key stands for the histories of an actor or template."""
+    return key.key.endswith(AGEING_MARK)

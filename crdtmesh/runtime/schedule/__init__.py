@@ -1,1 +1,0 @@
-"""Timers of actors, and calls that are scheduled for later."""

@@ -1,0 +1,86 @@
+"""Events: the records of turns, as they are kept, and as readers get them."""
+
+from typing import Final, NamedTuple, cast
+
+from crdtmesh.crdts.core.scalars import Scalar, pack_flat, unpack_scalars
+from crdtmesh.crdts.errors import CodecError
+
+
+class Event(NamedTuple):
+    """One event of an actor.
+
+    Attributes:
+        at_ms: when its turn ended, in Unix milliseconds, by the clock of the node that ran it.
+        caller: the call's origin: an actor, a user, or the node that passed the call on; empty for the node itself.
+        action: that ran.
+        name: the kind of event that the action left; empty where the call itself is kept.
+        type_url, payload: the event, or the argument of the call: the parts of an Any that nobody here reads.
+    """
+
+    at_ms: int
+    caller: str
+    action: str
+    name: str
+    type_url: str
+    payload: bytes
+
+    def encoded(self, before: "Event | None" = None) -> bytes:
+        """Its fields, one after the other; so may those of several events stand.
+
+        Args:
+            before: the event that stands before it. Where only time and payload differ the others are left out, and the
+                time is that between the two.
+        """
+        if before is None or self[1:5] != before[1:5]:
+            return pack_flat(self)
+        return pack_flat((self.at_ms - before.at_ms, None, None, None, None, self.payload))
+
+
+_FIELDS: Final = len(Event._fields)
+
+
+def decoded(encoded: bytes) -> list[Event]:
+    """The events whose fields stand one after the other; none where others than nodes wrote them."""
+    try:
+        fields = unpack_scalars(encoded)
+    except CodecError:
+        return []
+    found: list[Event] = []
+    for start in range(0, len(fields), _FIELDS):
+        group = fields[start : start + _FIELDS]
+        if len(group) == _FIELDS and group[1] is None and found and isinstance(group[0], int):
+            group[:5] = found[-1].at_ms + group[0], *found[-1][1:5]
+        if (event := event_of(group)) is not None:
+            found.append(event)
+    return found
+
+
+def columns_of(encoded: bytes) -> list[list[Scalar]]:
+    """The events whose fields stand one after the other as a list for each field; of the times their differences.
+
+    Raises:
+        CodecError: others than nodes wrote them.
+    """
+    fields = unpack_scalars(encoded)
+    times, *told, payloads = [fields[place::_FIELDS] for place in range(_FIELDS)]
+    if len(fields) % _FIELDS or set(map(type, times)) != {int}:
+        raise CodecError(f"expected events, got {len(fields)} other fields")
+    at_ms = 0
+    for place, caller in enumerate(told[0]):
+        step = cast("int", times[place])
+        if caller is None:
+            for column in told:
+                column[place] = column[place - 1]
+        else:
+            step -= at_ms
+        times[place] = step
+        at_ms += step
+    return [times, *told, payloads]
+
+
+def event_of(fields: list[Scalar]) -> Event | None:
+    """The event of these fields; None for anything else."""
+    match fields:
+        case [int(at_ms), str(caller), str(action), str(name), str(type_url), bytes(payload)]:
+            return Event(at_ms, caller, action, name, type_url, payload)
+    return None

@@ -1,0 +1,181 @@
+"""Opaque state: the two parts of an Any and its tags, kept as bytes in a register.
+
+It is kept as the value of a register whose concurrent values stay until a write has seen them all (`LWWRegister`).
+They come about only when two nodes ran the actor at once: while their views of the members differed, or in a split. The
+value with the greatest stamp (`state_lineage`), then with the greatest hybrid time, is the state. The others are
+*losers*, which the next write supersedes. Before it does, they are put aside under the same key, in a map from their
+hybrid time to their values, for people to look at.
+
+    register    [type_url, data, {tag: text, "crdtmesh.stamps": bytes, "crdtmesh.operations": bytes,
+                 "crdtmesh.calls": [[due, name, call]], "crdtmesh.events": bytes,
+                 "crdtmesh.places": bytes}]
+"""
+
+from collections.abc import Mapping
+from types import MappingProxyType
+from typing import Any, Final, NamedTuple
+
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
+from crdtmesh.crdts.registers.register_lww import RegisterStore
+from crdtmesh.replication.agreement.ballots import NO_BALLOT
+from crdtmesh.replication.agreement.registers import (
+    CALLS_TAG,
+    EVENTS_TAG,
+    OPERATIONS_TAG,
+    OWN_TAGS,
+    PLACES_TAG,
+    STAMPS_TAG,
+    UNTIL_TAG,
+    by_rank,
+    current,
+    current_state,
+    decoded,
+)
+from crdtmesh.runtime.state.durable_calls import DurableCall
+from crdtmesh.runtime.state.history.tail import tail_of
+from crdtmesh.runtime.state.state_lineage import NO_LINEAGE, Lineage
+
+__all__ = [
+    "LOSERS_TYPE",
+    "NO_LINEAGE",
+    "NO_STATE",
+    "OpaqueState",
+    "current",
+    "from_plain",
+    "given_way",
+    "is_state",
+    "lineage_in",
+    "lineage_of",
+    "losers",
+    "set_aside",
+    "to_plain",
+    "undecided",
+]
+
+LOSERS_TYPE: Final = "LWWMap"
+"""The data type of the entry that keeps losers, under the key of the state."""
+
+
+class OpaqueState(NamedTuple):
+    """The parts of a `google.protobuf.Any`, passed on as they came, and Spawn's tags.
+
+    Attributes:
+        type_url: never rewritten, since SDKs find their class by it; empty when there is no state.
+        data: the bytes that belong to it.
+        tags: Spawn's, replaced as a whole.
+    """
+
+    type_url: str = ""
+    data: bytes = b""
+    tags: Mapping[str, str] = MappingProxyType({})
+
+    def followed_by(self, later: "OpaqueState") -> "OpaqueState":
+        """The state and tags after an answer: a state that the answer leaves out stays, its tags always replace."""
+        return later if later.type_url else later._replace(type_url=self.type_url, data=self.data)
+
+
+NO_STATE: Final = OpaqueState()
+"""No state and no tags."""
+
+
+def to_plain(state: OpaqueState, history: Lineage = NO_LINEAGE) -> PlainValue:
+    """The value that stands in the register."""
+    tags: dict[str, PlainValue] = dict(state.tags)
+    if history.stamps:
+        tags[STAMPS_TAG] = history.stamps
+    if history.until_ms:
+        tags[UNTIL_TAG] = history.until_ms
+    if history.operations:
+        tags[OPERATIONS_TAG] = history.operations
+    if history.calls:
+        tags[CALLS_TAG] = [list(call) for call in history.calls]
+    if history.events.last:
+        tags[EVENTS_TAG] = history.events.encoded()
+    if history.places:
+        tags[PLACES_TAG] = history.places
+    return [state.type_url, state.data, tags]
+
+
+def from_plain(value: Any) -> OpaqueState:
+    """The state that a register's value stands for; no state for a value that is none of ours.
+
+    Somebody may have set the register directly (`State.Update`); the actor begins anew, and its next write mends it.
+    """
+    match value:
+        case [str(type_url), bytes(data), Mapping() as tags]:
+            own = {str(name): str(text) for name, text in tags.items() if name not in OWN_TAGS}
+            return OpaqueState(type_url, data, own)
+    return NO_STATE
+
+
+def is_state(value: Any) -> bool:
+    """Whether a register's value is one that an actor's state is kept as."""
+    return isinstance(value, list | tuple) and len(value) == 3 and isinstance(value[2], Mapping)
+
+
+def lineage_of(value: Any) -> Lineage:
+    """The history in a register's value; none for a value without a ballot."""
+    match value:
+        case [str(), bytes(), Mapping() as tags]:
+            stamps, operations = tags.get(STAMPS_TAG, b""), tags.get(OPERATIONS_TAG, b"")
+            until_ms, places = tags.get(UNTIL_TAG, 0), tags.get(PLACES_TAG, b"")
+            if {*map(type, (stamps, operations, places))} == {bytes} and isinstance(until_ms, int):
+                calls = _calls(tags.get(CALLS_TAG, ()))
+                return Lineage(stamps, operations, until_ms, calls, tail_of(tags.get(EVENTS_TAG)), places)
+    return NO_LINEAGE
+
+
+def _calls(kept: Any) -> tuple[DurableCall, ...]:
+    return tuple(
+        DurableCall(each[0], each[1], each[2])
+        for each in (kept if isinstance(kept, list | tuple) else ())
+        if isinstance(each, list | tuple) and [*map(type, each[:2])] == [int, str] and len(each) == 3
+    )
+
+
+def lineage_in(store: RegisterStore) -> Lineage:
+    """The history of the value that stands in a register."""
+    return lineage_of(current_state(store))
+
+
+def losers(store: RegisterStore) -> list[tuple[str, OpaqueState]]:
+    """The values that were written concurrently and are not the state: (stamp, value), the latest first."""
+    if len(store) < 2:
+        return []
+    return [(f"{cell[0]:016x}-{cell[1].hex()}", from_plain(decoded(cell))) for cell in by_rank(store)[1:]]
+
+
+def undecided(store: RegisterStore) -> list[OpaqueState]:
+    """The losers that the actor itself decides about, the latest first: those that no ballot has decided about.
+
+    A value of a lower ballot than the state's was overtaken. Its callers are told `not_applied`, and call again:
+
+        A writes x behind a cut. B goes on without it. If B's actor merged x, the second try would do it twice.
+    """
+    if len(store) < 2:
+        return []
+    standing, *lost = map(decoded, by_rank(store))
+    ballot = lineage_of(standing).ballot
+    return [from_plain(value) for value in lost if not NO_BALLOT < lineage_of(value).ballot < ballot]
+
+
+def given_way(store: RegisterStore) -> list[tuple[str, Any]]:
+    """The values that a node agreed on alone, and that lost against the others: (stamp, kept value), latest first.
+
+    A value that was over at some time is no loss.
+    """
+    if len(store) < 2 or not lineage_in(store).stamps:
+        return []
+    lost = [(f"{cell[0]:016x}-{cell[1].hex()}", decoded(cell)) for cell in by_rank(store)[1:]]
+    histories = [lineage_of(value) for _, value in lost]
+    return [
+        each
+        for each, history in zip(lost, histories, strict=True)
+        if is_state(each[1]) and not history.stamps and not history.until_ms
+    ]
+
+
+def set_aside(stamp: str, loser: OpaqueState) -> Operation:
+    """The operation by which a loser is kept; the same one on every node that does it."""
+    return Operation("put", (stamp, to_plain(loser)))

@@ -1,0 +1,79 @@
+"""Spawn's projections: whom they follow, as an SDK or a contract says it."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from crdtmesh.edge.adapters.projections import DAY_MS
+from crdtmesh.edge.adapters.registration import definitions_from
+from crdtmesh.edge.contracts.actor_options import with_options
+from crdtmesh.edge.contracts.proto_files import read_protos
+from crdtmesh.edge.contracts.transcoding import Transcoding
+from crdtmesh.runtime.definition import Follow, Kind, StateKind, check_definitions
+from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
+
+CONTRACT = """
+syntax = "proto3";
+import "google/protobuf/empty.proto";
+import "spawn/actors/extensions.proto";
+service Sales {
+  option (spawn.actors.actor) = {
+    kind: PROJECTION
+    subjects: [
+      { actor: "Cart", source_action: "Put", action: "Sum" },
+      { actor: "Cart", source_action: "Take", action: "Less", start_time: { seconds: 5 } },
+      { actor: "Till", source_action: "Pay", action: "Sum", start_time: { seconds: 7 } }
+    ]
+  };
+  rpc Sum(google.protobuf.Empty) returns (google.protobuf.Empty);
+}
+service Cart {
+  option (spawn.actors.actor) = { sourceable: true, events_retention_strategy: { duration_ms: 60000 } };
+  rpc Put(google.protobuf.Empty) returns (google.protobuf.Empty);
+}
+service Till {
+  option (spawn.actors.actor) = { sourceable: true };
+  rpc Pay(google.protobuf.Empty) returns (google.protobuf.Empty);
+}
+"""
+
+
+def registered() -> protocol_pb2.RegistrationRequest:
+    """What a released SDK says, which knows no projections."""
+    actors = {
+        name: actor_pb2.Actor(
+            id=actor_pb2.ActorId(name=name, system="shop"),
+            settings=actor_pb2.ActorSettings(kind=kind, stateful=True),
+            actions=[actor_pb2.Action(name=action)],
+        )
+        for name, kind, action in (
+            ("Sales", actor_pb2.PROJECTION, "Sum"),
+            ("Cart", actor_pb2.UNNAMED, "Put"),
+            ("Till", actor_pb2.NAMED, "Pay"),
+        )
+    }
+    registry = actor_pb2.Registry(actors=actors)
+    return protocol_pb2.RegistrationRequest(actor_system=actor_pb2.ActorSystem(name="shop", registry=registry))
+
+
+def test_a_contract_says_whom_a_projection_follows_and_who_is_followed(tmp_path: Path) -> None:
+    (tmp_path / "shop.proto").write_text(CONTRACT)
+    transcoding = Transcoding(read_protos(tmp_path))
+    assert {} == transcoding.unserved
+    request = with_options(registered(), transcoding.actor_option)
+    found = definitions_from(request)
+    check_definitions(found)
+    cart, sales, till = found
+    assert (Kind.NAMED, StateKind.OPAQUE) == (sales.kind, sales.state)
+    routes = (("Put", "Sum"), ("Take", "Less"))
+    of_till = Follow("", "Till", from_start=True, routes=(("Pay", "Sum"),), since_ms=7_000)
+    assert (Follow("", "Cart", from_start=True, routes=routes), of_till) == sales.follows
+    assert (60_000, True) == (cart.history_ms, cart.tells_states)
+    assert (DAY_MS, True) == (till.history_ms, till.tells_states)
+
+
+def test_a_projection_of_nobody_is_an_actor_like_others() -> None:
+    found = definitions_from(registered())
+    check_definitions(found)
+    assert ["Cart", "Sales", "Till"] == [definition.address.name for definition in found]
+    assert [0, 0, 0] == [definition.history_ms for definition in found]

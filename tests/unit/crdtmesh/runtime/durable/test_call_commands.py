@@ -1,0 +1,154 @@
+"""What operators see of kept calls, and do with them."""
+
+from typing import Any
+
+import pytest
+
+from crdtmesh.common.cron_times import parse_cron
+from crdtmesh.crdts.core import values
+from crdtmesh.runtime.durable.call_list import ListedCall, read_told
+from crdtmesh.runtime.durable.cron_schedules import CronSchedule
+from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.messages import STATE_CHANGED, STATE_UNCHANGED, CallExtra
+from tests.unit.crdtmesh.runtime.durable.test_cron_schedules import MINUTE_MS, REPORT, after, agreeing, reporting, ticks
+from tests.unit.crdtmesh.runtime.mesh import CALLER, ECHO, Node, definition, deliver, link
+
+
+def asked(node: Node, command: str, *arguments: Any) -> int:
+    """A command of an operator; gives its id."""
+    node.calls += 1
+    getattr(node.runtime.at(node.now_ns, node.wall_ms).calls, command)(CALLER, node.calls, *arguments)
+    node.flush()
+    return node.calls
+
+
+def listed(node: Node, count: int = 100) -> list[ListedCall]:
+    return rows_of(node, asked(node, "list", count))
+
+
+def rows_of(node: Node, call: int) -> list[ListedCall]:
+    found: Any = values.decode(node.reply(call).payload)
+    return [ListedCall(*row) for row in found[1]]
+
+
+def test_the_list_has_what_waits_what_runs_and_what_was_given_up() -> None:
+    node = agreeing()
+    host = node.connect(reporting("0 6 * * *"), definition(ECHO))
+    for action, delay_ms in (("fail", 10), ("echo", 20), ("echo", 5_000)):
+        extra = CallExtra({}, None, scheduled_ms=node.wall_ms + delay_ms)
+        node.call(ECHO, action, action.encode(), extra=extra)
+    after(node, 10)
+    host.run()
+    after(node, 10)
+    rows = listed(node)
+    assert [
+        ("call", "given up", "fail", "handler_error: it broke", b"fail"),
+        ("call", "running", "echo", "", b"echo"),
+        ("call", "waiting", "echo", "", b"echo"),
+        ("schedule", "waiting", "echo", "", b""),
+    ] == [(row.kind, row.phase, row.action, row.reason, row.payload) for row in rows]
+    assert "0 6 * * * UTC" == rows[-1].times
+    assert 2 == len(listed(node, 2))
+
+
+def test_a_call_that_comes_again_is_listed_with_its_next_time() -> None:
+    node = Node()
+    host = node.connect()
+    node.call(ECHO, "echo", extra=CallExtra({}, None, scheduled_ms=node.wall_ms + 1))
+    after(node, 1)
+    host.take()
+    node.lose(host)
+    (row,) = listed(node)
+    assert ("waiting", "host_lost") == (row.phase, row.reason.partition(":")[0])
+    assert node.wall_ms < row.at_ms
+
+
+def test_long_arguments_do_not_keep_a_list_from_being_told() -> None:
+    node = Node()
+    node.connect()
+    for size in (5, *[200_000] * 20):
+        node.call(ECHO, "echo", b"x" * size, extra=CallExtra({}, None, scheduled_ms=node.wall_ms + 1_000))
+    assert [(5, 0), *[(0, 200_000)] * 20] == [(len(row.payload), row.argument_bytes) for row in listed(node)]
+
+
+@pytest.mark.parametrize("is_moving", [False, True])
+def test_another_node_is_asked_for_what_it_alone_knows(is_moving: bool) -> None:
+    a, b = Node("a"), Node("b")
+    for node in (a, b) if is_moving else (b,):
+        host = node.connect(definition(ECHO, timers=(("echo", 500),)))
+        node.call(ECHO, "echo")
+        host.run()
+    link(a, b)
+    call = asked(a, "list", 10)
+    assert a.outcome(call) is None
+    deliver(a, b)
+    ((kind, times),) = [(row.kind, row.times) for row in rows_of(a, call)]
+    assert ("timer", "0.5 s") == (kind, times)
+
+
+@pytest.mark.parametrize(
+    "payload", [b"", b"\xff", values.encode([[1], {}]), values.encode([[], [1]]), values.encode(1)]
+)
+def test_what_a_newer_node_tells_is_left_out(payload: bytes) -> None:
+    assert ([], {}) == read_told(payload)
+
+
+def test_a_call_is_retried_and_dropped_by_its_id() -> None:
+    node = Node()
+    host = node.connect()
+    node.call(ECHO, "fail", extra=CallExtra({}, None, scheduled_ms=node.wall_ms + 1))
+    after(node, 1)
+    host.run()
+    (gone,) = listed(node)
+    assert STATE_CHANGED == node.reply(asked(node, "retry", gone.id)).type_url
+    after(node, 1)
+    (again,) = listed(node)
+    assert "running" == again.phase
+    host.run()
+    assert STATE_CHANGED == node.reply(asked(node, "drop", gone.id)).type_url
+    assert [] == listed(node)
+    for command in ("retry", "drop"):
+        assert STATE_UNCHANGED == node.reply(asked(node, command, gone.id)).type_url
+
+
+def test_one_that_waits_is_dropped_before_its_time() -> None:
+    node = Node()
+    host = node.connect()
+    node.call(ECHO, "echo", extra=CallExtra({}, None, scheduled_ms=node.wall_ms + 1_000))
+    asked(node, "drop", listed(node)[0].id)
+    after(node, 1_000)
+    assert [] == host.take()
+
+
+def test_a_schedule_from_outside_stays_until_it_is_dropped() -> None:
+    node = agreeing()
+    host = node.connect(reporting(""))
+    cron = CronSchedule(REPORT, "echo", parse_cron("* * * * *"), by="operator/anna")
+    for payload in (b"one", b"two"):
+        node.reply(asked(node, "schedule", cron._replace(payload=payload)))
+    after(node, MINUTE_MS)
+    assert [b"two"] == [turn.payload for turn in host.take()]
+    found = next(row for row in listed(node) if row.times)
+    assert "operator/anna" == found.by
+    node.reply(asked(node, "drop", found.id))
+    after(node, MINUTE_MS)
+    assert [] == host.take()
+
+
+def test_one_that_its_actor_declares_is_not_dropped() -> None:
+    node = agreeing()
+    host = node.connect(reporting())
+    after(node, 1)
+    failure = node.failure(asked(node, "drop", listed(node)[0].id))
+    assert "declares" in failure.message
+    after(node, MINUTE_MS)
+    assert 1 == ticks(host)
+
+
+def test_schedules_are_refused_for_actors_that_nobody_knows_and_while_an_older_node_is_there() -> None:
+    node = agreeing()
+    cron = CronSchedule(REPORT, "echo", parse_cron("* * * * *"), by="local")
+    assert ErrorCode.UNKNOWN_ACTOR == node.failure(asked(node, "schedule", cron)).code
+    node.connect(reporting(""))
+    node.runtime.keep_calls(are_kept=True, is_work_kept=False)
+    assert "crdtmesh status" in node.failure(asked(node, "schedule", cron)).message

@@ -1,0 +1,204 @@
+"""Cron schedules: who takes a tick, what it leaves, and what becomes of ticks that were missed."""
+
+from typing import Any
+from zoneinfo import available_timezones
+
+from crdtmesh.common.cron_times import parse_cron
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.definition import OPAQUE_TYPE, Kind
+from crdtmesh.runtime.durable.cron_progress import CRON_BUCKETS, CRON_MARK, book_of, is_book, name_in_book, read_book
+from crdtmesh.runtime.durable.cron_schedules import ORPHAN_TIMEOUT_NS, CronSchedule
+from crdtmesh.runtime.durable.scheduled_calls import RECHECK_NS
+from crdtmesh.runtime.events import OneWayCallFailed
+from crdtmesh.runtime.state.linearizable_registers import found_in
+from crdtmesh.runtime.state.opaque_state import current
+from tests.unit.crdtmesh.runtime.mesh import CALLER, ECHO, MS_NS, SYSTEM, TYPE_URL, Host, Node, definition
+
+MINUTE_MS = 60_000
+REPORT = ActorAddress(SYSTEM, "report")
+
+
+def reporting(expression: str = "* * * * *", **changes: Any) -> Any:
+    crons = (("echo", parse_cron(expression)),) if expression else ()
+    return definition(REPORT, crons=crons, **changes)
+
+
+def agreeing(name: str = "a") -> Node:
+    """A node that is the only voter, at the beginning of a minute."""
+    node = Node(name)
+    node.enlist(name)
+    node.runtime.use_ballots(has_ballots=True)
+    node.runtime.keep_calls(are_kept=True, is_work_kept=True)
+    node.advance(MINUTE_MS - node.wall_ms % MINUTE_MS)
+    return node
+
+
+def ticks(host: Host) -> int:
+    """Answers the turns that are there; how many there were."""
+    turns = host.take()
+    host.answer([(turn.number, TYPE_URL, b"", ()) for turn in turns], [])
+    return len(turns)
+
+
+def after(node: Node, ms: int) -> None:
+    """Lets time pass, and has done what is due then."""
+    node.advance(ms)
+    node.advance(1)
+    node.advance(1)
+
+
+def test_a_schedule_makes_its_call_at_each_tick() -> None:
+    node = agreeing()
+    host = node.connect(reporting())
+    after(node, 1)
+    seen = []
+    for _ in range(6):
+        after(node, MINUTE_MS // 2)
+        seen.append(ticks(host))
+    assert [0, 1, 0, 1, 0, 1] == seen
+
+
+def test_a_store_with_a_schedule_is_refused_by_versions_that_would_not_run_it() -> None:
+    node = agreeing()
+    assert node.format < 5
+    node.connect(reporting())
+    after(node, 1)
+    assert 5 == node.format
+
+
+def test_of_missed_ticks_the_latest_runs() -> None:
+    node = agreeing()
+    host = node.connect(reporting())
+    after(node, 1)
+    node.lose(host)
+    after(node, 10 * MINUTE_MS)
+    host = node.connect(reporting())
+    after(node, RECHECK_NS // MS_NS)
+    assert 1 == ticks(host)
+    after(node, MINUTE_MS // 2)
+    assert 0 == ticks(host)
+
+
+def test_a_tick_is_left_out_while_the_one_before_it_is_under_way() -> None:
+    node = agreeing()
+    host = node.connect(reporting())
+    after(node, 1)
+    after(node, MINUTE_MS)
+    (turn,) = host.take()
+    after(node, 5 * MINUTE_MS)
+    assert [] == host.take()
+    host.answer([(turn.number, TYPE_URL, b"", ())], [])
+    after(node, MINUTE_MS // 2)
+    assert [] == host.take()
+    after(node, MINUTE_MS // 2)
+    assert 1 == ticks(host)
+
+
+def test_without_a_majority_no_tick_runs_and_that_is_told() -> None:
+    node = agreeing()
+    host = node.connect(reporting())
+    after(node, 1)
+    node.enlist("b", "c")
+    for _ in range(4):
+        after(node, MINUTE_MS)
+    assert 0 == ticks(host)
+    failures = [event for event in node.events if isinstance(event, OneWayCallFailed)]
+    assert [REPORT] == [event.actor for event in failures], "once, not at each tick"
+    (told,) = node.runtime.crons.problems.values()
+    assert "2" in told
+
+
+def test_a_schedule_that_its_actor_declares_no_more_ends() -> None:
+    node = agreeing()
+    node.connect(reporting())
+    after(node, 1)
+    assert 1 == len(list(node.runtime.crons))
+    host = node.connect(reporting("0 6 * * *"))
+    after(node, 1)
+    (found,) = node.runtime.crons
+    assert "0 6 * * *" == found.times.expression
+    node.connect(reporting(""))
+    after(node, 1)
+    assert [] == list(node.runtime.crons)
+    after(node, 2 * MINUTE_MS)
+    assert 0 == ticks(host)
+
+
+def test_a_declared_schedule_of_an_actor_that_nobody_offers_ends_after_a_day() -> None:
+    node = agreeing()
+    host = node.connect(reporting())
+    after(node, 1)
+    node.lose(host)
+    host = node.connect(definition(ECHO))
+    after(node, MINUTE_MS)
+    assert 1 == len(list(node.runtime.crons))
+    for _ in range(2):
+        after(node, ORPHAN_TIMEOUT_NS // MS_NS)
+    assert [] == list(node.runtime.crons)
+    assert 0 == ticks(host)
+
+
+def scheduled(node: Node, *schedules: CronSchedule) -> None:
+    """Makes schedules as operators do."""
+    for schedule in schedules:
+        node.calls += 1
+        node.runtime.at(node.now_ns, node.wall_ms).calls.schedule(CALLER, node.calls, schedule)
+    after(node, 1)
+
+
+def test_schedules_that_are_due_together_share_writes() -> None:
+    node = agreeing()
+    host = node.connect(reporting("", kind=Kind.UNNAMED))
+    people = [REPORT._replace(name=f"p{number}", parent="report") for number in range(4 * CRON_BUCKETS)]
+    scheduled(node, *(CronSchedule(person, "echo", parse_cron("* * * * *"), by="anna") for person in people))
+    for _ in range(3):
+        after(node, MINUTE_MS)
+        assert len(people) == ticks(host)
+    marked = node.replica.marked(OPAQUE_TYPE, CRON_MARK)
+    books = [entry for key in marked if is_book(key) and (entry := node.replica.written(key)) is not None]
+    assert 0 < len(books) <= CRON_BUCKETS
+    assert max(entry.version for entry in books) <= 3 * 3, "each minute at most a ballot, the ticks, and their calls"
+
+
+def test_a_schedule_that_has_ended_leaves_its_book() -> None:
+    node = agreeing()
+    host = node.connect(reporting(""))
+    made: dict[EntryKey, CronSchedule] = {}
+    for zone in sorted(available_timezones()):
+        schedule = CronSchedule(REPORT, "echo", parse_cron("* * * * *", zone), by="anna")
+        if (other := made.setdefault(book_of(schedule.key), schedule)) is not schedule:
+            break
+    scheduled(node, schedule, other)
+    after(node, MINUTE_MS)
+    assert 2 == ticks(host)
+    node.runtime.crons.change(schedule.key, None)
+    after(node, 1)
+    after(node, MINUTE_MS)
+    assert 1 == ticks(host)
+    entry = node.replica.written(book_of(schedule.key))
+    assert entry is not None
+    assert {name_in_book(other.key)} == read_book(found_in(current(entry.store)).value).keys()
+
+
+def test_instances_have_schedules_once_they_were_called() -> None:
+    node = agreeing()
+    host = node.connect(reporting(kind=Kind.UNNAMED))
+    after(node, MINUTE_MS)
+    assert 0 == ticks(host)
+    node.call(REPORT._replace(name="mary", parent="report"), "echo")
+    after(node, 1)
+    ticks(host)
+    after(node, MINUTE_MS)
+    assert 1 == ticks(host)
+
+
+def test_schedules_wait_for_nodes_that_would_misread_them() -> None:
+    node = agreeing()
+    node.runtime.keep_calls(are_kept=True, is_work_kept=False)
+    node.connect(reporting())
+    after(node, MINUTE_MS)
+    assert [] == list(node.runtime.crons)
+    node.runtime.keep_calls(are_kept=True, is_work_kept=True)
+    after(node, 1)
+    assert 1 == len(list(node.runtime.crons))

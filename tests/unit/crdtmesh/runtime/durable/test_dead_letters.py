@@ -1,0 +1,87 @@
+"""Kept calls that nobody makes any more: each is noted with its reason, and can be made again."""
+
+import pytest
+
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.runtime.durable import dead_letters
+from crdtmesh.runtime.durable.dead_letters import RETENTION_MS
+from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
+from crdtmesh.runtime.messages import CallExtra
+from crdtmesh.runtime.state.durable_calls import CallDetails, CallKind, plain
+from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, SYSTEM, Host, Node
+from tests.unit.crdtmesh.runtime.messaging.test_workflow_runner import answer, effect, one, workflow
+
+
+def failing(node: Node, host: Host, payload: bytes = b"asked") -> None:
+    """A turn leaves a call, beside its state, whose handler raises."""
+    node.runtime.keep_calls(are_kept=True, is_work_kept=True)
+    node.call(STOCK, "increment")
+    asked = effect(ECHO, payload, action="fail", scheduled_ms=node.wall_ms)
+    answer(host, one(host), after=workflow(effects=(asked,), route=None))
+    node.advance(1)
+    host.run_all()
+
+
+def waiting(node: Node) -> list[EntryKey]:
+    return [key for key in node.replica.kept_calls() if node.replica.read(key) is not None]
+
+
+def test_a_call_that_fails_is_noted_with_its_reason() -> None:
+    node = Node()
+    failing(node, node.connect())
+    (found,) = node.runtime.given_up
+    assert ("handler_error: it broke", ECHO, b"asked") == (found.reason, found.call.actor, found.call.payload)
+    assert [] == waiting(node)
+    assert [] == [view.key for view in node.replica.entries(SYSTEM)], "readers see the state alone"
+
+
+def test_a_call_of_a_client_is_noted_as_one_of_a_turn() -> None:
+    node = Node()
+    host = node.connect()
+    node.call(ECHO, "fail", b"later", extra=CallExtra({}, None, scheduled_ms=node.wall_ms + 100))
+    node.advance(100)
+    host.run_all()
+    (found,) = node.runtime.given_up
+    assert b"later" == found.call.payload
+
+
+def test_one_that_is_retried_is_made_again() -> None:
+    node = Node()
+    host = node.connect()
+    failing(node, host)
+    (found,) = node.runtime.given_up
+    node.runtime.given_up.retry(found, wall_ms=node.wall_ms)
+    node.advance(1)
+    assert [] == list(node.runtime.given_up)
+    turn = one(host)
+    assert ("fail", b"asked") == (turn.action, turn.payload)
+    answer(host, turn)
+    assert [] == waiting(node)
+
+
+def test_a_node_that_starts_again_has_them_and_forgets_them_after_a_week() -> None:
+    node = Node()
+    failing(node, node.connect())
+    assert 1 == len(list(dead_letters.DeadLetters(node.replica)))
+    node.advance(RETENTION_MS)
+    assert [] == list(node.runtime.given_up)
+    assert [] == list(dead_letters.DeadLetters(node.replica))
+
+
+def test_the_oldest_gives_way(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(dead_letters, "COUNT_MAX", 2)
+    node = Node()
+    host = node.connect()
+    for payload in (b"one", b"two", b"three"):
+        failing(node, host, payload)
+    assert [b"three", b"two"] == [found.call.payload for found in node.runtime.given_up]
+
+
+def test_what_a_kind_has_to_know_is_kept_with_the_call() -> None:
+    node = Node()
+    about = CallDetails(CallKind.JOB, "operator anna", {"ttl_ms": 5})
+    calls = ScheduledCalls(node.replica, "run")
+    key, _ = calls.add(1, plain(ECHO, "echo", "", b"", {}, None, about), wall_ms=1)
+    found = calls.find(key)
+    assert found is not None
+    assert about == found.about

@@ -1,0 +1,310 @@
+"""Kept messages: each listening actor gets them at least once, also when it was away, and in order if it wants so."""
+
+from typing import Any
+
+import pytest
+
+from crdtmesh.common.call_metadata import FAILURE_METADATA
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.options import KEYS_PER_EVENT_MAX
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.definition import Channel
+from crdtmesh.runtime.durable import durable_messages
+from crdtmesh.runtime.durable.scheduler import REDELIVERIES_MAX
+from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.messages import TurnEffects
+from crdtmesh.runtime.messaging.message_blocks import MESSAGES_MAX
+from crdtmesh.runtime.state.durable_calls import CallKind
+from crdtmesh.runtime.state.opaque_state import OpaqueState
+from crdtmesh.runtime.workflow import Broadcast, Workflow
+from tests.unit.crdtmesh.runtime.mesh import (
+    ECHO,
+    LIST,
+    STOCK,
+    STOCK_KEY,
+    SYSTEM,
+    TYPE_URL,
+    Host,
+    Node,
+    definition,
+    deliver,
+    link,
+    unlink,
+)
+
+BILLS = ActorAddress(SYSTEM, "bills")
+TILL = ActorAddress(SYSTEM, "till")
+TOPIC = "orders"
+
+SHOP = definition(STOCK, "PNCounter"), definition(ECHO), definition(TILL, is_stateful=True)
+
+
+def listening(actor: ActorAddress = BILLS, **changes: Any) -> Any:
+    """An actor that listens to orders."""
+    return definition(actor, channels=(Channel(TOPIC, "echo"),), **changes)
+
+
+def keeping(name: str = "a") -> Node:
+    """A node that knows that all others keep messages."""
+    node = Node(name)
+    node.enlist(name)
+    node.runtime.use_ballots(has_ballots=True)
+    node.runtime.keep_calls(are_kept=True, is_work_kept=True)
+    return node
+
+
+def publish(node: Node, host: Host, payload: bytes, source: ActorAddress = STOCK, answers: str = "") -> int:
+    """A turn of an actor that broadcasts a kept message; its call."""
+    call = node.call(source, "increment" if source == STOCK else "echo")
+    (turn,) = host.take()
+    host.queue.clear()
+    workflow = Workflow((), Broadcast(TOPIC, "", TYPE_URL, payload, is_kept=True, answers=answers), None)
+    did = (Operation("increment", (1,)),) if source == STOCK else ()
+    state = OpaqueState("t", payload) if source == TILL else None
+    host.answer([(turn.number, TYPE_URL, b"", TurnEffects(did, state, workflow))], [])
+    return call
+
+
+@pytest.mark.parametrize("source", [STOCK, ECHO, TILL])
+def test_a_message_waits_for_an_actor_that_is_away(source: ActorAddress) -> None:
+    node = keeping()
+    shop, bills = node.connect(*SHOP), node.connect(listening())
+    node.lose(bills)
+    publish(node, shop, b"one", source)
+    node.advance(60_000)
+    bills = node.connect(listening())
+    node.advance(1)
+    assert [b"one"] == [turn.payload for turn in bills.take()]
+    bills.run()
+    node.advance(60_000)
+    assert [] == bills.take()
+    assert [] == [key for key in node.replica.message_blocks() if node.replica.read(key) is not None]
+
+
+def test_a_rejected_message_comes_again_after_growing_pauses_and_is_given_up_then() -> None:
+    node = keeping()
+    shop, bills = node.connect(*SHOP), node.connect(listening())
+    publish(node, shop, b"one")
+    node.advance(1)
+    for number in range(REDELIVERIES_MAX + 1):
+        (turn,) = bills.take()
+        bills.answer([], [(turn.number, "not now", ErrorCode.HANDLER_ERROR)])
+        node.advance((1_000 << number) - 1)
+        assert [] == bills.take()
+        node.advance(1)
+    (found,) = node.runtime.given_up
+    assert (b"one", CallKind.MESSAGE) == (found.call.payload, found.call.about.kind)
+    node.runtime.given_up.retry(found, wall_ms=node.wall_ms)
+    node.flush()
+    node.advance(1)
+    assert [b"one"] == [turn.payload for turn in bills.take()]
+
+
+def test_a_message_that_ends_its_host_each_time_costs_those_beside_it_no_try() -> None:
+    node = keeping()
+    shop, bills = node.connect(*SHOP), node.connect(listening())
+    node.lose(bills)
+    payloads = [str(number).encode() for number in range(4)]
+    for payload in payloads:
+        publish(node, shop, payload)
+    for _ in range(REDELIVERIES_MAX + 1):
+        bills = node.connect(listening())
+        node.advance(300_000)
+        assert payloads == sorted(turn.payload for turn in bills.take()), "they go out together"
+        node.lose(bills)
+    (found,) = node.runtime.given_up
+    assert payloads[0] == found.call.payload
+    bills = node.connect(listening())
+    node.advance(300_000)
+    assert payloads[1:] == sorted(turn.payload for turn in bills.take())
+
+
+def test_a_node_whose_disk_has_failed_leaves_messages_to_others() -> None:
+    node = keeping()
+    shop = node.connect(*SHOP)
+    node.lose(node.connect(listening()))
+    publish(node, shop, b"1")
+    node.replica.persist_failed(0, "no space left")
+    bills = node.connect(listening())
+    node.advance(1)
+    assert [] == bills.take()
+
+
+def test_each_listening_actor_has_a_message_of_its_own() -> None:
+    node = keeping()
+    shop, _, lists = node.connect(*SHOP), node.connect(listening()), node.connect(listening(LIST))
+    publish(node, shop, b"one")
+    node.advance(1)
+    lists.run()
+    node.advance(60_000)
+    assert [] == lists.take()
+    (block,) = [key for key in node.replica.message_blocks() if node.replica.read(key) is not None]
+    assert "bills" in block.key
+
+
+@pytest.mark.parametrize(("size", "steps"), [(1, 2), (200_000, 14)])
+def test_messages_that_are_taken_shortly_after_each_other_are_cleared_together(size: int, steps: int) -> None:
+    node = keeping()
+    shop, bills = node.connect(*SHOP), node.connect(listening())
+    node.lose(bills)
+    for number in range(MESSAGES_MAX):
+        publish(node, shop, str(number).encode() * size)
+    bills = node.connect(listening())
+    node.advance(1)
+    waiting = {MESSAGES_MAX}
+    while turns := bills.take():
+        bills.queue.clear()
+        bills.answer([(turn.number, TYPE_URL, b"", ()) for turn in turns], [])
+        waiting.add(len(node.runtime._messages))
+    assert 0 == min(waiting), "however large they are together"
+    assert len(waiting) <= steps
+
+
+def test_a_backlog_is_made_in_the_order_in_which_it_was_published() -> None:
+    node = keeping()
+    shop, bills = node.connect(*SHOP), node.connect(listening(in_order=frozenset({"echo"})))
+    node.lose(bills)
+    payloads = [str(number).encode() for number in range(3 * MESSAGES_MAX)]
+    for payload in payloads:
+        publish(node, shop, payload)
+    bills = node.connect(listening(in_order=frozenset({"echo"})))
+    came = []
+    while True:
+        node.advance(1)
+        turns = bills.take()
+        if not turns:
+            break
+        (turn,) = turns
+        came.append(turn.payload)
+        bills.queue.clear()
+        bills.answer([(turn.number, TYPE_URL, b"", ())], [])
+    assert payloads == came
+
+
+def overtaken() -> tuple[Node, Node, Host]:
+    """A publisher; a listener in order that has got its second message, and not the first one; the listener's host."""
+    publisher, listener = keeping("a"), keeping("b")
+    shop, bills = publisher.connect(*SHOP), listener.connect(listening(in_order=frozenset({"echo"})))
+    link(publisher, listener)
+    for payload in (b"first", b"second"):
+        publisher.pushes.clear()
+        publish(publisher, shop, payload)
+        publisher.advance(50)
+    deliver(publisher, listener)
+    return publisher, listener, bills
+
+
+def test_a_message_in_order_waits_for_an_earlier_one_however_long_its_repair_takes() -> None:
+    publisher, listener, bills = overtaken()
+    for _ in range(30):
+        listener.advance(1_000)
+        publisher.advance(1_000)
+        for source, target in ((listener, publisher), (publisher, listener)):
+            pushes, source.pushes = source.pushes, []
+            for push in pushes:
+                if b"first" not in push.payload:
+                    target.replica.receive(push.payload, source.name, now_ns=target.now_ns, wall_ms=target.wall_ms)
+            target.flush()
+    assert [] == bills.take()
+    for _ in range(15):
+        listener.advance(1_000)
+        publisher.advance(1_000)
+        deliver(publisher, listener)
+    assert [b"first"] == [turn.payload for turn in bills.take()]
+
+
+def test_a_message_in_order_goes_on_without_an_earlier_one_that_nobody_within_reach_has() -> None:
+    publisher, listener, bills = overtaken()
+    unlink(publisher, listener)
+    listener.advance(14_999)
+    assert [] == bills.take()
+    listener.advance(1_000)
+    assert [b"second"] == [turn.payload for turn in bills.take()]
+
+
+def test_an_actor_that_does_not_listen_any_more_gets_none() -> None:
+    node = keeping()
+    shop, bills = node.connect(*SHOP), node.connect(listening())
+    node.lose(bills)
+    bills = node.connect(definition(BILLS))
+    publish(node, shop, b"one")
+    node.advance(1)
+    assert [] == bills.take()
+
+
+def test_while_an_older_node_is_there_a_turn_that_publishes_is_refused() -> None:
+    node = Node()
+    shop = node.connect(*SHOP)
+    failure = node.failure(publish(node, shop, b"one"))
+    assert "crdtmesh status" in failure.message
+    assert 0 == (node.value(STOCK_KEY) or 0)
+
+
+def test_a_publisher_is_told_what_each_listener_answered_or_why_it_was_given_up() -> None:
+    node = keeping()
+    shop = node.connect(*SHOP)
+    bills, lists = node.connect(listening()), node.connect(listening(LIST, actions=frozenset({"echo"})))
+    publish(node, shop, b"one", answers="echo")
+    node.advance(1)
+    (turn,) = bills.take()
+    bills.answer([(turn.number, TYPE_URL, b"fine", ())], [])
+    node.advance(1)
+    (told,) = shop.take()
+    assert (STOCK, "echo", b"fine") == (told.actor, told.action, told.payload)
+    shop.run()
+    for number in range(REDELIVERIES_MAX + 1):
+        (turn,) = lists.take()
+        lists.answer([], [(turn.number, "no paper", ErrorCode.HANDLER_ERROR)])
+        node.advance(1_000 << number)
+    _, extra = node.turns[shop.id][-1].extras[-1]
+    assert LIST == extra.caller
+    assert "no paper" in extra.metadata[FAILURE_METADATA]
+
+
+def test_of_a_listener_that_is_gone_for_good_the_oldest_messages_are_dropped(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(durable_messages, "COUNT_MAX", 2 * MESSAGES_MAX)
+    node = keeping()
+    shop, bills = node.connect(*SHOP), node.connect(listening())
+    node.lose(bills)
+    for number in range(4 * MESSAGES_MAX):
+        publish(node, shop, str(number).encode())
+        node.advance(1)
+    (backlog,) = node.runtime.backlogs()
+    assert BILLS == backlog.actor
+    assert MESSAGES_MAX < backlog.messages <= 2 * MESSAGES_MAX
+    node.advance(31 * 24 * 3_600_000)
+    node.advance(60_000)
+    assert [] == node.runtime.backlogs()
+
+
+def test_an_actor_that_is_deleted_listens_no_more() -> None:
+    node = keeping()
+    shop, bills = node.connect(*SHOP), node.connect(listening())
+    node.lose(bills)
+    publish(node, shop, b"one")
+    assert node.runtime.at(node.now_ns, node.wall_ms).forget(BILLS)
+    node.flush()
+    publish(node, shop, b"two")
+    assert [] == node.runtime.backlogs()
+
+
+def test_operators_see_what_waits_and_drop_it() -> None:
+    node = keeping()
+    shop, bills = node.connect(*SHOP), node.connect(listening())
+    node.lose(bills)
+    publish(node, shop, b"one")
+    scheduler = node.runtime._scheduler
+    ((_, key),) = scheduler.schedules.all()
+    rows, _ = scheduler.list.rows(10, scheduler.list.told())
+    assert [("message", "bills", b"one")] == [(row.kind, row.actor, row.payload) for row in rows]
+    scheduler.schedules.clear(key, wall_ms=node.wall_ms)
+    node.flush()
+    assert [] == node.runtime.backlogs()
+
+
+def test_a_message_may_have_more_listeners_than_an_event_has_room_for() -> None:
+    node = keeping()
+    shop = node.connect(*SHOP)
+    node.connect(*(listening(ActorAddress(SYSTEM, f"bills-{number}")) for number in range(KEYS_PER_EVENT_MAX)))
+    publish(node, shop, b"one")
+    assert KEYS_PER_EVENT_MAX == len(list(node.replica.message_blocks()))

@@ -1,0 +1,165 @@
+"""Calls that turns leave: kept with the state of their turn, made under an operation id, and never without it."""
+
+from typing import Any
+
+import pytest
+
+from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.durable.scheduled_calls import RECHECK_NS
+from crdtmesh.runtime.durable.scheduler import CLEAR_BATCH_NS, UPGRADE_MS_MAX
+from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.events import OneWayCallFailed
+from crdtmesh.runtime.messages import TurnEffects
+from crdtmesh.runtime.state.opaque_state import OpaqueState
+from tests.unit.crdtmesh.runtime.mesh import ECHO, MS_NS, STOCK, STOCK_KEY, SYSTEM, TYPE_URL, Host, Node, definition
+from tests.unit.crdtmesh.runtime.messaging.test_workflow_runner import answer, effect, one, workflow
+
+TILL = ActorAddress(SYSTEM, "till")
+TILL_KEY = EntryKey(SYSTEM, "till", "LWWRegister")
+
+
+def keeping(*definitions: Any) -> tuple[Node, Host]:
+    """A node that knows that all others understand calls in states, and its host."""
+    node = Node()
+    node.runtime.keep_calls(are_kept=True, is_work_kept=True)
+    return node, node.connect(*definitions)
+
+
+def asks(node: Node, target: ActorAddress, **changes: Any) -> Any:
+    """What a turn asks for that is not to be lost."""
+    return workflow(effects=(effect(target, b"asked", scheduled_ms=node.wall_ms, **changes),), route=None)
+
+
+def test_a_call_is_kept_with_the_state_of_its_turn() -> None:
+    node, host = keeping()
+    call = node.call(STOCK, "increment")
+    node.is_disk_held = True
+    answer(host, one(host), after=asks(node, ECHO), did=(Operation("increment", (1,)),))
+    assert 1 == len(list(node.replica.kept_calls()))
+    assert node.outcome(call) is None
+    node.sync()
+    assert node.outcome(call) is not None
+    assert 1 == node.value(STOCK_KEY)
+
+
+def test_a_turn_that_is_refused_leaves_no_call() -> None:
+    node, host = keeping()
+    node.call(STOCK, "increment")
+    answer(host, one(host), after=asks(node, ECHO), did=(Operation("increment", ("x",)),))
+    assert [] == list(node.replica.kept_calls())
+
+
+def test_an_opaque_state_has_its_calls_inside_until_a_majority_has_confirmed_it() -> None:
+    node, host = keeping(definition(TILL, is_stateful=True), definition(ECHO))
+    node.enlist("a")
+    node.runtime.use_ballots(has_ballots=True)
+    call = node.call(TILL, "echo")
+    turn = one(host)
+    node.is_disk_held = True
+    host.answer([(turn.number, TYPE_URL, b"", TurnEffects((), OpaqueState("t", b"1"), asks(node, ECHO)))], [])
+    assert (1, 0) == (len(node.history(TILL_KEY).calls), len(list(node.replica.kept_calls())))
+    node.sync()
+    assert (0, 1) == (len(node.history(TILL_KEY).calls), len(list(node.replica.kept_calls())))
+    assert node.outcome(call) is None, "nobody is told before the call is where its owner finds it"
+    node.sync()
+    assert node.outcome(call) is not None
+
+
+def test_a_turn_may_leave_more_calls_than_an_event_has_room_for() -> None:
+    node, host = keeping(definition(TILL, is_stateful=True), definition(STOCK, "PNCounter"), definition(ECHO))
+    node.enlist("a")
+    node.runtime.use_ballots(has_ballots=True)
+    asked = workflow(effects=tuple(effect(ECHO, b"asked", scheduled_ms=node.wall_ms) for _ in range(200)), route=None)
+    did = {
+        STOCK: TurnEffects((Operation("increment", (1,)),), None, asked),
+        TILL: TurnEffects((), OpaqueState("t", b"1"), asked),
+    }
+    for target, effects in did.items():
+        call = node.call(target, "echo")
+        host.answer([(one(host).number, TYPE_URL, b"", effects)], [])
+        node.sync()
+        assert node.outcome(call) is not None
+    assert 400 == len(set(node.replica.kept_calls()))
+
+
+def test_a_call_that_its_host_came_to_too_late_is_made_again() -> None:
+    node, host = keeping()
+    node.call(STOCK, "increment")
+    answer(host, one(host), after=asks(node, ECHO))
+    node.advance(1)
+    turn = one(host)
+    node.now_ns += turn.timeout_ms * MS_NS - MS_NS // 2
+    host.answer([], [(turn.number, "the caller stopped waiting before the turn started", ErrorCode.HANDLER_ERROR)])
+    node.advance(RECHECK_NS // MS_NS + 1)
+    assert b"asked" == one(host).payload
+
+
+def test_an_actor_without_a_state_is_told_the_id_of_a_kept_call() -> None:
+    node, host = keeping()
+    node.call(STOCK, "increment")
+    answer(host, one(host), after=asks(node, ECHO))
+    node.advance(1)
+    ((columns,),) = node.turns.values()
+    ((_, extra),) = columns.extras
+    assert extra.metadata[OPERATION_METADATA]
+    answer(host, one(host))
+    node.advance(RECHECK_NS // MS_NS)
+    assert [] == host.take()
+
+
+def test_a_call_whose_action_its_owner_does_not_have_yet_waits_for_the_upgrade() -> None:
+    node, host = keeping()
+    node.call(STOCK, "increment")
+    answer(host, one(host), after=asks(node, ECHO, action="new"))
+    node.advance(UPGRADE_MS_MAX // 2)
+    assert [] == [event for event in node.events if isinstance(event, OneWayCallFailed)]
+    node.connect(definition(ECHO, actions=frozenset({"new"})))
+    node.lose(host)
+    node.advance(RECHECK_NS // MS_NS)
+    assert ["new"] == [action for each in node.turns.values() for columns in each for action in columns.actions]
+
+
+def test_a_call_whose_action_nobody_brings_is_given_up_after_a_day() -> None:
+    node, host = keeping()
+    node.call(STOCK, "increment")
+    answer(host, one(host), after=asks(node, ECHO, action="new"))
+    node.advance(1)
+    node.advance(UPGRADE_MS_MAX)
+    (failure,) = [event for event in node.events if isinstance(event, OneWayCallFailed)]
+    assert ErrorCode.UNKNOWN_ACTION == failure.failure.code
+
+
+@pytest.mark.parametrize("type_name", ["PNCounter", None])
+def test_while_an_older_node_is_there_calls_are_kept_by_themselves(type_name: str | None) -> None:
+    node = Node()
+    host = node.connect(definition(TILL, type_name, is_stateful=True), definition(ECHO))
+    node.enlist("a")
+    node.call(TILL, "echo")
+    answer(host, one(host), after=asks(node, ECHO))
+    assert [] == list(node.replica.kept_calls())
+    node.advance(1)
+    assert b"asked" == one(host).payload
+
+
+def test_calls_that_end_one_after_the_other_are_cleared_by_one_event() -> None:
+    def waiting() -> int:
+        return sum(node.replica.read(key) is not None for key in node.replica.kept_calls())
+
+    node, host = keeping()
+    for _ in range(3):
+        node.call(STOCK, "increment")
+        answer(host, one(host), after=asks(node, ECHO))
+    node.advance(1)
+    turns = host.take()
+    for turn in turns[:2]:
+        answer(host, turn)
+    assert 3 == waiting()
+    node.advance(CLEAR_BATCH_NS // MS_NS)
+    assert 1 == waiting(), "they don't wait for a call that takes long"
+    answer(host, turns[2])
+    assert 0 == waiting()
+    node.advance(RECHECK_NS // MS_NS)
+    assert [] == host.take()

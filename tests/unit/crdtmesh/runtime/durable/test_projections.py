@@ -1,0 +1,275 @@
+"""Followers: which events an actor is told of those that it follows, in which order, and how often."""
+
+from typing import Any
+
+import pytest
+
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.definition import Follow, Kind, check_definitions
+from crdtmesh.runtime.durable.scheduled_calls import RECHECK_NS
+from crdtmesh.runtime.errors import RegistrationRefused
+from crdtmesh.runtime.events import OneWayCallFailed
+from crdtmesh.runtime.messages import STATE_CHANGED, STATE_UNCHANGED, TurnEffects
+from crdtmesh.runtime.state.history.offsets import INSIDE_MAX
+from crdtmesh.runtime.state.history.recording import Emitted
+from crdtmesh.runtime.state.opaque_state import OpaqueState
+from tests.unit.crdtmesh.runtime.durable.test_call_commands import asked, listed
+from tests.unit.crdtmesh.runtime.mesh import MS_NS, SYSTEM, TYPE_URL, Host, Node, definition
+from tests.unit.crdtmesh.runtime.test_agreed_actors import TILL, Cluster, answer
+
+CART = ActorAddress(SYSTEM, "cart")
+ANN = ActorAddress(SYSTEM, "ann", "cart")
+BOB = ActorAddress(SYSTEM, "bob", "cart")
+SALES = ActorAddress(SYSTEM, "sales")
+SALES_KEY = EntryKey(SYSTEM, "sales", "LWWRegister")
+
+
+def carts(**changes: Any) -> Any:
+    return definition(CART, kind=Kind.UNNAMED, is_stateful=True, history_ms=86_400_000, **changes)
+
+
+def sales(source: str = "cart", *, from_start: bool = True) -> Any:
+    return definition(SALES, is_stateful=True, follows=(Follow("echo", source, from_start),))
+
+
+def agreeing() -> Node:
+    """A node that is the only voter."""
+    node = Node()
+    node.enlist("a")
+    node.runtime.use_ballots(has_ballots=True)
+    node.runtime.keep_calls(are_kept=True, is_work_kept=True)
+    return node
+
+
+class Shop:
+    """Hosts of carts and of who follows them.
+
+    Attributes:
+        told: events that were taken: who did it, and what.
+        failing: an event at which the follower fails.
+    """
+
+    def __init__(self, node: Node, *definitions: Any) -> None:
+        self.node = node
+        self.hosts = [node.connect(*definitions)]
+        self.told: list[tuple[str, str]] = []
+        self.failing = b""
+        self.taken = 0
+
+    def run(self) -> None:
+        """Answers turns until there are none, and has done what is due."""
+        for _ in range(3):
+            while turns := [(host, turn) for host in self.hosts for turn in host.take()]:
+                for host, turn in turns:
+                    self._answer(host, turn)
+            self.node.advance(1)
+
+    def _answer(self, host: Host, turn: Any) -> None:
+        if turn.actor != SALES:
+            did = TurnEffects(state=OpaqueState("t", turn.payload), events=[Emitted("Put", TYPE_URL, turn.payload)])
+            host.answer([(turn.number, TYPE_URL, b"", did)], [])
+            return
+        if turn.payload == self.failing:
+            host.answer([], [(turn.number, "no such item", 11)])
+            return
+        self.taken += 1
+        self.told.append((turn.payload.decode()[:3], turn.payload.decode()[3:]))
+        host.answer([(turn.number, TYPE_URL, b"", TurnEffects(state=OpaqueState("t", b"%d" % self.taken)))], [])
+
+    def put(self, *texts: str) -> None:
+        """Calls of carts; the first three letters name one."""
+        for text in texts:
+            self.node.call(ActorAddress(SYSTEM, text[:3], "cart"), "add", text.encode())
+            self.run()
+
+    def of(self, cart: str) -> list[str]:
+        """What was told of a cart."""
+        return [what for who, what in self.told if who == cart]
+
+
+def test_a_follower_gets_the_events_of_all_instances() -> None:
+    node = agreeing()
+    shop = Shop(node, carts(), sales())
+    shop.put("ann1", "bob1", "ann2", "bob2")
+    assert ["1", "2"] == shop.of("ann") == shop.of("bob")
+
+
+def test_who_begins_with_the_start_gets_the_history() -> None:
+    node = agreeing()
+    shop = Shop(node, carts())
+    shop.put(*(f"ann{number}" for number in range(40)))
+    assert [] == shop.told
+    shop.hosts.append(node.connect(sales()))
+    shop.run()
+    shop.run()
+    assert [str(number) for number in range(40)] == shop.of("ann")
+
+
+def test_others_get_what_happens_from_then_on() -> None:
+    node = agreeing()
+    shop = Shop(node, carts())
+    shop.put(*(f"ann{number}" for number in range(40)))
+    node.advance(1)
+    shop.hosts.append(node.connect(sales(from_start=False)))
+    shop.run()
+    shop.put("ann40", "bob0", "ann41")
+    assert ["40", "41"] == shop.of("ann")
+    assert ["0"] == shop.of("bob")
+
+
+def test_an_event_that_fails_is_told_again_before_those_behind_it() -> None:
+    node = agreeing()
+    shop = Shop(node, carts(), sales())
+    shop.failing = b"ann2"
+    shop.put("ann1", "ann2", "ann3", "bob1")
+    assert [("ann", "1"), ("bob", "1")] == shop.told
+    node.advance(RECHECK_NS // MS_NS)
+    shop.run()
+    failures = [event for event in node.events if isinstance(event, OneWayCallFailed)]
+    assert ["no such item"] == [event.failure.message for event in failures], "once, not at each try"
+    shop.failing = b""
+    node.advance(RECHECK_NS // MS_NS)
+    shop.run()
+    assert ["1", "2", "3"] == shop.of("ann")
+
+
+def test_a_follower_that_is_stuck_is_listed_and_told_again_when_an_operator_says_so() -> None:
+    node = agreeing()
+    shop = Shop(node, carts(), sales())
+    shop.failing = b"ann2"
+    shop.put("ann1", "ann2")
+    (row,) = listed(node)
+    assert ("event", "waiting", "sales", "echo", "no such item") == (row[1], row[2], row[4], row[6], row.reason)
+    assert str(ANN) == row.by
+    assert node.wall_ms < row.at_ms
+    shop.failing = b""
+    assert STATE_UNCHANGED == node.reply(asked(node, "retry", "another")).type_url
+    shop.run()
+    assert ["1"] == shop.of("ann")
+    assert STATE_CHANGED == node.reply(asked(node, "retry", row.id)).type_url
+    shop.run()
+    assert ["1", "2"] == shop.of("ann")
+    assert [] == listed(node)
+
+
+def test_what_happens_while_a_follower_is_away_is_told_later() -> None:
+    node = agreeing()
+    shop = Shop(node, carts())
+    follower = node.connect(sales())
+    node.lose(follower)
+    shop.put("ann1", "ann2")
+    assert [] == shop.told
+    shop.hosts.append(node.connect(sales()))
+    shop.run()
+    assert ["1", "2"] == shop.of("ann")
+
+
+def test_a_follower_that_was_removed_begins_anew() -> None:
+    node = agreeing()
+    shop = Shop(node, carts(), sales())
+    shop.put("ann1", "ann2")
+    node.update(SALES_KEY, "clear")
+    shop.put("ann3")
+    assert ["1", "2", "1", "2", "3"] == shop.of("ann")
+
+
+def test_an_event_is_told_once_a_majority_has_it() -> None:
+    node = agreeing()
+    shop = Shop(node, carts(), sales())
+    shop.put("ann1")
+    node.is_disk_held = True
+    shop.put("ann2")
+    assert ["1"] == shop.of("ann")
+    node.is_disk_held = False
+    node.sync()
+    shop.run()
+    assert ["1", "2"] == shop.of("ann")
+
+
+def test_a_store_with_a_history_is_refused_by_versions_that_would_drop_it() -> None:
+    shop = Shop(agreeing(), carts())
+    assert shop.node.format < 5
+    shop.node.call(ANN, "echo", b"1")
+    shop.run()
+    assert 5 == shop.node.format
+
+
+def begun_anew() -> tuple[Cluster, Host, int]:
+    """A source at a whose second activation has a call, and whose event b can't ask about; b's follower; the call."""
+    source = definition(TILL, is_stateful=True, state_type="shop.Till", history_ms=86_400_000)
+    mesh = Cluster(source)
+    mesh.leave_to("a")
+    follower = mesh.nodes["b"].connect(sales("till"))
+    mesh.call("a")
+    mesh.hold("ba", "bc")
+    put = TurnEffects(state=OpaqueState("t", b"1"), events=[Emitted("Put", TYPE_URL, b"1")])
+    answer(mesh.hosts["a"], "1", put)
+    mesh.advance(1_000)
+    mesh.nodes["a"].lose(mesh.hosts["a"])
+    mesh.hosts["a"] = mesh.nodes["a"].connect(source)
+    return mesh, follower, mesh.call("a")
+
+
+def test_a_call_of_a_source_that_began_anew_is_not_ended_by_its_followers() -> None:
+    mesh, follower, call = begun_anew()
+    mesh.advance(1_000)
+    mesh.release("ba")
+    mesh.release("bc")
+    for _ in range(8):  # the handler takes its time
+        mesh.advance(1_000)
+    answer(mesh.hosts["a"], "2")
+    mesh.advance(1_000)
+    assert mesh.nodes["a"].reply(call)
+    mesh.advance(1)
+    assert [b"1"] == [turn.payload for turn in follower.take()]
+
+
+def test_events_of_a_source_whose_node_is_gone_are_told_all_the_same() -> None:
+    mesh, follower, _ = begun_anew()
+    mesh.cut("ab", "ac")
+    mesh.nodes["b"].runtime.peer_down("a")
+    mesh.release("bc")
+    assert [] == follower.take()
+    for _ in range(15):
+        mesh.advance(1_000)
+    assert [b"1"] == [turn.payload for turn in follower.take()]
+
+
+def test_a_projection_is_told_the_states_that_some_actions_left() -> None:
+    node = agreeing()
+    follow = Follow("", "cart", from_start=True, routes=(("add", "echo"),))
+    shop = Shop(node, carts(tells_states=True), definition(SALES, is_stateful=True, follows=(follow,)))
+    shop.put("ann1")
+    for number in range(300):
+        node.call(ANN, "remove", b"ann%d" % number)
+        shop.run()
+    shop.put("ann2", "bob1")
+    assert [("ann", "1"), ("ann", "2"), ("bob", "1")] == shop.told
+
+
+def test_places_of_many_sources_lie_beside_the_state() -> None:
+    node = agreeing()
+    shop = Shop(node, carts(), sales())
+    names = [f"{number:03}" for number in range(3 * INSIDE_MAX)]
+    for turn in range(3):
+        shop.put(*(f"{name}{turn}" for name in names))
+    shop.run()
+    assert {name: ["0", "1", "2"] for name in names} == {name: shop.of(name) for name in names}
+    assert 60 * INSIDE_MAX > len(node.history(SALES_KEY).places)
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"is_stateful": False},
+        {"state_type": "crdtmesh.v1.PNCounter"},
+        {"is_available": True},
+        {"kind": Kind.UNNAMED},
+        {"follows": (Follow("echo", "sales"),)},
+    ],
+)
+def test_who_could_count_an_event_twice_can_not_follow(changes: dict[str, Any]) -> None:
+    fields = {"is_stateful": True, "follows": (Follow("echo", "cart"),), **changes}
+    with pytest.raises(RegistrationRefused):
+        check_definitions([definition(SALES, **fields)])

@@ -1,0 +1,394 @@
+"""Values that all voters agree on: whatever node is asked, and whatever is cut off, their writes have one order."""
+
+import json
+from typing import Any
+
+import pytest
+
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.agreement.ballots import Ballot
+from crdtmesh.replication.agreement.registers import VERSION_BYTES, plain
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.update import Update
+from crdtmesh.replication.watch.subscription import Selection
+from crdtmesh.replication.watch.watches import Watches, WatchOptions
+from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.messages import STATE_CHANGED, STATE_REPEATED, STATE_UNCHANGED
+from crdtmesh.runtime.state.linearizable_registers import current, found_in, state_of
+from crdtmesh.runtime.state.opaque_state import OpaqueState, to_plain
+from crdtmesh.runtime.state.state_lineage import NO_LINEAGE, NUMBER_BITS, WRITES_MAX, stamp
+from crdtmesh.runtime.turns.ballot_backoff import BallotBackoff
+from gossip.timers import Timers
+from tests.unit.crdtmesh.runtime.mesh import CALLER, SYSTEM, Node
+from tests.unit.crdtmesh.runtime.test_agreed_actors import TILL_KEY, Cluster, answer
+
+SEAT = EntryKey(SYSTEM, "seat", "LWWRegister")
+
+
+class Seats(Cluster):
+    """Three voters that are asked for a seat."""
+
+    def ask(self, name: str, operation: str, *arguments: Any, key: EntryKey = SEAT, **terms: Any) -> int:
+        node = self.nodes[name]
+        node.calls += 1
+        update = Update(key, [Operation(operation, arguments)], **terms)
+        node.runtime.at(node.now_ns, node.wall_ms).update(CALLER, node.calls, update)
+        self.deliver()
+        return node.calls
+
+    def told(self, name: str, call: int) -> tuple[str, Any]:
+        """Whether a swap was applied, and what it found."""
+        kind, payload = vars(self.nodes[name].reply(call)).values()
+        return kind, json.loads(payload[VERSION_BYTES:])[1]
+
+    def version(self, name: str, call: int) -> int:
+        return int.from_bytes(self.nodes[name].reply(call).payload[:VERSION_BYTES], "big")
+
+    def take(self, name: str, holder: str, **terms: Any) -> tuple[str, Any]:
+        """Takes the seat if it is free."""
+        return self.told(name, self.ask(name, "compare_and_set", None, holder, **terms))
+
+    def values(self, key: EntryKey = SEAT) -> list[Any]:
+        """What each node shows."""
+        return [current(node.replica.read(key))[0] for node in self.nodes.values()]
+
+
+def test_of_two_nodes_that_expect_the_same_one_writes() -> None:
+    mesh = Seats()
+    calls = {name: mesh.nodes[name] for name in "ab"}
+    asked = {name: mesh.ask(name, "compare_and_set", None, name) for name in calls}
+    assert [(STATE_CHANGED, None), (STATE_UNCHANGED, "a")] == [mesh.told(name, call) for name, call in asked.items()]
+    assert ["a", "a", "a"] == mesh.values()
+
+
+def test_swap_tells_what_stood_there() -> None:
+    mesh = Seats()
+    mesh.take("a", "anna")
+    assert (STATE_CHANGED, "anna") == mesh.told("b", mesh.ask("b", "swap", ["bob", 2]))
+    assert [("bob", 2)] * 3 == mesh.values()
+
+
+def test_write_behind_a_cut_is_tried_again_on_what_the_others_wrote() -> None:
+    mesh = Seats()
+    mesh.take("a", "anna")
+    mesh.cut("ab", "ac")
+    late = mesh.ask("a", "compare_and_set", "anna", "again")
+    assert mesh.nodes["a"].outcome(late) is None
+    assert (STATE_CHANGED, "anna") == mesh.told("b", mesh.ask("b", "swap", "bob"))
+    mesh.join("ab", "ac")
+    mesh.advance(1_000)
+    assert (STATE_UNCHANGED, "bob") == mesh.told("a", late)
+    assert ["bob"] * 3 == mesh.values()
+
+
+def test_overtaken_write_with_a_later_time_is_shown_nowhere() -> None:
+    mesh = Seats()
+    mesh.take("a", "anna")
+    mesh.cut("ab", "ac")
+    mesh.ask("b", "swap", "stands")
+    mesh.nodes["a"].wall_ms += 500
+    mesh.ask("a", "swap", "overtaken", timeout_ms=400)
+    mesh.advance(450)
+    mesh.join("ab", "ac")
+    mesh.advance(100)
+    for node in mesh.nodes.values():
+        entry, explained = node.value(SEAT), node.replica.explain(SEAT).value
+        watches = Watches(node.replica, WatchOptions(), run="1")
+        watch = watches.open(Selection(system=SYSTEM, key=SEAT.key), interval_ns=0, now_ns=node.now_ns)
+        [ticket] = watches.tick(now_ns=node.now_ns)
+        watches.committed(ticket)
+        change = node.replica.changes(SEAT, 1)[-1].after
+        assert change is not None
+        shown = [entry, explained, watch.queue[0].events[0].new, change.value]
+        assert ["stands"] * 4 == shown
+
+
+def test_what_stands_there_is_told_only_by_a_majority() -> None:
+    mesh = Seats()
+    mesh.take("a", "anna")
+    mesh.cut("ab", "ac")
+    refused = mesh.ask("a", "compare_and_set", None, "bob", timeout_ms=300)
+    assert mesh.nodes["a"].outcome(refused) is None
+    mesh.advance(300)
+    assert (ErrorCode.TIMEOUT, Outcome.NOT_APPLIED) == mesh.nodes["a"].failure(refused)[1:3]
+
+
+def test_write_that_no_majority_confirms_in_time_is_unknown() -> None:
+    mesh = Seats()
+    mesh.take("a", "anna")
+    mesh.cut("ab", "ac")
+    lost = mesh.ask("a", "swap", "bob", timeout_ms=300)
+    mesh.advance(300)
+    assert (ErrorCode.TIMEOUT, Outcome.UNKNOWN) == mesh.nodes["a"].failure(lost)[1:3]
+
+
+def test_what_was_done_under_an_operation_id_is_not_done_again_at_another_node() -> None:
+    mesh = Seats()
+    assert STATE_CHANGED == mesh.take("a", "anna", operation_id="order-7")[0]
+    mesh.ask("a", "swap", "bob")
+    assert (STATE_REPEATED, "bob") == mesh.take("c", "anna", operation_id="order-7")
+    assert ["bob"] * 3 == mesh.values()
+
+
+def test_removed_state_is_not_brought_back_by_an_older_write_that_comes_late() -> None:
+    mesh = Seats()
+    mesh.add("a", "1")
+    mesh.hold("ab", "ac")
+    late = mesh.add("a", "x")
+    removal = mesh.ask("b", "clear", key=TILL_KEY, timeout_ms=4_000)
+    mesh.advance(1_000)  # b asks c, too
+    assert STATE_CHANGED == mesh.nodes["b"].reply(removal).type_url
+    mesh.release("ab")
+    mesh.release("ac")
+    mesh.advance(1_000)
+    assert Outcome.NOT_APPLIED == mesh.nodes["a"].failure(late).outcome
+    assert [None] * 3 == mesh.values(TILL_KEY)
+
+
+def test_end_of_a_value_that_lost_does_not_hide_the_one_that_stands() -> None:
+    ends: tuple[tuple[str, tuple[str, ...], dict[str, Any]], ...]
+    ends = (("clear", (), {}), ("swap", ("late",), {"ttl_ms": 500}))
+    for operation, arguments, terms in ends:
+        mesh = Seats()
+        mesh.take("a", "anna")
+        mesh.hold("ab", "ac")
+        mesh.ask("a", operation, *arguments, timeout_ms=300, **terms)
+        taken = mesh.ask("b", "swap", "bob", timeout_ms=4_000)
+        mesh.advance(1_000)  # b asks c, too; nobody waits for the write of a any more
+        assert STATE_CHANGED == mesh.nodes["b"].reply(taken).type_url
+        mesh.release("ab")
+        mesh.release("ac")
+        mesh.advance(1_000)
+        assert ["bob"] * 3 == mesh.values()
+
+
+def test_versions_grow_past_removals_and_expiry_of_which_nothing_is_left() -> None:
+    mesh = Seats()
+    calls = [("a", mesh.ask("a", "swap", 1))]
+    calls += [("b", mesh.ask("b", "swap", None)), ("a", mesh.ask("a", "swap", 2, ttl_ms=500))]
+    mesh.advance(600)
+    assert [None] * 3 == mesh.values()
+    calls.append(("c", mesh.ask("c", "compare_and_set", None, 3, ttl_ms=500)))
+    for _ in range(40):
+        mesh.advance(1_000)
+    assert [None] * 3 == [node.replica.written(SEAT) for node in mesh.nodes.values()]
+    calls.append(("b", mesh.ask("b", "compare_and_set", None, 4)))
+    versions = [mesh.version(name, call) for name, call in calls]
+    assert sorted(set(versions)) == versions
+
+
+def test_versions_grow_while_one_clock_is_ahead_and_nothing_is_left_between_two_writes() -> None:
+    mesh = Seats()
+    mesh.nodes["c"].wall_ms += 3_600_000
+    versions = []
+    for name in "cabcabaab":
+        versions.append(mesh.version(name, mesh.ask(name, "compare_and_set", None, name)))
+        mesh.ask(name, "compare_and_set", name, None)
+        for _ in range(20):
+            mesh.advance(1_000)
+        assert [None] * 3 == [node.replica.written(SEAT) for node in mesh.nodes.values()]
+    assert sorted(set(versions)) == versions
+
+
+def test_versions_grow_past_the_last_number_of_a_ballot() -> None:
+    mesh = Seats()
+    node = mesh.nodes["a"]
+    mesh.ask("a", "swap", 0)
+    before = node.history(SEAT)
+    for number in range(1, 2 * WRITES_MAX):  # in one turn of the loop
+        node.runtime.at(node.now_ns, node.wall_ms).update(CALLER, number, Update(SEAT, [Operation("swap", (number,))]))
+    mesh.deliver()
+    versions = [mesh.version("a", number) for number in range(2, 2 * WRITES_MAX)]
+    assert sorted(set(versions)) == versions
+    assert before.ballot < node.history(SEAT).ballot
+
+
+def test_version_that_an_older_node_made_by_the_time_is_followed_by_a_greater_one() -> None:
+    mesh = Seats()
+    mesh.take("a", "anna")
+    node = mesh.nodes["a"]
+    history = node.history(SEAT)
+    later = history.ballot.counter + 5_000 << NUMBER_BITS
+    older = to_plain(state_of("bert", later), history.following())
+    node.replica.update(SEAT, [Operation("set", (older,))], ticket=None, wall_ms=node.wall_ms)
+    mesh.deliver()
+    assert later < mesh.version("b", mesh.ask("b", "swap", "carl"))
+
+
+def test_plain_write_of_a_node_that_had_not_heard_of_the_agreement_is_made_again() -> None:
+    mesh = Seats()
+    mesh.cut("ab", "ac")
+    mesh.take("b", "anna")
+    assert STATE_CHANGED == mesh.nodes["a"].reply(mesh.ask("a", "set", "bert")).type_url
+    assert ["bert", "anna", "anna"] == mesh.values()
+    mesh.join("ab", "ac")
+    mesh.advance(100)
+    assert ["bert"] * 3 == mesh.values()
+    assert (STATE_CHANGED, "bert") == mesh.told("b", mesh.ask("b", "swap", "carl"))
+
+
+@pytest.mark.parametrize("is_written_to", [False, True])
+def test_plain_write_whose_node_is_gone_is_made_again_by_others(is_written_to: bool) -> None:
+    mesh = Seats()
+    mesh.take("b", "anna")
+    gone, b = Node("x"), mesh.nodes["b"]
+    gone.replica.peer_up("b", now_ns=gone.now_ns)
+    gone.replica.update(SEAT, [Operation("set", ("bert",))], ticket=None, wall_ms=gone.wall_ms)
+    gone.flush()
+    b.replica.peer_up("x", now_ns=b.now_ns)
+    for push in gone.pushes:
+        b.replica.receive(push.payload, "x", now_ns=b.now_ns, wall_ms=b.wall_ms)
+    if is_written_to:
+        assert (STATE_CHANGED, "bert") == mesh.told("b", mesh.ask("b", "swap", "carl"))
+    else:
+        mesh.advance(10_000)
+    assert ["carl" if is_written_to else "bert"] * 3 == mesh.values()
+
+
+def test_ttl_of_a_write_replaces_the_one_before() -> None:
+    mesh = Seats()
+    mesh.ask("a", "swap", "anna", ttl_ms=60_000)
+    mesh.ask("a", "swap", "bob", ttl_ms=500)
+    mesh.advance(600)
+    assert [None] * 3 == mesh.values()
+
+
+def test_plain_update_of_an_agreed_value_has_its_place_in_their_order() -> None:
+    mesh = Seats()
+    mesh.take("a", "anna")
+    mesh.cut("ab", "ac")
+    late = mesh.ask("a", "set", "again")
+    mesh.ask("b", "set", "bob")
+    assert mesh.nodes["a"].outcome(late) is None
+    mesh.join("ab", "ac")
+    mesh.advance(1_000)
+    assert STATE_CHANGED == mesh.nodes["a"].reply(late).type_url
+    assert ["again"] * 3 == mesh.values()
+
+
+def test_update_of_an_opaque_state_from_outside_is_seen_by_its_actor_elsewhere() -> None:
+    mesh = Seats()
+    mesh.add("a", "1")
+    state = to_plain(OpaqueState("t", b"9"))
+    assert STATE_CHANGED == mesh.nodes["b"].reply(mesh.ask("b", "set", state, key=TILL_KEY)).type_url
+    assert b"92" == mesh.nodes["a"].reply(mesh.add("a", "2")).payload
+
+
+def test_actor_whose_state_was_removed_begins_anew() -> None:
+    mesh = Seats()
+    mesh.add("a", "1")
+    mesh.ask("b", "clear", key=TILL_KEY)
+    assert b"2" == mesh.nodes["a"].reply(mesh.add("a", "2")).payload
+    assert b"23" == mesh.nodes["c"].reply(mesh.add("c", "3")).payload
+
+
+def test_updates_that_wait_go_on_in_the_queue_of_an_actor_that_comes_into_memory() -> None:
+    mesh = Seats()
+    mesh.cut("ab", "ac")
+    removal = mesh.ask("a", "swap", None, key=TILL_KEY)
+    call = mesh.call("a")
+    mesh.join("ab", "ac")
+    assert (STATE_CHANGED, None) == mesh.told("a", removal)
+    answer(mesh.hosts["a"], "1")
+    mesh.deliver()
+    assert b"1" == mesh.nodes["a"].reply(call).payload
+
+
+def test_activations_that_outbid_each_other_wait_for_times_of_their_own() -> None:
+    mesh = Seats()
+    waits = set()
+    for name, node in mesh.nodes.items():
+        mesh.take(name, name)
+        activation = node.runtime._lifecycle.by_key[SEAT]
+        activation.claim.overtaken = 3
+        pauses = BallotBackoff(Timers())
+        pauses.begin(activation, now_ns=0)
+        wait_ns = pauses.next_ns()
+        assert wait_ns is not None
+        assert 0 <= wait_ns < 32_000_000
+        assert [] == pauses.due(wait_ns - 1)
+        assert [activation] == pauses.due(wait_ns)
+        waits.add(wait_ns)
+    assert 3 == len(waits)
+
+
+def test_activation_that_hears_of_the_other_s_write_before_its_refusal_pauses_too() -> None:
+    # Else both take a higher ballot at once, again and again, until their callers' time is over.
+    mesh = Seats()
+    mesh.take("a", "anna")
+    activation = mesh.nodes["a"].runtime._lifecycle.by_key[SEAT]
+    mesh.ask("b", "swap", "bob")
+    assert activation.claim.has_news
+    for _ in range(2):  # two writes of one ballot are refused together
+        activation.claim.refused()
+        assert 1 == activation.claim.overtaken
+    activation.promised(activation.claim.ballot._replace(counter=activation.claim.ballot.counter + 9))
+    activation.claim.refused()
+    assert 2 == activation.claim.overtaken
+
+
+def test_activation_that_only_looks_pauses_no_longer_when_a_majority_has_confirmed_that() -> None:
+    # Else whoever asks for a taken seat again and again pauses for ever longer.
+    mesh = Seats()
+    mesh.take("a", "anna")
+    activation = mesh.nodes["a"].runtime._lifecycle.by_key[SEAT]
+    activation.claim.refused()
+    taken = mesh.ask("a", "compare_and_set", None, "bob")
+    mesh.advance(10)
+    assert (STATE_UNCHANGED, "anna") == mesh.told("a", taken)
+    assert 0 == activation.claim.overtaken
+
+
+def test_agreed_value_changes_alone() -> None:
+    mesh = Seats()
+    mesh.take("a", "anna")
+    node = mesh.nodes["a"]
+    both = [(SEAT, [Operation("set", ("bob",))]), (SEAT._replace(type_name="ORSet"), [Operation("add", ("bob",))])]
+    assert ErrorCode.INVALID_OPERATION == node.failure(node.update_all(both)).code
+    assert ["anna"] * 3 == mesh.values()
+
+
+def test_voters_that_compare_no_ballots_can_not_agree() -> None:
+    mesh = Seats()
+    mesh.nodes["a"].runtime.use_ballots(has_ballots=False)
+    refused = mesh.ask("a", "swap", "anna")
+    assert (ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED) == mesh.nodes["a"].failure(refused)[1:3]
+
+
+def test_first_value_of_a_system_makes_its_node_count() -> None:
+    node = Node()
+    node.runtime.use_ballots(has_ballots=True)
+    call = node.update(SEAT, "swap", "anna")
+    assert node.outcome(call) is None
+    node.enlist("a")  # as the node does when the first entry of a system is there
+    assert STATE_CHANGED == node.reply(call).type_url
+
+
+def test_node_that_has_not_heard_of_the_voters_yet_takes_nothing_away() -> None:
+    held = to_plain(state_of("anna", 7), NO_LINEAGE.written(stamp(Ballot(7, b"r" * 16).encode(), 0)))
+    for value in (held, "written without a majority"):
+        node = Node()
+        node.runtime.use_ballots(has_ballots=True)
+        node.replica.update(SEAT, [Operation("set", (value,))], ticket=None, wall_ms=node.wall_ms)
+        before = current(node.replica.read(SEAT))
+        node.update(SEAT, "compare_and_set", None, "bob")
+        assert before == current(node.replica.read(SEAT))
+
+
+def test_node_that_founds_a_system_leaves_nothing_that_could_hide_what_it_has_not_seen() -> None:
+    node = Node()
+    node.runtime.use_ballots(has_ballots=True)
+    node.update(SEAT, "compare_and_set", None, "bob")
+    assert node.replica.written(SEAT) is None
+    assert SYSTEM in node.replica.systems()
+
+
+@pytest.mark.parametrize("value", [None, 0, "anna", b"\0", [1, {"a": None}], ["t", b"1", {}]])
+def test_value_reads_as_it_was_written(value: Any) -> None:
+    kept = to_plain(state_of(value, 7))
+    assert plain(kept) == (tuple(value) if isinstance(value, list) and len(value) == 2 else value)
+
+
+def test_register_that_holds_nothing_of_ours_reads_as_it_is() -> None:
+    for value in (None, "anna", ["crdtmesh/value", b"", "no tags"], ["crdtmesh/value", b"", {}]):
+        assert 0 == found_in(value).version
