@@ -23,7 +23,7 @@ KEY_SIZE_BYTES: Final = 32
 # Every key is tried on every packet that does not open. A rotation needs two.
 KEYS_MAX: Final = 16
 
-_HEAD: Final = "# Keys that seal gossip: the first one seals, all of them open. See docs/security.md.\n"
+_HEAD: Final = "# Keys that seal gossip: the first one seals, all of them open. See docs/operations/security.md.\n"
 
 
 def read_keys(path: Path) -> list[bytes]:

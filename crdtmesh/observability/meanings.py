@@ -40,7 +40,7 @@ _TEXT: Final = """
 # The disk and the node itself
 
 storage.failed
-    The disk refused a write. The node is [read-only](operating.md#read-only) from then on.
+    The disk refused a write. The node is [read-only](operations/storage.md#read-only) from then on.
   > Make room, restart it.
 
 data.elsewhere
@@ -53,7 +53,7 @@ engine.failed
 
 link.callback_failed http.failed callback.failed editor.failed document.failed
     Likewise, and the node goes on: one link, request, call or editor's connection has ended, or all connections
-    of one [document](editors.md).
+    of one [document](guides/editors.md).
   > Report the traceback.
 
 loop.stalled
@@ -104,7 +104,7 @@ member.name_conflict
 
 member.other_keys
     A machine seals gossip with other keys.
-  > `crdtmesh keys list` on both; [rotation](security.md#renewal-and-rotation).
+  > `crdtmesh keys list` on both; [rotation](operations/security.md#renewal-and-rotation).
 
 member.other_cluster
     A member is of another cluster, and shares no state.
@@ -164,7 +164,7 @@ replication.entry_large replication.entry_refused
 
 replication.identity_doubled
     Another process wrote under this node's replica id, as from a copied disk. A fresh one was taken.
-  > Never copy a data directory: take a [backup](operating.md#backups).
+  > Never copy a data directory: take a [backup](operations/storage.md#backups).
 
 replication.event_forged replication.audit_mismatch
     A peer has other content for the same event, or other bytes after the same events. Nothing is removed for that:
@@ -217,7 +217,7 @@ turn.not_cancelled
 
 call.failed
     A call that nobody waits for has failed: a timer, an effect, a broadcast.
-  > As `code` says ([errors](errors.md#codes)).
+  > As `code` says ([errors](guides/errors.md#codes)).
 
 actor.definition_conflict
     Two hosts declare one actor differently.
@@ -229,10 +229,10 @@ actor.given_up
 
 actor.state_conflict
     Several nodes wrote one opaque state at once; one of them has won.
-  > A [replicated type](state.md), where both should count.
+  > A [replicated type](guides/state.md), where both should count.
 
 contract.not_reloaded
-    Changed `.proto` files can't be used; the [contract](contracts.md) before them stays in force.
+    Changed `.proto` files can't be used; the [contract](guides/contracts.md) before them stays in force.
   > Mend the file: the reason names it.
 
 contract.left_out
@@ -241,7 +241,7 @@ contract.left_out
 
 method.not_served
     A method of a `.proto` file can't be called in this way.
-  > [Streams](contracts.md#streams).
+  > [Streams](guides/contracts.md#streams).
 
 watch.on_cancel_failed
     The action for the end of a watch has failed.
@@ -306,12 +306,12 @@ identity.invitation_refused
   > `crdtmesh invite` again.
 
 tickets.no_key
-    The key that signs [tickets](contracts.md#pages-of-other-origins) of web pages can't be read or made.
+    The key that signs [tickets](guides/contracts.md#cross-origin-requests) of web pages can't be read or made.
   > See to the identity folder.
 
 node.insecure node.open
     `--insecure`: everyone on the network can join, or use the endpoints.
-  > [Certificates and tokens](security.md).
+  > [Certificates and tokens](operations/security.md).
 
 node.plain_links
     There is an authority and no certificate for this node.

@@ -479,7 +479,7 @@ class Replica:
         self._kernel.is_identity_lost = False
 
     def counters(self) -> dict[str, int]:
-        """Counts since the start, by name; `docs/operating.md` explains each counter."""
+        """Counts since the start, by name; `docs/reference/metrics.md` explains each counter."""
         return self._transfer.counters() | {
             "index.forced": self._exchange.trimmer.forced,
             "expiry.removed": self._removal.count,

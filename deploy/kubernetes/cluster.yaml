@@ -1,5 +1,5 @@
 # Three to ten nodes, each with a volume and a name of its own. Their identity is the secret `crdtmesh`, which
-# docs/deploying.md makes. Calls go to the Service `crdtmesh`; the nodes find each other by `crdtmesh-nodes`.
+# docs/operations/deploying.md makes. Calls go to the Service `crdtmesh`; the nodes find each other by `crdtmesh-nodes`.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

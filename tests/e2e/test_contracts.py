@@ -187,7 +187,7 @@ async def test_json_of_other_callers_becomes_the_message_of_the_contract(greeter
 
 
 async def test_the_manuals_contract_is_served_as_it_stands_there(tmp_path: Path) -> None:
-    page = (Path(__file__).parents[2] / "docs" / "contracts.md").read_text()
+    page = (Path(__file__).parents[2] / "docs" / "guides/contracts.md").read_text()
     files = re.findall(r"`([\w/.]+)`:\n\n```\w+\n(.*?)^```$", page, re.MULTILINE | re.DOTALL)[:2]
     up = next(line for line in page.splitlines() if line.startswith("crdtmesh up"))
     here = Machine.make(tmp_path / "till", cluster=tmp_path.name)

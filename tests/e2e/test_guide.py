@@ -13,7 +13,7 @@ from tests.e2e.cli import eventually
 from tests.e2e.machine import Machine
 
 DOCS = Path(__file__).parents[2] / "docs"
-PAGES = ["actors.md", "errors.md", "locks.md", "operating.md", "state.md"]
+PAGES = ["guides/actors.md", "guides/errors.md", "guides/locks.md", "operations/operating.md", "guides/state.md"]
 PYTHON = re.compile(r"[Ss]ave this as `(?P<name>\w+\.py)`:\n\n```python\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL)
 CONSOLE = re.compile(r"^```console\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL)
 STARTS = "crdtmesh up "
@@ -28,7 +28,7 @@ async def machine(tmp_path: Path) -> AsyncIterator[Machine]:
         # The endpoint's port is this test's.
         text = match["text"].replace("127.0.0.1:9980", f"127.0.0.1:{made.environment['CRDTMESH_GRPC_PORT']}")
         (made.folder / match["name"]).write_text(text)
-    (up,) = (line for line, _ in commands("actors.md") if line.startswith(STARTS))
+    (up,) = (line for line, _ in commands("guides/actors.md") if line.startswith(STARTS))
     process = await made.start(up)
     try:
         assert process.stdout is not None
@@ -60,7 +60,10 @@ async def test_a_program_brings_its_own_node(tmp_path: Path) -> None:
     made = Machine.make(tmp_path / "home", cluster=tmp_path.name)
     for name in [name for name in made.environment if name.startswith("CRDTMESH_")]:
         del made.environment[name]  # they would be settings of the node
-    (program,), ((line, expected),) = PYTHON.finditer((DOCS / "start.md").read_text()), commands("start.md")
+    (program,), ((line, expected),) = (
+        PYTHON.finditer((DOCS / "getting-started/installation.md").read_text()),
+        commands("getting-started/installation.md"),
+    )
     (made.folder / program["name"]).write_text(program["text"])
 
     assert expected == (await made.run(runnable(line))).splitlines()

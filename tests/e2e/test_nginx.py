@@ -23,7 +23,7 @@ from tests.e2e.conftest import Nodes, hosted
 from tests.e2e.test_contract_streams import PROTO
 
 NGINX = shutil.which("nginx", path="/usr/sbin:/usr/local/sbin:/usr/bin:/bin") or ""
-PAGE = Path(__file__).parents[2] / "docs" / "deploying.md"
+PAGE = Path(__file__).parents[2] / "docs" / "operations/deploying.md"
 LARGE = 2 << 20
 TEMPORARY = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
 

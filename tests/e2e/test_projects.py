@@ -1,4 +1,4 @@
-"""The recipes of docs/projects.md run as they stand there, all on the node that the first of them starts."""
+"""The recipes of docs/guides/frameworks.md run as they stand there, all on the node that the first of them starts."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ pytest.importorskip("fastapi")
 pytest.importorskip("uvicorn")
 pytest.importorskip("django")
 
-PAGE = (Path(__file__).parents[2] / "docs" / "projects.md").read_text()
+PAGE = (Path(__file__).parents[2] / "docs" / "guides/frameworks.md").read_text()
 SAVED = dict(re.findall(r"Save this as `(\w+\.py)`.*?```python\n(.*?)```", PAGE, re.DOTALL))
 (DJANGO,) = re.findall(r"^python (-m django .*)$", PAGE, re.MULTILINE)
 (NOTEBOOK,) = re.findall(r"## Jupyter.*?```python\n(.*?)```", PAGE, re.DOTALL)

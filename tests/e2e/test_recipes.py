@@ -27,7 +27,7 @@ from tests.sdks.toolchains import ROOT
 
 pytestmark = pytest.mark.e2e
 
-PAGE = ROOT / "docs" / "recipes.md"
+PAGE = ROOT / "docs" / "guides/recipes.md"
 
 
 @pytest_asyncio.fixture(scope="module")
@@ -37,7 +37,7 @@ async def machine(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Mac
     made = Machine.make(folder / "shop", cluster=folder.name)
     for match in PYTHON.finditer(PAGE.read_text()):
         (made.folder / match["name"]).write_text(match["text"])
-    (up,) = (line for line, _ in commands(PAGE.name) if line.startswith(STARTS))
+    (up,) = (line for line, _ in commands("guides/recipes.md") if line.startswith(STARTS))
     process = await made.start(up)
     try:
         assert process.stdout is not None
@@ -71,7 +71,7 @@ async def says(process: asyncio.subprocess.Process, wanted: str) -> str:
 
 
 async def test_commands_print_what_the_page_says(machine: Machine) -> None:
-    found = [(line, expected) for line, expected in commands(PAGE.name) if not line.startswith(STARTS)]
+    found = [(line, expected) for line, expected in commands("guides/recipes.md") if not line.startswith(STARTS)]
     assert len(found) > 8
     for line, expected in found:
         printed = (await machine.run(runnable(line))).splitlines()

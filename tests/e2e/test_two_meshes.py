@@ -15,7 +15,7 @@ from tests.e2e.cli import crdtmesh, eventually
 from tests.e2e.conftest import linked
 from tests.e2e.test_guide import PYTHON
 
-PAGE = Path(__file__).parents[2] / "docs" / "deploying.md"
+PAGE = Path(__file__).parents[2] / "docs" / "operations/deploying.md"
 ORDERS = 300
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 import subprocess
 import sys
@@ -28,9 +29,9 @@ from crdtmesh.crdts import OR_SETT
 def programs(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A folder for each page that has programs, with the files that its readers save."""
     folder = tmp_path_factory.mktemp("programs")
-    for page in (ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))):
-        place = folder / page.stem.replace("-", "_").lower()
-        place.mkdir(exist_ok=True)  # README.md is there twice
+    for page in (ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))):
+        place = folder / re.sub(r"\W", "_", str(page.relative_to(ROOT).with_suffix(""))).lower()
+        place.mkdir()
         save_programs(page, place, "127.0.0.1:9980")
         if not list(place.glob("*.py")):
             shutil.rmtree(place)

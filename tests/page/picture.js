@@ -1,5 +1,5 @@
 // Makes the picture of README from the real page: a trial cluster in two islands, written on both sides, under load.
-//     node tests/page/picture.js docs/trial.png
+//     node tests/page/picture.js docs/getting-started/trial.png
 
 import { launch, open, start } from "./browser.js";
 

@@ -194,8 +194,8 @@ async def test_one_shopping_list_is_kept_by_three_languages(typescript: Path, go
         first = await nodes.start("python")
         others = [await nodes.start(name, join=first) for name in ("go", "typescript")]
         assert await eventually(lambda: linked([first, *others]), timeout_s=ANSWER_TIMEOUT_S)
-        save_programs("languages.md", go_module, others[0].grpc)
-        save_programs("languages.md", typescript, others[1].grpc)
+        save_programs("guides/languages.md", go_module, others[0].grpc)
+        save_programs("guides/languages.md", typescript, others[1].grpc)
         run("go", "build", "-o", "home", "home.go", folder=go_module)
         _compile(typescript)
         host = ["-m", "crdtmesh.sdk.host", "home:system", "--endpoint", first.grpc]

@@ -66,7 +66,9 @@ def test_every_error_code_has_its_class_in_the_sdk() -> None:
 
 
 def test_the_code_of_the_page_on_data_types_runs() -> None:
-    blocks = re.findall(r"^```python\n(.*?)^```$", (DOCS / "crdts.md").read_text(), re.MULTILINE | re.DOTALL)
+    blocks = re.findall(
+        r"^```python\n(.*?)^```$", (DOCS / "guides/crdt-library.md").read_text(), re.MULTILINE | re.DOTALL
+    )
     names: dict[str, object] = {}
     for block in blocks:
         exec(block, names)
@@ -76,7 +78,7 @@ def test_the_code_of_the_page_on_data_types_runs() -> None:
 
 
 def test_the_messages_for_other_languages_are_those_of_the_proto_files() -> None:
-    text = (DOCS / "languages.md").read_text() + (ROOT / "sdks" / "wire.md").read_text()
+    text = (DOCS / "guides/languages.md").read_text() + (ROOT / "sdks" / "wire.md").read_text()
     messages = re.findall(r"^```json\n(.*?)^```$|-d '(.*?)'", text, re.MULTILINE | re.DOTALL)
     types = GetStateRequest(), InvocationRequest(), CallBatch(), HostBatch(), HostBatch()
 

@@ -240,7 +240,7 @@ class YDocument:
     shows when they come. `clear` takes away what it has seen; an editor that still has the document open brings it
     back.
 
-    An update has less than 8 MiB, a document 64 MiB or [what the settings say](../../operating.md#settings), and
+    An update has less than 8 MiB, a document 64 MiB or [what the settings say](../settings.md), and
     4,096 names of texts, maps and arrays; what is more is refused and changes nothing. A node reads a document of 10
     MiB in some 20 ms. It writes to its disk what has changed of one. Nodes merge updates, so that a document takes
     about what a library writes for it. What is deleted keeps its place, some bytes each, for ever.

@@ -28,7 +28,7 @@ CONNECTIONS_MAX: Final = 128
 IDLE_MAX_S: Final = 1.0
 # For a call that comes alone, with nothing else under way. Where few threads serve all connections, one that was kept
 # may belong to the very thread that waits for this call, as in Spring Boot's example; a new one goes to another thread
-# (unless the waiting thread is the one that accepts it: `docs/spawn.md`).
+# (unless the waiting thread is the one that accepts it: `docs/guides/spawn.md`).
 IDLE_MAX_ALONE_S: Final = 0.005
 CONNECT_TIMEOUT_S: Final = 5.0
 # Linux only. Its purpose is told in `_Connection.data_received`.

@@ -310,7 +310,7 @@ class NodeSecurity:
     def _expiry_warnings(self, now: dt.datetime) -> Iterator[str]:
         for ends, owner, remedy in (
             (self._ends, "this node's", self._config.identity.renewal(self._config.name)),
-            (self._authority_ends, "the authority's", "see docs/security.md"),
+            (self._authority_ends, "the authority's", "see docs/operations/security.md"),
         ):
             if ends is None or ends - now >= dt.timedelta(days=EXPIRY_WARNING_DAYS):
                 continue

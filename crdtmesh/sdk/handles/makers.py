@@ -45,7 +45,7 @@ class Handles(abc.ABC, Generic[Mode]):
 
         While it is held it is renewed. When it is lost, a task of the asyncio client is cancelled under it, and the
         `with` raises `LockLost`; a thread asks by `check`. Only a resource that refuses lower tokens than the highest
-        one that it has seen is safe from the lock's earlier holders: docs/locks.md.
+        one that it has seen is safe from the lock's earlier holders: docs/guides/locks.md.
 
         Args:
             system: the actor system.

@@ -8,7 +8,7 @@ from pathlib import Path
 from gossip.diagram import mermaid
 from gossip.rules import TRANSITIONS
 
-PAGE = (Path(__file__).parents[3] / "docs" / "gossip.md").read_text()
+PAGE = (Path(__file__).parents[3] / "docs" / "guides/gossip-library.md").read_text()
 
 
 def blocks(language: str) -> list[str]:
