@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, Protocol
 
-FORMAT_VERSION: Final = 5
+FORMAT_VERSION: Final = 6
 """The newest layout on disk that is read: a store with a later one is refused, never guessed at."""
 
 FORMAT_FIRST: Final = 2
@@ -18,9 +18,6 @@ FORMAT_FIRST: Final = 2
 
 _ADDED: Final = {b"b": 3, b"p": 4, b"c": 5}
 """First bytes of the keys of state rows that format 2 lacks, and the first format that has them."""
-
-_MARKED: Final = ((b"crdtmesh/value", 3), (b"crdtmesh.events", 5), (b"crdtmesh.places", 5), (b"\0cron\0", 5))
-"""What shows an agreed value, a history, a follower's places and a schedule in any row, and their first formats."""
 
 
 class LogRecord(NamedTuple):
@@ -42,7 +39,13 @@ class TrimLog(NamedTuple):
     rows: int
 
 
-Record = LogRecord | StateRecord | TrimLog
+class RequireFormat(NamedTuple):
+    """Raises the store's format to at least `version`, so that versions which would misread its data refuse it."""
+
+    version: int
+
+
+Record = LogRecord | StateRecord | TrimLog | RequireFormat
 
 
 class StateRows(NamedTuple):
@@ -69,20 +72,16 @@ Loaded = StateRows | LogRecord
 
 
 def format_with(records: Iterable[Record], present: int) -> int:
-    """The format of a store that gets these records; it had the `present` one so far.
+    """Returns the format that a store of the `present` format has after these records.
 
-    The first row of a kind makes a store one of its format, so a node can go back to an earlier version until then.
-    After it that version names the format and refuses; it would take the row for damage. It could not read an agreed
-    value either, which a node may have that never promised a ballot, and its next write would drop a history.
+    `RequireFormat` raises it, and so does the first state row of a new kind, which an earlier version would take for
+    damage. The contents of rows are never inspected.
     """
     for record in records:
-        if isinstance(record, TrimLog) or record.data is None:
-            continue
-        if isinstance(record, StateRecord):
+        if isinstance(record, RequireFormat):
+            present = max(present, record.version)
+        elif isinstance(record, StateRecord) and record.data is not None:
             present = max(present, _ADDED.get(record.key[:1], present))
-        for mark, first in _MARKED:
-            if present < first and mark in record.data:
-                present = first
     return present
 
 
@@ -175,6 +174,8 @@ class StoreImage:
                 count = min(record.rows, length)
                 del self.log[:count]
                 length -= count
+            elif isinstance(record, RequireFormat):
+                continue
             elif record.data is None:
                 self.state.pop(record.key, None)
             else:

@@ -32,6 +32,7 @@ from crdtmesh.persistence.base import (
     Loaded,
     LogRecord,
     Record,
+    RequireFormat,
     StateRows,
     StoreMeta,
     TrimLog,
@@ -278,6 +279,8 @@ class SqliteStore:
                     self._log_next += 1
                 elif isinstance(record, TrimLog):
                     self._log_first = min(self._log_first + record.rows, own)
+                elif isinstance(record, RequireFormat):
+                    continue  # `_commit` has recorded it
                 elif record.data is None:
                     # Rows of one key must stay in order, so what is collected so far goes first.
                     _put(connection, state)

@@ -15,6 +15,7 @@ from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.log.checkpoint import Checkpoints, clock_record, counted_bytes
 from crdtmesh.replication.log.durability import Durability
+from crdtmesh.replication.log.formats import FormatTracker
 from crdtmesh.replication.options import POSTPONED_BYTES_MAX, PUSHES_GATHERED_MS
 from crdtmesh.replication.outputs import Changed, EntryKey, Persist
 from crdtmesh.replication.push.outbox import FrameEncoder
@@ -37,6 +38,7 @@ class EventWriter:
     Attributes:
         relay: gathers events to pass them on later, if the options say so.
         checkpoints: write state rows beside the log.
+        formats: records the store format that changed entries need.
         changes: the last ones of all entries; it is told the time and the size of each event.
     """
 
@@ -44,6 +46,7 @@ class EventWriter:
         options = kernel.options
         self.relay: Final = Relay(options, kernel.node, kernel.timers)
         self.checkpoints: Final = Checkpoints(options)
+        self.formats: Final = FormatTracker(kernel.barrier.postpone)
         self.changes: Final = kernel.systems.recent
         self._kernel: Final = kernel
         self._expiry: Final = expiry
@@ -69,6 +72,8 @@ class EventWriter:
             push: the body of a PUSH with this event alone, if it is encoded already.
         """
         self._kernel.due.add(FlushStep.OUTLET)
+        for part in event.parts:
+            self.formats.check(part.name, part.delta.store)
         if shard.system == MESH_SYSTEM:
             self._kernel.look_again()
         if push:
@@ -155,6 +160,7 @@ class EventWriter:
         for entry, _ in changes:
             entry.size_bytes += size_bytes // len(changes)
             self._expiry.noted(entry)
+            self.formats.check(entry.name, entry.store)
         if changes:
             self._kernel.events.extend(
                 [Changed(entry.key, touched, False, entry.version) for entry, touched in changes]
@@ -162,8 +168,10 @@ class EventWriter:
             if changes[0][0].key.system == MESH_SYSTEM:
                 self._kernel.look_again()
 
-    def announce_rows(self, system: str, names: Iterable[EntryName]) -> None:
+    def announce_rows(self, system: str, names: Sequence[EntryName]) -> None:
         """Reports entries that came as rows, without decoding them."""
+        if names:  # all are of one shard
+            self.formats.check_rows(self._kernel.systems.make(system).shard_of(names[0].key), names)
         self._kernel.events.extend([Changed(EntryKey(system, *name), WHOLE, False, 1) for name in names])
         if system == MESH_SYSTEM:
             self._kernel.look_again()

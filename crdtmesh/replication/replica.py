@@ -259,6 +259,10 @@ class Replica:
         """Applies operations to one entry, without options; see `apply`."""
         return self.apply(Update(key, operations), ticket=ticket, wall_ms=wall_ms)
 
+    def require_format(self, version: int) -> None:
+        """Raises the store's format with the open commit group; for data that `log.formats` has no rule for."""
+        self._outlet.formats.require(version)
+
     def note_kept_calls(self) -> None:
         """States have calls that are kept in them: an earlier version, which would drop them, refuses this store."""
         if not self._has_kept_calls:

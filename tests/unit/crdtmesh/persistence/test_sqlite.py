@@ -13,15 +13,12 @@ from pathlib import Path
 
 import pytest
 
-from crdtmesh.crdts.core import values
-from crdtmesh.persistence.base import LogRecord, Record, StateRecord, TrimLog, records_of
+from crdtmesh.persistence.base import LogRecord, RequireFormat, StateRecord, TrimLog, records_of
 from crdtmesh.persistence.copies import copy_store
 from crdtmesh.persistence.directory_lock import LOCK_NAME
 from crdtmesh.persistence.errors import CorruptRecord, StoreFailed, StoreForeign, StoreInUse, StoreTooNew, StoreTooOld
 from crdtmesh.persistence.sqlite import LOG_FILE_BYTES_KEPT, SqliteOptions, SqliteStore
 from crdtmesh.persistence.store_files import DATABASE_NAME, PAGE_SIZE_BYTES, log_of, read_meta
-from crdtmesh.runtime.state.linearizable_registers import state_of
-from crdtmesh.runtime.state.opaque_state import to_plain
 
 LEAVES = (0x0A, 0x0D)
 """The first byte of a page that holds rows, of a table without row ids and of one with them."""
@@ -60,7 +57,7 @@ def contents(directory: Path) -> dict[str, bytes]:
 @pytest.mark.parametrize(
     ("version", "error", "words"),
     [
-        (6, StoreTooNew, "format 6, this version reads up to 5"),
+        (7, StoreTooNew, "format 7, this version reads up to 6"),
         (1, StoreTooOld, "format 1, which no release wrote"),
     ],
 )
@@ -85,17 +82,15 @@ def test_first_row_of_a_kind_makes_the_format_one_that_earlier_versions_refuse_b
         assert version == read_meta(path).format_version
 
 
-@pytest.mark.parametrize("record", [LogRecord, lambda data: StateRecord(b"e", data)])
-def test_first_agreed_value_makes_the_format_one_that_refuses_by_name(
-    tmp_path: Path, record: Callable[[bytes], Record]
-) -> None:
-    agreed = values.encode(to_plain(state_of("anna", 7)))
+def test_format_is_raised_by_its_record_and_never_lowered(tmp_path: Path) -> None:
     path = filled(tmp_path)
-    store = SqliteStore(options(tmp_path), ignore)
-    store.open()
-    store.write(1, [record(b"a message with " + agreed)])
-    store.close()
-    assert 3 == read_meta(path).format_version
+    text = LogRecord(b"a user writes about crdtmesh.events and crdtmesh/value")
+    for record, version in ((text, 2), (RequireFormat(3), 3), (RequireFormat(6), 6), (RequireFormat(5), 6)):
+        store = SqliteStore(options(tmp_path), ignore)
+        store.open()
+        store.write(1, [record, LogRecord(b"an event")])
+        store.close()
+        assert version == read_meta(path).format_version
 
 
 def test_file_that_is_no_database_is_refused_and_not_touched(tmp_path: Path) -> None:

@@ -1,0 +1,97 @@
+"""Store formats: which entries an earlier version would misread, and the `RequireFormat` record that says so.
+
+A store keeps the oldest format that describes its data, so a node can be rolled back until it first stores something
+new. `EventWriter` shows every changed entry to the `FormatTracker`, whether the change is local or came from a peer.
+The tracker adds a `RequireFormat` record to the commit group that holds the change.
+
+To declare a new kind of entry, add a line to one of the three tables. They match the structure of an entry, never the
+text of a user's value. For data that no table describes, call `Replica.require_format` together with the write.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Final
+
+from crdtmesh.persistence.base import FORMAT_FIRST, Record, RequireFormat
+from crdtmesh.replication.agreement.registers import AGREED_URL, EVENTS_TAG, PLACES_TAG, REGISTER_TYPE, decoded
+from crdtmesh.replication.state.events import EntryName
+from crdtmesh.replication.state.operation_ids import SEPARATOR
+from crdtmesh.replication.state.shard import Shard
+
+KEY_MARKS: Final[Mapping[str, int]] = {
+    f"{SEPARATOR}cron{SEPARATOR}": 5,
+}
+"""Formats by a part of an entry's key. Each part contains `SEPARATOR`, which users' keys cannot contain."""
+
+STATE_TAGS: Final[Mapping[str, int]] = {
+    EVENTS_TAG: 5,
+    PLACES_TAG: 5,
+}
+"""Formats by the name of a tag in an opaque state."""
+
+STATE_URLS: Final[Mapping[str, int]] = {
+    AGREED_URL: 3,
+}
+"""Formats by the type URL of an opaque state."""
+
+
+class FormatTracker:
+    """Requires each format once per run. The store ignores a format that it already has.
+
+    Args:
+        add_record: adds a record to the open commit group.
+    """
+
+    def __init__(self, add_record: Callable[[Record], None]) -> None:
+        self._add_record: Final = add_record
+        self._required = FORMAT_FIRST
+        # The tags and URLs of later formats, encoded. A value is decoded only if it contains one of them.
+        self._candidates = _names_above(FORMAT_FIRST)
+
+    def require(self, version: int) -> None:
+        """Raises the store's format to `version` with the open commit group."""
+        if version > self._required:
+            self._required = version
+            self._candidates = _names_above(version)
+            self._add_record(RequireFormat(version))
+
+    def check(self, name: EntryName, store: Any) -> None:
+        """Requires the format that an entry needs; `store` is its CRDT state, or that of a delta."""
+        self._check_key(name.key)
+        if name.type_name == REGISTER_TYPE and self._candidates:
+            for cell in store.values():
+                if self._is_candidate(cell[2]):
+                    self.require(_format_of_value(decoded(cell)))
+
+    def check_rows(self, shard: Shard, names: Sequence[EntryName]) -> None:
+        """Like `check`, for entries that a shard transfer has delivered as encoded rows."""
+        registers = shard.entries.keys_of(REGISTER_TYPE)
+        for name in names:
+            self._check_key(name.key)
+            if name.type_name == REGISTER_TYPE:
+                row = shard.entries.packed(registers[name.key.encode()])
+                if (row is None or self._is_candidate(row)) and (entry := shard.entries.find(name)) is not None:
+                    self.check(name, entry.store)
+
+    def _check_key(self, key: str) -> None:
+        if SEPARATOR in key:
+            for mark, version in KEY_MARKS.items():
+                if mark in key:
+                    self.require(version)
+
+    def _is_candidate(self, data: bytes) -> bool:
+        for name in self._candidates:  # noqa: SIM110 - mypyc would build a list for `any`
+            if name in data:
+                return True
+        return False
+
+
+def _names_above(version: int) -> list[bytes]:
+    return [name.encode() for table in (STATE_TAGS, STATE_URLS) for name, first in table.items() if first > version]
+
+
+def _format_of_value(value: Any) -> int:
+    match value:
+        case [str(type_url), bytes(), Mapping() as tags]:
+            by_tags = [version for tag, version in STATE_TAGS.items() if tag in tags]
+            return max([STATE_URLS.get(type_url, FORMAT_FIRST), *by_tags])
+    return FORMAT_FIRST
