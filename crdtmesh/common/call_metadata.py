@@ -2,6 +2,8 @@
 
 from typing import Final
 
+from crdtmesh.common.levels import NODE_METADATA, OPERATION_METADATA
+
 STREAM_METADATA: Final = "crdtmesh.stream"
 """The key of a call's role in a stream: `open:ID`, `next:ID`, `send:ID`, `done:ID` or `close:ID`."""
 
@@ -49,6 +51,9 @@ ONE_CALL: Final = frozenset(
     }
 )
 """All of them."""
+
+NOT_INHERITED: Final = frozenset({OPERATION_METADATA, NODE_METADATA})
+"""The keys that neither effects nor pipes and forwards inherit: the next call is another operation, on any node."""
 
 JOB_TTL_METADATA: Final = "crdtmesh.job-ttl"
 """With the id of a job: for how many milliseconds its answer is kept."""

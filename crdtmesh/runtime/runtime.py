@@ -301,11 +301,13 @@ class Runtime:
         if turn is None:
             return
         workflow = Workflow((), broadcast, None)
-        if (invalid := self._left.refusal(workflow)) is not None:
-            self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, str(invalid))
+        if (problem := self._left.refusal(turn, workflow)) is not None:
+            code = ErrorCode.INVALID_REQUEST if problem[0] is ErrorCode.INVALID_OPERATION else problem[0]
+            self._replies.fail(turn, code, Outcome.NOT_APPLIED, problem[1])
             return
-        turn.operation_id, turn.workflow = operation_id, workflow
-        self._replies.reply(turn, "", b"")
+        turn.operation_id = operation_id
+        turn.workflow = self._left.take_stateless(turn, workflow)
+        self._turns.results.store_and_reply(turn, "", b"")
 
     def groups(self, system: str, broadcast: Broadcast) -> list[Group]:
         """The listeners whose actions a message would run now, in groups."""

@@ -66,7 +66,7 @@ class Parts:
         self.instances = Instances(kernel.replica, self.hosts, self.remote_offers)
         self.channels = Channels(kernel, self.instances)
         self.messages = DurableMessages(kernel, self.channels, self.hosts)
-        self.left = OutboxCalls(kernel, self.instances, self.messages.calls)
+        self.left = OutboxCalls(kernel, self.instances, self.messages)
         self.turns = Turns(kernel, self.replies, self.left, encode_state)
         self.in_doubt_writes = InDoubtWrites(kernel, self.replies, self.left, self.turns.own_work.activations)
         self.routes = PeerCalls(kernel, self.replies)

@@ -18,10 +18,13 @@ from crdtmesh.crdts.core.base import WHOLE, Touched
 from crdtmesh.crdts.core.dots import DOT_BITS, Dot
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.stores import dots_of
+from crdtmesh.crdts.core.values import VALUE_SIZE_BYTES_MAX
 from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.replication.options import ENTRY_BYTES_MAX
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Part, Update
 from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messaging.channels import Channels
 from crdtmesh.runtime.messaging.message_blocks import (
     Blocks,
@@ -143,6 +146,20 @@ class DurableMessages:
             self.changed(block, WHOLE)
 
     # --- publishing
+
+    def refusal(self, system: str, broadcast: Broadcast) -> tuple[ErrorCode, str] | None:
+        """Returns why a message cannot be accepted: it is too large, or the backlog of a subscriber is full."""
+        groups, size = self._channels.groups(system, broadcast.channel, broadcast.action), len(broadcast.payload)
+        if size > VALUE_SIZE_BYTES_MAX or size * len(groups) > ENTRY_BYTES_MAX:
+            return ErrorCode.INVALID_OPERATION, (
+                f"a durable message of {size} bytes for {len(groups)} subscribers is too large: one copy may take "
+                f"{VALUE_SIZE_BYTES_MAX} bytes, and the copies of all subscribers {ENTRY_BYTES_MAX}"
+            )
+        for group in groups:
+            queue = self._queues.get(group)
+            if queue is not None and (queue.count >= COUNT_MAX or queue.size_bytes + size > SIZE_BYTES_MAX):
+                return ErrorCode.LIMIT_REACHED, f"the backlog of subscriber {group.actor} is full; publish later"
+        return None
 
     def calls(self, broadcast: Broadcast, source: ActorAddress, turn: str, state: EntryKey) -> Iterator[DurableCall]:
         """A message as the calls that a turn leaves, one for each group.

@@ -11,9 +11,7 @@ Timers and schedules make their calls from here too: this is the node as a calle
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from crdtmesh.common.levels import NODE_METADATA, OPERATION_METADATA
-from crdtmesh.crdts.errors import CrdtError
-from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.common.call_metadata import NOT_INHERITED
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
@@ -30,7 +28,6 @@ from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.state.durable_calls import DurableCall
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.turns.replies import Replies
-from crdtmesh.runtime.turns.results import refusal
 from crdtmesh.runtime.workflow import Broadcast, Route, RouteKind
 
 HOPS_MAX: Final = 32
@@ -42,8 +39,6 @@ _ROUTE_FAILED: Final = " ran, and the call that it routed to failed: "
 
 Done = Callable[[CallFailure | str], None]
 """Is told how a call of the node ended: how it failed, or the type URL of its reply."""
-
-_OWN_TERMS: Final = frozenset({OPERATION_METADATA, NODE_METADATA})
 
 
 class WorkflowRunner:
@@ -172,9 +167,8 @@ class WorkflowRunner:
         assert workflow is not None
         extra = turn.call[6]
         metadata: Mapping[str, str] = {} if extra is None else extra.metadata
-        if not _OWN_TERMS.isdisjoint(metadata):
-            # These terms were this turn's; the actor that answers next does something else, and may be elsewhere.
-            metadata = {name: text for name, text in metadata.items() if name not in _OWN_TERMS}
+        if not NOT_INHERITED.isdisjoint(metadata):
+            metadata = {name: text for name, text in metadata.items() if name not in NOT_INHERITED}
         for number, effect in enumerate(workflow.effects):
             actor, called = self._left.called(turn, number, effect)
             self.call(
@@ -186,43 +180,29 @@ class WorkflowRunner:
                 now_ns=now_ns,
                 timeout_ms=ONE_WAY_TIMEOUT_MS,
             )
-        broadcast = workflow.broadcast
-        if broadcast is not None and not self._broadcast(turn, broadcast, now_ns):
-            return
+        if workflow.broadcast is not None:
+            self.publish(workflow.broadcast, turn.call[1], now_ns=now_ns)
         if workflow.route is None:
-            # A kept call or message outlives this node: the caller hears of it when it is on disk.
-            is_kept = any(effect.scheduled_ms for effect in workflow.effects)
-            is_kept = is_kept or (broadcast is not None and broadcast.is_kept)
-            (self._replies.hold if is_kept else self._replies.reply)(turn, turn.type_url, turn.payload)
+            # Durable effects are still here only if an older node rules out the outbox. They are on disk first, too.
+            is_durable = any(effect.scheduled_ms for effect in workflow.effects)
+            (self._replies.hold if is_durable else self._replies.reply)(turn, turn.type_url, turn.payload)
         else:
             self._route(turn, workflow.route, metadata, now_ns)
 
-    def _broadcast(self, turn: Turn, broadcast: Broadcast, now_ns: int) -> bool:
-        """Sends the message of a turn; False, and the turn has ended, if it can't be kept."""
-        source = turn.call[1]
-        publisher = source if source.name else None
-        if not broadcast.is_kept:
-            self.publish(broadcast, source, now_ns=now_ns)
-            return True
-        try:
-            self._left.keep_message(turn, broadcast)
-        except (CrdtError, ReplicationError) as error:
-            code, words = refusal(error)
-            self._replies.fail(turn, code, Outcome.UNKNOWN, f"the call ran, and its message was not kept: {words}")
-            return False
-        message = ChannelMessage(broadcast.type_url, broadcast.payload, publisher)
-        self.tell_listeners(Topic(source.system, broadcast.channel), message, now_ns=now_ns)
-        return True
-
     def publish(self, broadcast: Broadcast, source: ActorAddress, *, now_ns: int) -> None:
-        """Sends a message to all actors that listen to its topic. Complexity: O(subscribers)."""
+        """Sends a message to the subscribers of its topic. Complexity: O(subscribers).
+
+        A durable message is already stored for the actors, so it is only sent to clients without a named subscription.
+        """
         publisher = source if source.name else None
         extra = CallExtra({}, publisher)
-        for actor, own in list(self._channels.subscribers(source.system, broadcast.channel)):
+        type_url, payload = broadcast.type_url, broadcast.payload
+        for actor, own in (
+            () if broadcast.is_kept else list(self._channels.subscribers(source.system, broadcast.channel))
+        ):
             action = broadcast.action or own or DEFAULT_ACTION
-            type_url, payload = broadcast.type_url, broadcast.payload
             self.call(actor, action, type_url, payload, extra, now_ns=now_ns, timeout_ms=ONE_WAY_TIMEOUT_MS)
-        message = ChannelMessage(broadcast.type_url, broadcast.payload, publisher)
+        message = ChannelMessage(type_url, payload, publisher)
         self.tell_listeners(Topic(source.system, broadcast.channel), message, now_ns=now_ns)
 
     def tell_listeners(self, topic: Topic, message: ChannelMessage, *, now_ns: int) -> None:

@@ -243,10 +243,7 @@ class Router:
         address = self._instances.resolve(turn.call[1])
         if address is not turn.call[1]:
             turn.call = (turn.call[0], address, *turn.call[2:])
-        is_ours = turn.caller is not None and turn.caller.peer is None
-        if self.awaits_host and is_ours and not self._is_known(address) and self._unplaced.wait(turn, now_ns):
-            return
-        if self.refuses_unknown(turn, address):
+        if not _is_durable_effect(turn) and self._holds_or_refuses(turn, address, now_ns):
             return
         definition = self._hosts.definition(address)
         if turn.call[6] is not None and turn.call[6].scheduled_ms:
@@ -271,6 +268,13 @@ class Router:
                 self.enqueue(activation, turn, now_ns=now_ns)
                 if turn.kind is TurnKind.RESTORE:
                     self._lifecycle.settle_drained(now_ns=now_ns)
+
+    def _holds_or_refuses(self, turn: Turn, address: ActorAddress, now_ns: int) -> bool:
+        """Returns True if the turn waits for the node's own host to start, or was refused by `refuses_unknown`."""
+        is_ours = turn.caller is not None and turn.caller.peer is None
+        if self.awaits_host and is_ours and not self._is_known(address) and self._unplaced.wait(turn, now_ns):
+            return True
+        return self.refuses_unknown(turn, address)
 
     def _is_known(self, address: ActorAddress) -> bool:
         """Whether a host here or another node offers an actor, or did."""
@@ -537,6 +541,15 @@ class Router:
             self._routes.cancel(turn)
             turn.phase = TurnPhase.DONE
             del self._live[turn.number]
+
+
+def _is_durable_effect(turn: Turn) -> bool:
+    """Returns whether a call is a durable effect that bypassed the outbox because of an older node.
+
+    It is stored even if its actor is unknown, because the actor may have a host by the due time.
+    """
+    extra, caller = turn.call[6], turn.caller
+    return extra is not None and extra.scheduled_ms > 0 and not extra.is_kept and caller is not None and caller.is_node
 
 
 def _is_untold(turn: Turn) -> bool:

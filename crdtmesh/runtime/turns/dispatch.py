@@ -377,19 +377,19 @@ class Turns:
                 self._end(turn)
                 self._go_on(activation, now_ns)
                 continue
-            if isinstance(operations, TurnEffects) and turn.kind is not TurnKind.OWN:
-                workflow = operations.workflow
-                if (invalid := self.results.left.refusal(workflow)) is not None:
-                    operations, workflow = invalid, None
-                elif workflow is not None and activation.key is not None:
-                    workflow = self.results.left.take(turn, workflow, activation.key)
-                turn.workflow = workflow
+            workflow = operations.workflow if isinstance(operations, TurnEffects) else None
+            has_effects = workflow is not None and turn.kind is not TurnKind.OWN and not is_overtaken
+            if workflow is not None and has_effects and not self.results.take_workflow(activation, turn, workflow):
+                self._go_on(activation, now_ns)
+                continue
             if turn.operation_id:
                 self.results.left.note_answer(turn, type_url, payload, operations)
             if is_overtaken:
                 self.results.refuse_overtaken(activation, turn)
             elif activation.key is None:
-                if not operations or self.results.remember(activation, turn, operations):
+                if operations:
+                    self.results.end_stateless(activation, turn, operations, type_url, payload)
+                else:
                     replies.reply(turn, type_url, payload)
             elif not (operations or turn.operation_id) or self.results.apply(
                 activation, turn, operations, wall_ms=self._kernel.wall_ms

@@ -1,16 +1,21 @@
-"""Left calls: finds the effects and the message of a turn that are kept, and names them (`state.durable_calls`)."""
+"""Transactional outbox: finds and names the durable effects and the durable message of a turn.
 
-from collections.abc import Callable, Iterable
-from typing import Final
+A stateful actor's outbox calls are written with its state (`state.durable_calls`). Those of a stateless actor, and a
+client's message, are written by `store`. In both cases they are stored before their targets are resolved, because a
+target may have no host for a while, and the turn fails if they cannot be stored.
+"""
 
-from crdtmesh.common.call_metadata import JOB_METADATA, ONE_CALL
+from collections.abc import Iterable
+from typing import Final, Protocol
+
+from crdtmesh.common.call_metadata import JOB_METADATA, NOT_INHERITED, ONE_CALL
 from crdtmesh.common.levels import OPERATION_METADATA
-from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.durable_calls import BLOCK_TYPE
 from crdtmesh.replication.state.operation_ids import ANSWER_BYTES_MAX, Answer
 from crdtmesh.replication.update import Update
-from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.address import ActorAddress, state_key
+from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import STATE_REPEATED, CallExtra, Operations, TurnEffects
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
@@ -19,12 +24,22 @@ from crdtmesh.runtime.state.durable_calls import DurableCall, call_name, parts_b
 from crdtmesh.runtime.state.history.offsets import told_in
 from crdtmesh.runtime.workflow import Broadcast, Invocation, Workflow
 
-# Of a turn's metadata, what its effects don't get: two effects on one actor are two operations.
-_OWN: Final = ONE_CALL | {OPERATION_METADATA}
+# The keys of a turn's metadata that its effects do not get.
+_OWN: Final = ONE_CALL | NOT_INHERITED
+
+_UPGRADE_NEEDED: Final = (
+    "not all nodes are known to keep messages and jobs; call again, or upgrade those that crdtmesh status names"
+)
 
 
-Messages = Callable[[Broadcast, ActorAddress, str, EntryKey], Iterable[DurableCall]]
-"""The calls that a message is, to be kept beside a state: see `durable.durable_messages`."""
+class Publisher(Protocol):
+    """Turns durable messages into outbox calls; see `durable.durable_messages`."""
+
+    def refusal(self, system: str, broadcast: Broadcast) -> tuple[ErrorCode, str] | None:
+        """Returns why a message cannot be accepted now, or None if it can."""
+
+    def calls(self, broadcast: Broadcast, source: ActorAddress, turn: str, state: EntryKey) -> Iterable[DurableCall]:
+        """Returns one call for each consumer group, to be stored in the shard of `state`."""
 
 
 class OutboxCalls:
@@ -34,7 +49,7 @@ class OutboxCalls:
         are_kept: all nodes that could drop them understand calls that are kept in states.
     """
 
-    def __init__(self, kernel: Kernel, instances: Instances, messages: Messages) -> None:
+    def __init__(self, kernel: Kernel, instances: Instances, messages: Publisher) -> None:
         self._kernel = kernel
         self._instances = instances
         self._messages = messages
@@ -50,40 +65,34 @@ class OutboxCalls:
             self._kernel.replica.note_kept_calls()
             left = [self._kept(turn, number, effect) for number, effect in kept]
             if workflow.broadcast is not None and has_message:
-                left += self._message(turn, workflow.broadcast, state)
+                left += self._messages.calls(workflow.broadcast, turn.call[1], self.turn_name(turn), state)
             turn.left = tuple(left)
         rest = workflow._replace(effects=[effect for effect in workflow.effects if not effect.scheduled_ms])
         return rest if rest.effects or rest.broadcast or rest.route else None
 
-    def keep_message(self, turn: Turn, broadcast: Broadcast) -> None:
-        """Keeps the message of a turn, unless it was written with the state.
+    def take_stateless(self, turn: Turn, workflow: Workflow) -> Workflow | None:
+        """Like `take`, for a turn that has no stored state. `store` writes the calls."""
+        return self.take(turn, workflow, _anchor(turn, workflow))
+
+    def store(self, turn: Turn) -> None:
+        """Writes the calls that `take_stateless` found, atomically.
 
         Raises:
             CrdtError, ReplicationError: nothing was changed.
         """
-        if turn.activation is not None and turn.activation.key is not None:
-            return
-        # Those of a topic lie in one shard, so that they have an order.
-        beside = EntryKey(turn.call[1].system, broadcast.channel, BLOCK_TYPE)
-        parts = parts_beside(beside, self._message(turn, broadcast, beside))
-        if parts:
-            (key, operations), *others = parts
-            self._kernel.replica.note_kept_calls()
-            self._kernel.replica.apply(Update(key, operations, beside=others), wall_ms=self._kernel.wall_ms)
+        (key, operations), *others = parts_beside(_anchor(turn, turn.workflow), turn.left)
+        self._kernel.replica.apply(Update(key, operations, beside=others), wall_ms=self._kernel.wall_ms)
+        turn.has_written = True
 
-    def _message(self, turn: Turn, broadcast: Broadcast, state: EntryKey) -> Iterable[DurableCall]:
-        return self._messages(broadcast, turn.call[1], self.turn_name(turn), state)
-
-    def refusal(self, workflow: Workflow | None) -> InvalidOperation | None:
-        """Why a turn may not ask for this now: an older node would lose it."""
-        if workflow is None or self._kernel.keeps_work:
+    def refusal(self, turn: Turn, workflow: Workflow) -> tuple[ErrorCode, str] | None:
+        """Returns why the turn must fail: an older node would lose its work, or its message cannot be accepted."""
+        broadcast = workflow.broadcast
+        if broadcast is not None and broadcast.is_kept:
+            if self._kernel.keeps_work:
+                return self._messages.refusal(turn.call[1].system, broadcast)
+        elif self._kernel.keeps_work or all(JOB_METADATA not in effect.metadata for effect in workflow.effects):
             return None
-        has_message = workflow.broadcast is not None and workflow.broadcast.is_kept
-        if not has_message and all(JOB_METADATA not in effect.metadata for effect in workflow.effects):
-            return None
-        return InvalidOperation(
-            "not all nodes are known to keep messages and jobs; call again, or upgrade those that crdtmesh status names"
-        )
+        return ErrorCode.INVALID_OPERATION, _UPGRADE_NEEDED
 
     def note_answer(self, turn: Turn, type_url: str, payload: bytes, did: Operations) -> None:
         """Has the answer of a turn with an operation id kept with the turn's changes, unless another actor gives it."""
@@ -111,6 +120,8 @@ class OutboxCalls:
         source, passed_on = turn.call[1], turn.call[6]
         named = effect.actor if effect.actor.system else effect.actor._replace(system=source.system)
         actor = self._instances.spawned(named, effect.templates)
+        if effect.scheduled_ms and not actor.parent and effect.templates and effect.templates[0] != actor.name:
+            actor = actor._replace(parent=effect.templates[0])  # the template may have a host by the due time
         metadata = {}
         if passed_on is not None:
             metadata = {name: text for name, text in passed_on.metadata.items() if name not in _OWN}
@@ -129,3 +140,13 @@ class OutboxCalls:
     def turn_name(self, turn: Turn) -> str:
         """The prefix of the names of all calls that a turn leaves."""
         return turn_name(turn.call[1], turn.operation_id or f"{self._kernel.replica.replica_id.hex()}/{turn.number}")
+
+
+def _anchor(turn: Turn, workflow: Workflow | None) -> EntryKey:
+    """Returns the key in whose shard a stateless turn's calls are stored.
+
+    The messages of a topic share a shard, because their order is only known within a shard.
+    """
+    source = turn.call[1]
+    broadcast = None if workflow is None else workflow.broadcast
+    return EntryKey(source.system, state_key(source) if broadcast is None else broadcast.channel, BLOCK_TYPE)

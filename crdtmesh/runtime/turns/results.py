@@ -31,6 +31,7 @@ from crdtmesh.runtime.turns.host_copies import is_foreseen
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.superseded_states import put_aside
+from crdtmesh.runtime.workflow import Workflow
 
 _UNDONE: Final = "a turn before it was refused, so its own was undone; call again"
 """Why a turn that had nothing wrong with it left nothing."""
@@ -83,6 +84,8 @@ class Results:
             return None
         operations = did.operations if isinstance(did, TurnEffects) else did
         if isinstance(did, TurnEffects) and did.workflow is not None:
+            if self.left.refusal(turn, did.workflow) is not None:
+                return None
             self.left.take(turn, did.workflow, activation.view.key)
         if isinstance(operations, InvalidOperation) or not self._replica.takes_long(
             ((activation.view.key, operations),)
@@ -218,14 +221,40 @@ class Results:
             put = revisions.keep(kept, before, activation.definition.revisions_max)
             put_aside(self._replica, aside, put, wall_ms=wall_ms)
 
-    def remember(self, activation: Activation, turn: Turn, did: Operations) -> bool:
-        """Puts a turn's new state into the activation's memory; False, and the turn has ended, when it is refused."""
+    def take_workflow(self, activation: Activation, turn: Turn, workflow: Workflow) -> bool:
+        """Splits a turn's workflow into outbox calls and the rest. Returns False, and ends the turn, if refused."""
+        if (problem := self.left.refusal(turn, workflow)) is not None:
+            if activation.key is None:
+                self._replies.fail(turn, problem[0], Outcome.NOT_APPLIED, problem[1])
+            else:
+                self.refuse(activation, turn, *problem)
+            return False
+        if activation.key is None:
+            turn.workflow = self.left.take_stateless(turn, workflow)
+        else:
+            turn.workflow = self.left.take(turn, workflow, activation.key)
+        return True
+
+    def end_stateless(self, activation: Activation, turn: Turn, did: Operations, type_url: str, payload: bytes) -> None:
+        """Ends the turn of an actor without a stored state, whose new state stays in the activation's memory."""
         if not isinstance(did, TurnEffects) or did.operations:
             message = _unreadable(did) or f"actor {activation.definition.address} has no state to change"
             self._replies.fail(turn, ErrorCode.INVALID_OPERATION, Outcome.NOT_APPLIED, message)
-            return False
-        if did.state is not None:
+        elif self.store_and_reply(turn, type_url, payload) and did.state is not None:
             activation.memory = activation.memory.followed_by(did.state)
+
+    def store_and_reply(self, turn: Turn, type_url: str, payload: bytes) -> bool:
+        """Replies once the outbox calls of a stateless turn are on disk. Returns False if the turn failed instead."""
+        if not turn.left:
+            self._replies.reply(turn, type_url, payload)
+            return True
+        try:
+            self.left.store(turn)
+        except (CrdtError, ReplicationError) as error:
+            code, words = refusal(error)
+            self._replies.fail(turn, code, Outcome.NOT_APPLIED, words)
+            return False
+        self._replies.hold(turn, type_url, payload)
         return True
 
     def show(

@@ -11,7 +11,7 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Channel
 from crdtmesh.runtime.durable import durable_messages
 from crdtmesh.runtime.durable.scheduler import REDELIVERIES_MAX
-from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import TurnEffects
 from crdtmesh.runtime.messaging.message_blocks import MESSAGES_MAX
 from crdtmesh.runtime.state.durable_calls import CallKind
@@ -261,20 +261,21 @@ def test_a_publisher_is_told_what_each_listener_answered_or_why_it_was_given_up(
     assert "no paper" in extra.metadata[FAILURE_METADATA]
 
 
-def test_of_a_listener_that_is_gone_for_good_the_oldest_messages_are_dropped(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(durable_messages, "COUNT_MAX", 2 * MESSAGES_MAX)
+@pytest.mark.parametrize("source", [STOCK, ECHO, TILL])
+@pytest.mark.parametrize(("limit", "value"), [("COUNT_MAX", 3), ("SIZE_BYTES_MAX", 3_500)])
+def test_full_backlog_refuses_the_message_for_all_subscribers(monkeypatch, source, limit, value):
+    monkeypatch.setattr(durable_messages, limit, value)
     node = keeping()
-    shop, bills = node.connect(*SHOP), node.connect(listening())
-    node.lose(bills)
-    for number in range(4 * MESSAGES_MAX):
-        publish(node, shop, str(number).encode())
+    shop, _, lists = node.connect(*SHOP), node.connect(listening()), node.connect(listening(LIST))
+    for number in range(3):
+        node.reply(publish(node, shop, bytes([number]) * 1_000, source))
         node.advance(1)
-    (backlog,) = node.runtime.backlogs()
-    assert BILLS == backlog.actor
-    assert MESSAGES_MAX < backlog.messages <= 2 * MESSAGES_MAX
-    node.advance(31 * 24 * 3_600_000)
-    node.advance(60_000)
-    assert [] == node.runtime.backlogs()
+        lists.answer([(turn.number, TYPE_URL, b"", ()) for turn in lists.take()], [])
+    failure = node.failure(publish(node, shop, b"x" * 1_000, source))
+    node.advance(100)
+    assert (ErrorCode.LIMIT_REACHED, Outcome.NOT_APPLIED) == (failure.code, failure.outcome)
+    assert ([], 3) == (lists.take(), len(node.runtime._messages))
+    assert (3 if source == STOCK else None) == node.value(STOCK_KEY)
 
 
 def test_an_actor_that_is_deleted_listens_no_more() -> None:
