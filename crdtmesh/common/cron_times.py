@@ -1,109 +1,180 @@
-"""Times of cron expressions, for every layer: when a schedule fires, in a time zone and over its clock changes.
+"""Occurrences of cron expressions in a time zone, including daylight saving changes.
 
-`cronsim` reads the expression, in the dialect of Debian's cron, and is imported only when there is one to read. The
-zones come from the system or, where that has none, from `tzdata`.
+`cronsim` matches wall-clock times, and is imported only when there is an expression to read. This module maps those
+times to instants by the rule of Debian's cron, for five and six fields alike:
+
+- If the minute or the hour starts with `*`, the schedule follows the clock: skipped times do not occur, and repeated
+  times occur twice.
+- Otherwise each time occurs once: a skipped time at the moment of the change, a repeated time in its first pass.
+
+Zones come from the system, or from `tzdata` if the system has none.
 """
 
 from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta, tzinfo
 from functools import lru_cache
-from typing import TYPE_CHECKING, Final, Literal, NamedTuple
+from typing import Final, Literal, NamedTuple
 
+from crdtmesh.common.cron_expressions import EVERY, normalized, split_zone
 from crdtmesh.errors import MeshError
-
-if TYPE_CHECKING:
-    from cronsim import CronSim
 
 EXPRESSION_CHARS_MAX: Final = 256
 ZONE_CHARS_MAX: Final = 64
 
 _SECOND_MS: Final = 1_000
-
-# As crontab(5) has them.
-_NAMED: Final = {
-    "@yearly": "0 0 1 1 *",
-    "@annually": "0 0 1 1 *",
-    "@monthly": "0 0 1 * *",
-    "@weekly": "0 0 * * 0",
-    "@daily": "0 0 * * *",
-    "@midnight": "0 0 * * *",
-    "@hourly": "0 * * * *",
-}
+_SECOND: Final = timedelta(seconds=1)
+_EPOCH: Final = datetime.fromtimestamp(0, UTC)
 
 
 class CronInvalid(MeshError):
-    """The text is no cron expression, or it never fires, or there is no such time zone; nothing was changed."""
+    """The text is not a cron expression, it never fires, or there is no such time zone; nothing was changed."""
 
     outcome: Literal["not_applied"] = "not_applied"
 
 
 class CronTimes(NamedTuple):
-    """When a schedule fires. Make it by `parse_cron`.
+    """When a schedule fires. Create it with `parse_cron`.
 
     Attributes:
-        expression: minute, hour, day, month and weekday; a field of seconds may stand before them.
-        zone: of whose clock it speaks, such as `Europe/Berlin`.
+        expression: minute, hour, day, month and weekday, optionally after a field of seconds; or `@every 90s`.
+        zone: the time zone of the expression, such as `Europe/Berlin`.
     """
 
     expression: str
     zone: str
 
+    @property
+    def is_interval(self) -> bool:
+        """Whether the expression is `@every`, which occurs at the multiples of its interval since 1970."""
+        return self.expression.startswith(EVERY)
+
+    @property
+    def warning(self) -> str:
+        """Why the schedule may not do what its author expects; empty if there is no such reason."""
+        if self.zone != "localtime":
+            return ""
+        return "the zone 'localtime' can differ between nodes; name a zone such as Europe/Berlin"
+
     def after(self, time_ms: int) -> int | None:
-        """The first time after one, in Unix milliseconds; None when there is none in the next 50 years."""
-        return _after(self, time_ms)
+        """Returns the first occurrence after a time, in Unix milliseconds; None if there is none within 50 years."""
+        return _after(self, time_ms // _SECOND_MS)
 
     def latest(self, after_ms: int, until_ms: int) -> int | None:
-        """The last time after one and not after another; None when there is none."""
+        """Returns the last occurrence in `(after_ms, until_ms]`, or None. Complexity: O(log of the time span)."""
         found = self.after(after_ms)
         if found is None or found > until_ms:
             return None
-        following = self.after(found)
-        if following is not None and following <= until_ms:
-            # Many may have been missed. Backwards some times differ where clocks change, so two steps are taken.
-            *_, begin = (tick for tick, _ in zip(self._ticks(until_ms, is_back=True), range(2), strict=False))
-            following = max(following, self.after(_ms(begin) - _SECOND_MS) or 0)
-        while following is not None and following <= until_ms:
-            found, following = following, self.after(following)
+        # Bisection; no occurrence is in (bound_ms, until_ms]. The first probe settles the usual case of one occurrence.
+        probe_ms, bound_ms = found, until_ms
+        while found < bound_ms:
+            following = self.after(probe_ms)
+            if following is not None and following <= until_ms:
+                found = following
+            else:
+                bound_ms = probe_ms
+            probe_ms = (found + bound_ms) // 2
         return found
 
     def text(self, time_ms: int) -> str:
-        """A time by the clock of the zone, in ISO 8601."""
-        return self._clock(time_ms).isoformat()
-
-    def _clock(self, time_ms: int) -> datetime:
-        return (datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=time_ms)).astimezone(_zone(self.zone))
-
-    def _ticks(self, from_ms: int, *, is_back: bool = False) -> CronSim:
-        from cronsim import CronSim
-
-        return CronSim(self.expression, self._clock(from_ms), reverse=is_back)
+        """Returns a time in ISO 8601, in the schedule's zone."""
+        return (_EPOCH + timedelta(milliseconds=time_ms)).astimezone(_zone(self.zone)).isoformat()
 
 
 @lru_cache(maxsize=1_024)  # thousands of schedules may have one expression, and be due together
-def _after(times: CronTimes, time_ms: int) -> int | None:
-    found = time_ms - time_ms % _SECOND_MS
-    for tick in times._ticks(found):
-        if (found := _ms(tick)) > time_ms:  # where clocks go back, an hour of them comes again
-            return found
+def _after(times: CronTimes, time_s: int) -> int | None:
+    if times.is_interval:
+        interval_s = int(times.expression[len(EVERY) : -1])
+        return (time_s // interval_s + 1) * interval_s * _SECOND_MS
+    try:
+        found_s = _next_s(times.expression, _zone(times.zone), time_s)
+    except OverflowError:  # after the year 9999
+        return None
+    return None if found_s is None else found_s * _SECOND_MS
+
+
+def _next_s(expression: str, zone: tzinfo, time_s: int) -> int | None:
+    """Returns the first occurrence after a time. Both are Unix seconds."""
+    follows_clock = any(field.startswith("*") for field in expression.split()[-5:-3])
+    wall = _wall(time_s, zone)
+    first_s, second_s = _instants(wall, zone)
+    if first_s == second_s:
+        return _match_s(expression, zone, wall, follows_clock=follows_clock)
+    # The clock shows this time twice, before and after it is set back at `change_s`.
+    change_s = _change_s(first_s, second_s, zone)
+    if not follows_clock:
+        start = wall if time_s < change_s else _wall(change_s - 1, zone)
+        return _match_s(expression, zone, start, follows_clock=False)
+    if time_s < change_s:
+        found_s = _match_s(expression, zone, wall, follows_clock=True)
+        if found_s is not None and found_s < change_s:
+            return found_s
+        wall = _wall(change_s, zone) - _SECOND
+    return _match_s(expression, zone, wall, follows_clock=True, since_s=change_s)
+
+
+def _match_s(expression: str, zone: tzinfo, wall: datetime, *, follows_clock: bool, since_s: int = 0) -> int | None:
+    """Returns the first match after a wall-clock time, in its second pass if the first is before `since_s`."""
+    from cronsim import CronSim
+
+    last_year = wall.year + 50
+    while wall.year <= last_year and (match := next(CronSim(expression, wall), None)) is not None:
+        first_s, second_s = _instants(match, zone)
+        if first_s <= second_s:
+            return first_s if first_s >= since_s else second_s
+        change_s = _change_s(second_s, first_s, zone)  # the clock skips this time
+        if not follows_clock:
+            return change_s
+        wall = _wall(change_s, zone) - _SECOND
     return None
+
+
+def _wall(time_s: int, zone: tzinfo) -> datetime:
+    return (_EPOCH + timedelta(seconds=time_s)).astimezone(zone).replace(tzinfo=None, fold=0)
+
+
+def _instants(wall: datetime, zone: tzinfo) -> tuple[int, int]:
+    """Returns a wall-clock time in Unix seconds, by the UTC offsets before and after a change of the clock.
+
+    The two are equal for an ordinary time, ascending for a repeated time, and descending for a skipped time.
+    """
+    return int(wall.replace(tzinfo=zone, fold=0).timestamp()), int(wall.replace(tzinfo=zone, fold=1).timestamp())
+
+
+def _change_s(low_s: int, high_s: int, zone: tzinfo) -> int:
+    """Returns the second in `(low_s, high_s]` at which the zone's UTC offset changes."""
+    before = datetime.fromtimestamp(low_s, zone).utcoffset()
+    while high_s - low_s > 1:
+        middle_s = (low_s + high_s) // 2
+        if datetime.fromtimestamp(middle_s, zone).utcoffset() == before:
+            low_s = middle_s
+        else:
+            high_s = middle_s
+    return high_s
 
 
 @lru_cache(maxsize=1_024)
 def parse_cron(expression: str, zone: str = "") -> CronTimes:
-    """Reads an expression as in a crontab, with names such as `@daily`; without a zone it speaks of UTC.
+    """Parses an expression as in a crontab; see `cron_expressions` for the forms. The default zone is UTC.
 
     Raises:
-        CronInvalid: names the fault.
+        CronInvalid: the message names the fault.
     """
     if not isinstance(expression, str) or not isinstance(zone, str):
         raise CronInvalid(f'cron: a text such as "0 6 * * *" expected, got {expression!r:.64} in zone {zone!r:.64}')
-    fields = " ".join(_NAMED.get(expression.strip().lower(), expression).split())
+    prefix, fields = split_zone(" ".join(expression.split()))
+    zone = zone.strip() or "UTC"
+    if prefix is not None and zone not in ("UTC", prefix):  # SDKs send UTC if the caller names no zone
+        raise CronInvalid(f"cron {expression!r:.64}: its zone contradicts the zone {zone!r:.64}; name only one")
+    try:
+        fields = fields if len(fields) > EXPRESSION_CHARS_MAX else normalized(fields)
+    except ValueError as error:
+        raise CronInvalid(f"cron {expression!r:.64}: {error}") from None
     if len(fields) > EXPRESSION_CHARS_MAX:
         raise CronInvalid(f"cron: at most {EXPRESSION_CHARS_MAX} characters expected, got {len(fields)}")
     from cronsim import CronSimError
 
-    times = CronTimes(fields, zone.strip() or "UTC")
+    times = CronTimes(fields, zone if prefix is None else prefix)
     _zone(times.zone)
     try:
         first = times.after(0)
@@ -127,7 +198,3 @@ def _zone(name: str) -> tzinfo:
     except (OSError, ValueError, KeyError):  # ZoneInfoNotFoundError is a KeyError; a directory is an OSError
         pass
     raise CronInvalid(f"zone {name!r:.64}: a time zone such as Europe/Berlin expected")
-
-
-def _ms(tick: datetime) -> int:
-    return int(tick.timestamp()) * _SECOND_MS

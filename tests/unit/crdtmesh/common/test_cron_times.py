@@ -1,7 +1,7 @@
 """Times of cron expressions: over changes of clocks, after long pauses, and what is no expression."""
 
 import random
-from datetime import datetime
+from datetime import datetime, timedelta
 from zoneinfo import ZoneInfo
 
 import pytest
@@ -82,6 +82,15 @@ def test_the_latest_of_many_is_the_one_that_counting_finds(expression: str, zone
         ("0 25 * * *", "", "Bad hour"),
         ("every day", "", "Wrong number of fields"),
         ("", "", "Wrong number of fields"),
+        ("0 0 12 * * ? 2030", "", "leave out the year"),
+        ("0 12 * * ? *", "", "leave out the last field"),
+        ("@reboot", "", "init"),
+        ("@fortnightly", "", "@daily"),
+        ("@every", "", "such as 90s"),
+        ("@every 500ms", "", "use a timer"),
+        ("0 25-2 * * *", "", "Bad hour"),
+        ("CRON_TZ=Asia/Tokyo 0 6 * * *", "Europe/Berlin", "name only one"),
+        ("CRON_TZ= 0 6 * * *", "", "time zone"),
         ("0 6 * * *", "Europe/Atlantis", "time zone"),
         ("0 6 * * *", "Europe", "time zone"),
         ("0 6 * * *", "../UTC", "time zone"),
@@ -96,3 +105,60 @@ def test_what_never_fires_or_is_no_zone_is_refused_with_its_cause(expression: st
 
 def test_spaces_of_people_say_nothing() -> None:
     assert parse_cron("0 6 * * *", "Europe/Berlin") == parse_cron("  0\t6 *  * *\n", " Europe/Berlin ")
+
+
+@pytest.mark.parametrize(
+    ("written", "stored", "zone"),
+    [
+        ("0 6 ? * MON", "0 6 * * MON", "UTC"),
+        ("0 0 6 1 * ?", "0 0 6 1 * *", "UTC"),
+        ("0 6 * * sat-sun", "0 6 * * 6,0", "UTC"),
+        ("0 6 * * 7-2", "0 6 * * 0-2", "UTC"),
+        ("0 6 * * 5-7", "0 6 * * 5-7", "UTC"),
+        ("0 12,22-2 * NOV-FEB MON-FRI", "0 12,22-23,0-2 * 11-12,1-2 MON-FRI", "UTC"),
+        ("0 21-4/2 * * *", "0 21,23,1,3 * * *", "UTC"),
+        ("CRON_TZ=Asia/Tokyo 0 6 * * *", "0 6 * * *", "Asia/Tokyo"),
+        ('TZ="Asia/Tokyo"\n@daily', "0 0 * * *", "Asia/Tokyo"),
+        ("@every 1m30s", "@every 90s", "UTC"),
+    ],
+)
+def test_expression_is_stored_in_one_dialect(written, stored, zone):
+    assert (stored, zone) == parse_cron(written, "UTC") == parse_cron(stored, zone)
+
+
+def test_interval_occurs_at_its_multiples():
+    times = parse_cron("@every 90s")
+    assert (90_000, 180_000, 900_000) == (times.after(0), times.after(90_000), times.latest(0, 989_999))
+
+
+@pytest.mark.parametrize("expression", ["30 2 * * *", "0 */2 * * *", "*/15 * * * *", "*/15 2 * * *", "0,45 0-3 * * *"])
+@pytest.mark.parametrize(
+    ("zone", "day"),
+    [
+        ("Europe/Berlin", "2027-03-28"),
+        ("Europe/Berlin", "2027-10-31"),
+        ("Pacific/Chatham", "2027-04-04"),
+        ("Pacific/Chatham", "2027-09-26"),
+        ("Australia/Lord_Howe", "2027-04-04"),
+        ("America/Havana", "2027-11-07"),
+        ("Antarctica/Troll", "2027-10-31"),
+    ],
+)
+def test_occurrences_around_a_clock_change_match_a_scan_of_the_clock(expression, zone, day):
+    def matches(wall):
+        time_ms = ms(wall.isoformat(), "UTC")
+        return parse_cron(expression).after(time_ms - 1) == time_ms
+
+    step, begin = timedelta(minutes=15), ms(day, zone) - 6 * HOUR_MS
+    instants = range(begin, begin + 18 * HOUR_MS, 900_000)
+    walls = [datetime.fromtimestamp(each / 1_000, ZoneInfo(zone)).replace(tzinfo=None) for each in instants]
+    expected = []
+    for number, wall in enumerate(walls[1:], 1):
+        highest = max(walls[:number])
+        passed = [highest + step * count for count in range(1, (wall - highest) // step + 1)]
+        if any(map(matches, [wall] if "*" in "".join(expression.split()[:2]) else passed)):
+            expected.append(instants[number])
+    for times in (parse_cron(expression, zone), parse_cron(f"0 {expression}", zone)):
+        for now in instants:
+            assert max((each for each in expected if each <= now), default=None) == times.latest(begin, now)
+            assert now >= max(expected, default=0) or min(each for each in expected if each > now) == times.after(now)
