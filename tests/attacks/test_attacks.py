@@ -123,7 +123,7 @@ def test_dots_of_the_next_start_can_not_be_removed_ahead() -> None:
     for message in recorded:
         mesh.deliver("b", message)
     mesh.settle()
-    assert [["milk"], ["milk"]] == [list(value) for value in mesh.values(LIST)]  # type: ignore[arg-type]
+    assert [["milk"], ["milk"]] == [list(value) for value in mesh.values(LIST)]
 
 
 @pytest.mark.parametrize(
@@ -231,7 +231,7 @@ def test_names_of_actors_touch_no_file_and_come_back_as_they_are(tmp_path: Path)
     for key in keys:
         view = replica.read(key)
         assert view is not None
-        found.append(list(view.value()))  # type: ignore[arg-type]
+        found.append(list(view.value()))
     after = sorted(path.name for path in folder.iterdir())
     store.close()
 

@@ -66,14 +66,14 @@ async def test_crossed_dials_end_with_one_connection_that_both_sides_agree_on() 
             b.knows(a)
             await a.linked()
             await b.linked()
-            await eventually(lambda a=a, b=b: len(a.manager._connections) == len(b.manager._connections) == 1)  # type: ignore[misc]
+            await eventually(lambda a=a, b=b: len(a.manager._connections) == len(b.manager._connections) == 1)
             [ours], [theirs] = a.manager.links(), b.manager.links()
             assert ours.is_dialled_by_us is not theirs.is_dialled_by_us
             crossed += a.manager.counters.dials == b.manager.counters.dials == 1
             assert ([], []) == (a.downs, b.downs)
             assert (1, 1) == (len(a.ups), len(b.ups))
             assert a.manager.send("b", Channel.CONTROL, b"ping")
-            await b.until(lambda b=b: b.messages == [("a", Channel.CONTROL, b"ping")])  # type: ignore[misc]
+            await b.until(lambda b=b: b.messages == [("a", Channel.CONTROL, b"ping")])
     assert crossed, "the race that this test is about never happened"
 
 
@@ -99,8 +99,8 @@ async def test_abrupt_close_is_reported_and_the_link_comes_back() -> None:
             victim = (a, b)[round_ % 2]
             for connection in list(victim.manager._connections):
                 connection.abort()
-            await a.until(lambda n=round_: len(a.downs) >= n)  # type: ignore[misc]
-            await b.until(lambda n=round_: len(b.downs) >= n)  # type: ignore[misc]
+            await a.until(lambda n=round_: len(a.downs) >= n)
+            await b.until(lambda n=round_: len(b.downs) >= n)
         await a.linked(6)
         await b.linked(6)
         assert {CloseReason.LOST} == {reason for _, reason in a.downs + b.downs}
@@ -400,6 +400,6 @@ async def test_eight_nodes_form_a_full_mesh_with_one_connection_for_each_pair() 
         for node in nodes:
             node.knows(*nodes)
         for node in nodes:
-            await node.until(lambda node=node: len(node.manager.links()) == 7)  # type: ignore[misc]
+            await node.until(lambda node=node: len(node.manager.links()) == 7)
         await eventually(lambda: all(len(node.manager._connections) == 7 for node in nodes))
         assert [] == [down for node in nodes for down in node.downs]

@@ -73,7 +73,7 @@ async def test_two_nodes_of_one_authority_link_and_messages_arrive_in_order(offi
             for payload in expected:
                 assert node.manager.send(other, Channel.REPLICATION, payload)
         for node in (a, b):
-            await node.until(lambda node=node: len(node.messages) == 5_000)  # type: ignore[misc]
+            await node.until(lambda node=node: len(node.messages) == 5_000)
             assert expected == node.payloads(Channel.REPLICATION)
         large = bytes(5 << 20)
         assert a.manager.send("b", Channel.REPLICATION, large)

@@ -290,7 +290,7 @@ async def test_another_project_under_the_same_name_is_told_whose_node_it_shares(
 
 def test_actors_that_are_no_system_are_refused_at_once() -> None:
     with pytest.raises(TypeError, match="expected a System, or the text 'module:system'"):
-        crdtmesh.embedded("shop", actors=object)  # type: ignore[arg-type]
+        crdtmesh.embedded("shop", actors=object)
 
 
 def test_a_user_without_a_home_is_told_to_name_a_folder(monkeypatch: pytest.MonkeyPatch) -> None:

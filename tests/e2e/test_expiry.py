@@ -67,7 +67,7 @@ async def test_a_watch_says_that_an_entry_has_expired(nodes: Nodes) -> None:
         watching = asyncio.create_task(_until_deleted(client.watch("test", "gone")))
         await client.state.update("test", "gone", "ORSet", Operation("add", ("milk",)), ttl=2)
         event = await asyncio.wait_for(watching, timeout=30)
-    assert (True, ["milk"]) == (event.is_expired, list(event.old_value))  # type: ignore[arg-type]
+    assert (True, ["milk"]) == (event.is_expired, list(event.old_value))
 
 
 async def _until_deleted(events: AsyncIterator[WatchEvent]) -> WatchEvent:

@@ -92,7 +92,7 @@ async def test_what_is_missing_is_said_together_with_what_to_write(nodes: Nodes)
 async def test_a_batch_updates_several_entries_at_once_or_none(nodes: Nodes) -> None:
     a = await nodes.start("a")
     batch = [["{o7}/lines", "ORSet", "add", "milk"], ["{o7}/lines", "ORSet", "add", "eggs"]]
-    batch.append(["{o7}/total", "PNCounter", "increment", 5])  # type: ignore[list-item]
+    batch.append(["{o7}/total", "PNCounter", "increment", 5])
     asked = ("state", "batch", json.dumps(batch), "--system", "test", "--format", "json", "--operation-id", "7")
     for changed in (True, False):
         answer = (await crdtmesh(*asked, endpoint=a.grpc)).json()

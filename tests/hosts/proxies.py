@@ -64,7 +64,7 @@ class Proxies:
         for number in range(self._hosts):
             address = outer_address(number)
             self._doors[number], _ = await loop.create_datagram_endpoint(
-                lambda number=number: _Door(self, number),  # type: ignore[misc]
+                lambda number=number: _Door(self, number),
                 local_addr=(address, GOSSIP_PORT),
             )
             for port in (GOSSIP_PORT, LINK_PORT):

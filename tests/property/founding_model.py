@@ -101,7 +101,7 @@ SHOWN_BY: Final = {
 """The scenario that goes wrong without each rule."""
 
 
-def put(row: tuple, index: int, item: object) -> tuple:  # type: ignore[type-arg]
+def put(row: tuple, index: int, item: object) -> tuple:
     """The row with another item at one place."""
     return (*row[:index], item, *row[index + 1 :])
 

@@ -114,7 +114,7 @@ def test_infinities_and_bytes_are_texts_in_json(name: str) -> None:
 def test_nan_and_what_is_not_plain_have_no_json_form() -> None:
     for value in (math.nan, (math.nan,), {1}, object()):
         with pytest.raises(InvalidValue):
-            json_text(value)  # type: ignore[arg-type]  # that is the point
+            json_text(value)
 
 
 _SUMS: dict[str, tuple[tuple[Any, ...], Any]] = {

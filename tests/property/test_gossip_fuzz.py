@@ -44,7 +44,7 @@ def seeds() -> list[bytes]:
         Intent(True, 3, node),
         Intent(False, 4, node),
         EventMessage(5, "e", b"payload"),
-        QueryMessage(time=1, number=2, filters=(by_node("self"), by_tag("role", "^a.*")), **asked),  # type: ignore[arg-type]
+        QueryMessage(time=1, number=2, filters=(by_node("self"), by_tag("role", "^a.*")), **asked),
         ResponseMessage(1, 2, node, is_ack=False),
         RelayMessage(SOURCE, b"\x05\x80"),
     ]

@@ -42,7 +42,7 @@ JUNK = st.recursive(
 
 @given(st.lists(CALLS, max_size=5), st.lists(NUMBERS, max_size=5))
 def test_calls_come_back_as_they_were(calls: list[tuple[object, ...]], cancelled: list[int]) -> None:
-    assert Calls(calls, cancelled) == decode(encode_calls(calls, cancelled))  # type: ignore[arg-type]
+    assert Calls(calls, cancelled) == decode(encode_calls(calls, cancelled))
 
 
 @given(st.lists(st.tuples(NUMBERS, NAMES, st.binary(max_size=16)), max_size=5), st.lists(FAILURES, max_size=5))
@@ -73,7 +73,7 @@ def test_messages_with_odd_parts_are_malformed_at_worst(shape: tuple[int, int], 
 def test_messages_with_one_part_replaced_are_malformed_at_worst(
     calls: list[tuple[object, ...]], at: int, junk: object
 ) -> None:
-    message = msgpack.unpackb(encode_calls(calls, [1]), strict_map_key=False)  # type: ignore[arg-type]
+    message = msgpack.unpackb(encode_calls(calls, [1]), strict_map_key=False)
     message[at] = junk
     with suppress(Malformed):
         decode(msgpack.packb(message))

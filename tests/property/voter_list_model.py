@@ -113,7 +113,7 @@ SHOWN_BY: Final = {
 DISKS: Final = 3  # that a node may have, one after the other
 
 
-def put(row: tuple, index: int, item: object) -> tuple:  # type: ignore[type-arg]
+def put(row: tuple, index: int, item: object) -> tuple:
     """The row with another item at one place."""
     return (*row[:index], item, *row[index + 1 :])
 

@@ -142,7 +142,7 @@ class State(NamedTuple):
 Step = tuple[str, int, State]
 
 
-def put(row: tuple, index: int, item: object) -> tuple:  # type: ignore[type-arg]
+def put(row: tuple, index: int, item: object) -> tuple:
     """The row with another item at one place."""
     return (*row[:index], item, *row[index + 1 :])
 

@@ -13,7 +13,7 @@ import tempfile
 import time
 from pathlib import Path
 
-import psutil  # type: ignore[import-untyped]
+import psutil
 
 from crdtmesh.trial.local_node import LocalNode
 from tests.sdks.driver import Program

@@ -31,7 +31,7 @@ def test_the_reference_is_what_the_code_says(monkeypatch: pytest.MonkeyPatch) ->
     monkeypatch.setattr(sys, "path", [*sys.path])
     for name in [name for name in sys.modules if name.partition(".")[0] in {"generate_reference", "reference"}]:
         monkeypatch.delitem(sys.modules, name)
-    from generate_reference import pages  # type: ignore[import-not-found, unused-ignore]
+    from generate_reference import pages
 
     reference = DOCS / "reference"
     committed = {str(path.relative_to(reference)): path.read_text() for path in reference.rglob("*.*")}
@@ -74,7 +74,7 @@ def test_the_code_of_the_page_on_data_types_runs() -> None:
         exec(block, names)
 
     assert len(blocks) == 5
-    names["test_basket"]()  # type: ignore[operator]  # a function
+    names["test_basket"]()
 
 
 def test_the_messages_for_other_languages_are_those_of_the_proto_files() -> None:

@@ -12,7 +12,7 @@ COMMITTED = ROOT / "crdtmesh" / "wire" / "gen"
 def test_generated_code_is_up_to_date(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.syspath_prepend(str(ROOT / "scripts"))
     monkeypatch.delitem(sys.modules, "generate_proto", raising=False)
-    from generate_proto import generate  # type: ignore[import-not-found, unused-ignore]
+    from generate_proto import generate
 
     generate(tmp_path / "gen")
 

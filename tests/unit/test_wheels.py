@@ -10,7 +10,7 @@ ROOT = Path(__file__).parents[2]
 
 def test_there_is_a_wheel_for_each_python_that_the_project_names(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.syspath_prepend(str(ROOT / "scripts"))
-    import wheels  # type: ignore[import-not-found, unused-ignore]
+    import wheels
 
     named = [f"Programming Language :: Python :: {version}" for version in ("3", "3.11", "3.12")]
     assert ["3.11", "3.12"] == wheels.supported(f"[project]\nclassifiers = {named}")

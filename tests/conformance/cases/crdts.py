@@ -33,7 +33,7 @@ def counter(**given: object) -> ActorSpec:
         actions=["deliver"],
         is_stateful=True,
         tags={"crdtmesh.type": "crdtmesh.v1.PNCounter"},
-        **given,  # type: ignore[arg-type]
+        **given,
     )
 
 
@@ -83,7 +83,7 @@ async def gathered(test: Run) -> None:
     for item in ("milk", "bread", "milk"):
         succeeded(await test.invoke("list", "add", ("type.example/S", item.encode())))
 
-    expect(["bread", "milk"], sorted(plain(await test.state("list"))))  # type: ignore[call-overload]
+    expect(["bread", "milk"], sorted(plain(await test.state("list"))))
 
 
 @case("crdt", "an answer without a state, or with the value that came, changes nothing")

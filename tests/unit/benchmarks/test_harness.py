@@ -59,4 +59,4 @@ def test_options_want_every_case_unless_some_are_named() -> None:
 @pytest.mark.parametrize("values", [{"pairs": 0}, {"seconds": 0.0}, {"seconds": float("nan")}])
 def test_options_that_give_no_sample_are_refused(values: dict[str, float]) -> None:
     with pytest.raises(ValueError, match="expected"):
-        Options(**values)  # type: ignore[arg-type]
+        Options(**values)

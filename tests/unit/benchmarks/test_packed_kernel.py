@@ -11,7 +11,7 @@ def joined(*deltas: Delta) -> dict[bytes, object]:
     kernel = Kernel(9)
     for delta in deltas:
         kernel.apply(delta)
-    return kernel.elements  # type: ignore[return-value]
+    return kernel.elements
 
 
 def test_deltas_join_in_any_order_and_any_number_of_times() -> None:

@@ -144,7 +144,7 @@ def test_a_join_fails_with_the_reason() -> None:
         machine.join([PEER], now_ns=0)
         opened = machine.take_outgoing()[0]
         assert isinstance(opened, OpenStream)
-        play(machine, opened.stream)  # type: ignore[no-untyped-call]
+        play(machine, opened.stream)
 
         assert [reason] == [e.error for e in machine.take_events() if isinstance(e, JoinFinished)]
 

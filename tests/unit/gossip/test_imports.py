@@ -34,4 +34,4 @@ def test_every_public_name_can_be_had() -> None:
 
 def test_an_unknown_name_is_an_attribute_error() -> None:
     with pytest.raises(AttributeError, match="no attribute 'Agnet'"):
-        _ = gossip.Agnet  # type: ignore[attr-defined]
+        _ = gossip.Agnet

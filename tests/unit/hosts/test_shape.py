@@ -27,4 +27,4 @@ def test_links_between_groups_go_both_ways_and_links_from_one_to_another_do_not(
 @pytest.mark.parametrize("wrong", [{"loss": 1.5}, {"corruption": -0.1}, {"delay_s": -1.0}, {"rate_bytes_s": -1}])
 def test_a_shape_that_makes_no_sense_is_refused(wrong: dict[str, float]) -> None:
     with pytest.raises(ValueError, match=next(iter(wrong))):
-        Shape(**wrong)  # type: ignore[arg-type]
+        Shape(**wrong)

@@ -49,7 +49,7 @@ def test_concurrent_values_are_kept_until_one_is_written_over_them() -> None:
     a.apply(Operation("set", (1,)))
     b.apply(Operation("set", (True,)))
     exchange(a, b)
-    assert 2 == len(a.value)  # type: ignore[arg-type]  # a tuple
+    assert 2 == len(a.value)
     a.apply(Operation("set", ("both",)))
     exchange(a, b)
     assert ("both",) == b.value
@@ -87,7 +87,7 @@ def test_concurrent_resolutions_are_concurrent_writes() -> None:
     a.resolve(sum)
     b.resolve(lambda found: -sum(found))
     exchange(a, b)
-    assert (-3, 3) == tuple(sorted(a.value))  # type: ignore[arg-type,type-var]  # a tuple of numbers
+    assert (-3, 3) == tuple(sorted(a.value))
 
 
 def test_write_concurrent_with_a_resolution_is_kept_beside_it() -> None:

@@ -113,7 +113,7 @@ def test_removing_a_key_looks_at_no_other_key(monkeypatch: pytest.MonkeyPatch) -
     for number in range(1, 50):
         state.apply(Operation("remove", (f"k{number}",)))
 
-    assert 150 == len(state.value)  # type: ignore[arg-type]
+    assert 150 == len(state.value)
     assert len(named) < 10 * 49
 
 

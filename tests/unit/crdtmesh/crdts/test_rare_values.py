@@ -62,7 +62,7 @@ def test_amounts_of_thousands_of_digits_are_refused_in_words(name: str, sign: in
 def test_time_in_parts_of_a_millisecond_is_refused_before_anything_changes() -> None:
     register = state("LWWRegister", 1)
     with pytest.raises(TypeError, match="whole milliseconds"):
-        register.apply(Operation("set", ("x",)), now_ms=time.time() * 1000)  # type: ignore[arg-type]
+        register.apply(Operation("set", ("x",)), now_ms=time.time() * 1000)
 
     assert register.value is None
 

@@ -83,7 +83,7 @@ def test_set_tells_equal_looking_elements_apart() -> None:
 
 def test_set_refuses_elements_that_are_not_plain() -> None:
     with pytest.raises(InvalidValue, match="got set"):
-        state(OR_SET).apply(Operation("add", ({1},)))  # type: ignore[arg-type]
+        state(OR_SET).apply(Operation("add", ({1},)))
 
 
 def test_register_reads_its_last_write() -> None:
@@ -221,4 +221,4 @@ def test_writer_refuses_a_dot_that_its_context_does_not_hold() -> None:
 def test_package_names_what_it_exports() -> None:
     assert all(getattr(crdtmesh.crdts, name) is not None for name in crdtmesh.crdts.__all__)
     with pytest.raises(AttributeError, match="no attribute 'Nothing'"):
-        _ = crdtmesh.crdts.Nothing  # type: ignore[attr-defined]
+        _ = crdtmesh.crdts.Nothing

@@ -48,11 +48,11 @@ def state(type_name: str, table: ReplicaTable | None = None) -> State[Any]:
         ),
         ("JsonDocument", Operation("insert", (["l"], 1, "x")), InvalidOperation, "expected an index in -1 .. 0, got 1"),
         ("ORSet", Operation("add", (float("nan"),)), InvalidValue, "use None"),
-        ("ORSet", Operation("add", ({1, 2},)), InvalidValue, "convert it first"),  # type: ignore[arg-type]
+        ("ORSet", Operation("add", ({1, 2},)), InvalidValue, "convert it first"),
         ("LWWMap", Operation("put", (1, "x")), InvalidOperation, "takes text as a key"),
-        ("ORSet", Operation("add", "milk"), InvalidOperation, "arguments as a tuple"),  # type: ignore[arg-type]
-        ("ORSet", Operation("add", "m"), InvalidOperation, "arguments as a tuple"),  # type: ignore[arg-type]
-        ("ORMap", Operation("remove", {"k": 1}), InvalidOperation, "arguments as a tuple"),  # type: ignore[arg-type]
+        ("ORSet", Operation("add", "milk"), InvalidOperation, "arguments as a tuple"),
+        ("ORSet", Operation("add", "m"), InvalidOperation, "arguments as a tuple"),
+        ("ORMap", Operation("remove", {"k": 1}), InvalidOperation, "arguments as a tuple"),
         ("ORSet", "add", InvalidOperation, "expected an Operation, as Operation"),
     ],
 )

@@ -28,7 +28,7 @@ def guarded(role: str = "client", *, expires_s: int = 100, policies: Policies | 
 
 def entered(access: Access, method: str = "crdtmesh.v1.State/Get", **shown: object) -> str:
     def run() -> str:
-        access.enter(method, **{"is_local": False, **shown})  # type: ignore[arg-type]
+        access.enter(method, **{"is_local": False, **shown})
         return str(current())
 
     return contextvars.copy_context().run(run)
@@ -132,7 +132,7 @@ def test_policies_limit_calls_and_each_refusal_is_in_the_audit_log(caplog: pytes
     assert "denies" in str(access.check_call(target, "remove", joe))
     (record,) = caplog.records
     assert "access.refused" == record.getMessage()
-    assert "joe" == record.fields["actor"]  # type: ignore[attr-defined]
+    assert "joe" == record.fields["actor"]
     assert {"access.refused.policy": 1} == access.counters()
 
 

@@ -45,5 +45,5 @@ async def test_instances_wait_for_a_host_that_is_on_its_way_and_for_no_other(
     monkeypatch.setattr(spawn_api, "HOST_PERIOD_S", 0.0)
     engine: Any = Engine(awaits_host=awaits_host)
     request = protocol_pb2.SpawnRequest(actors=[actor_pb2.ActorId(name="blue", system="s", parent="room")])
-    spawned = await SpawnApi(engine, pending=None, access=Access("default")).spawn(request)  # type: ignore[arg-type]
+    spawned = await SpawnApi(engine, pending=None, access=Access("default")).spawn(request)
     assert (looks, awaits_host) == (engine.looks, spawned.failure is None)

@@ -71,7 +71,7 @@ def test_a_token_with_a_slip_is_refused(at: int) -> None:
 )
 def test_a_token_of_another_form_is_refused(change: dict[str, object]) -> None:
     with pytest.raises(IdentityError):
-        Token.decode(dataclasses.replace(TOKEN, **change).encode())  # type: ignore[arg-type]
+        Token.decode(dataclasses.replace(TOKEN, **change).encode())
 
 
 def test_an_invitation_is_good_once(book: InvitationBook) -> None:

@@ -7,7 +7,7 @@ from crdtmesh.identity.names import ROLES, Name, name_in, parse
 
 @pytest.mark.parametrize("role", ROLES)
 def test_a_name_survives_its_written_form(role: str) -> None:
-    name = Name("home", role, "kitchen.example")  # type: ignore[arg-type]
+    name = Name("home", role, "kitchen.example")
 
     assert name == parse(name.uri)
 

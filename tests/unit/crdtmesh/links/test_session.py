@@ -228,7 +228,7 @@ def test_trickle_of_a_large_message_counts_as_life(make_pair: MakePair) -> None:
         pair.acceptor.receive(data[index : index + 1], now_ns=pair.now_ns)
         pair.acceptor.tick(now_ns=pair.now_ns)
     assert State.UP is pair.acceptor.state
-    assert [b"x" * 1000] == [payload for event in pair.acceptor.take_events() for payload in event.payloads]  # type: ignore[union-attr]
+    assert [b"x" * 1000] == [payload for event in pair.acceptor.take_events() for payload in event.payloads]
 
 
 def test_flood_of_pings_gets_one_pong_per_write(make_pair: MakePair) -> None:

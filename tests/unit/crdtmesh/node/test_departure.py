@@ -127,7 +127,7 @@ async def test_member_is_removed_by_force_only_while_it_is_alive_or_no_majority_
     own = Removals(engine, voters, older=lambda: (), wall_ms=lambda: 1_000)
 
     async def remove(name: str, members: Members, *, is_forced: bool = False) -> list[str]:
-        return await departure.remove_member(own, members, name, is_forced=is_forced)  # type: ignore[arg-type]
+        return await departure.remove_member(own, members, name, is_forced=is_forced)
 
     with pytest.raises(MemberAlive):
         await remove("b", Members("a", "b"))

@@ -265,7 +265,7 @@ def test_short_push_that_empties_a_long_entry_is_joined_beside_the_loop(monkeypa
         mesh["a"].sync()
         for sent in mesh.take_sent("a"):
             mesh.deliver("a", sent)
-    assert 2_000 == len(list(mesh.value("b", LIST)))  # type: ignore[arg-type]
+    assert 2_000 == len(list(mesh.value("b", LIST)))
     read(mesh, *come(mesh))
 
     assert mesh.value("b", LIST) is None

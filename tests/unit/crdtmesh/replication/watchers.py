@@ -63,7 +63,7 @@ class Reader:
     def _changed(self, event: WatchEvent, before: PlainValue) -> PlainValue:
         difference = event.difference
         if isinstance(difference, SetDifference):
-            known = {encode(item): item for item in before or ()}  # type: ignore[union-attr]
+            known = {encode(item): item for item in before or ()}
             for item in difference.removed:
                 del known[encode(item)]
             for item in difference.added:
@@ -71,7 +71,7 @@ class Reader:
                 known[encode(item)] = item
             return tuple(known[data] for data in sorted(known))
         if isinstance(difference, MapDifference):
-            entries = dict(before or {})  # type: ignore[arg-type]
+            entries = dict(before or {})
             for change in difference.keys:
                 assert change.had == (change.key in entries)
                 assert entries.pop(change.key, None) == change.old

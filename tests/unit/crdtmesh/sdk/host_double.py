@@ -197,7 +197,7 @@ class HostDouble:
             assert len(batch.type_url) in (0, count)
             for failure in batch.failures:
                 self._answers[failure.turn] = ("unknown: " if failure.unknown_action else "") + failure.message
-        return self._answers.pop(turn)  # type: ignore[no-any-return]
+        return self._answers.pop(turn)
 
     async def call(self, actor: str, action_name: str, argument: Any = ..., **fields: Any) -> Any:
         (turn,) = await self.send((actor, action_name, argument), **fields)

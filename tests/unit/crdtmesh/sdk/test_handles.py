@@ -80,7 +80,7 @@ async def test_elements_and_values_have_the_class_that_was_named(client: Client)
     bought = client.set("shops", "bought", of=str)
     assert ("milk",) == assert_type(await bought.add("milk"), tuple[str, ...])
     assert () == await bought.remove("milk")
-    await bought.add(5)  # type: ignore[arg-type]
+    await bought.add(5)
     assert () == await bought.clear()
     anything = client.set("shops", "anything")
     assert (5,) == assert_type(await anything.add(5), tuple[Any, ...])
@@ -145,9 +145,9 @@ async def test_options_travel_with_each_call(client: Client, node: Node) -> None
     assert [("cart\x1fmary", 2.0)] * 2 == [(request.key.key, timeout) for _, request, timeout in node.asked]
     assert all(request.level for _, request, _ in node.asked)
     with pytest.raises(TypeError, match="did you mean 'timeout'"):
-        client.counter("shops", "milk", timeuot=1)  # type: ignore[call-arg]
+        client.counter("shops", "milk", timeuot=1)
     with pytest.raises(DefinitionError, match="did you mean 'PNCounter'"):
-        client.counter("shops", "milk", kind="PNCountr")  # type: ignore[arg-type]
+        client.counter("shops", "milk", kind="PNCountr")
 
 
 async def test_a_ttl_goes_with_each_change(client: Client, node: Node) -> None:
@@ -183,12 +183,12 @@ def test_a_script_gets_values_where_others_wait(node: Node) -> None:
         try:
             call.send(None)
         except StopIteration as end:
-            return end.value  # type: ignore[no-any-return]
+            return end.value
         raise AssertionError("the node answers at once")
 
     client = sync.Client("127.0.0.1:1")
-    client.run = run  # type: ignore[method-assign]
-    client.unary = node  # type: ignore[method-assign]
+    client.run = run
+    client.unary = node
     assert 5 == assert_type(client.counter("shops", "milk").increment(5), int)
     assert ("milk",) == assert_type(client.set("shops", "list", of=str).add("milk"), tuple[str, ...])
     assert 5 == client.counter("shops", "milk").get()

@@ -35,7 +35,7 @@ def run(call: Coroutine[Any, Any, R]) -> R:
     try:
         call.send(None)
     except StopIteration as end:
-        return end.value  # type: ignore[no-any-return]
+        return end.value
     raise AssertionError("nothing here waits")
 
 

@@ -30,7 +30,7 @@ Call = Callable[[Any], Any]
             "ttl: expected a number of seconds",
         ),
         (
-            lambda client: client.state.update("shops", "milk", "ORSet", Operation("add", 5)),  # type: ignore[arg-type]
+            lambda client: client.state.update("shops", "milk", "ORSet", Operation("add", 5)),
             "operations: expected such as",
         ),
         (
@@ -61,7 +61,7 @@ def test_an_address_that_is_no_text_is_answered_with_one(address: Any) -> None:
 
 def test_a_level_that_is_a_number_is_answered_with_those_there_are() -> None:
     with pytest.raises(ValueError, match=r"to\(n\).*, 2 found"):
-        Client("127.0.0.1:1").state.get("shops", "milk", read=2).send(None)  # type: ignore[arg-type]
+        Client("127.0.0.1:1").state.get("shops", "milk", read=2).send(None)
 
 
 async def test_text_that_no_message_can_carry_is_named() -> None:
@@ -77,7 +77,7 @@ async def test_one_operation_needs_no_list_among_several_entries() -> None:
         raise ConnectionError
 
     client = Client("127.0.0.1:1")
-    client.state._unary = unary  # type: ignore[assignment]
+    client.state._unary = unary
     with pytest.raises(ConnectionError):
         await client.state.update_together("shops", [EntryUpdate("milk", "ORSet", ADD)])
 

@@ -47,9 +47,9 @@ def test_with_many_unknown_counts_the_bounds_still_hold() -> None:
 )
 def test_an_element_is_where_its_calls_left_it(added: str, removed: str | None, allowed: set[bool]) -> None:
     ledger = Ledger()
-    ledger.added("milk", added)  # type: ignore[arg-type]
+    ledger.added("milk", added)
     if removed is not None:
-        ledger.removed("milk", removed)  # type: ignore[arg-type]
+        ledger.removed("milk", removed)
 
     assert allowed == {present for present in (True, False) if not ledger.lost({}, ["milk"] if present else [], None)}
 

@@ -94,7 +94,7 @@ def test_deepest_legal_value_passes_every_message(kind: type) -> None:
     state = values.value_from_plain("ORSet", [value])
     batch = actors_pb2.TurnBatch(states=[actors_pb2.StateUpdate(actor=1, value=state)])
     parsed = actors_pb2.TurnBatch.FromString(batch.SerializeToString())
-    assert canonical(value) == canonical(values.plain_from_value(parsed.states[0].value)[1][0])  # type: ignore[index]
+    assert canonical(value) == canonical(values.plain_from_value(parsed.states[0].value)[1][0])
 
 
 @pytest.mark.parametrize("kind", [list, dict])

@@ -121,14 +121,14 @@ def test_members_learn_each_others_times_by_probing() -> None:
     for number in (1, 2):
         swim = world.add(f"n{number}", number=number)
         serfs.append(Serf(swim, SerfConfig(), swim_config=world.config, rng=Random(number)))
-        world.nodes[swim.local.endpoint] = serfs[-1]  # type: ignore[assignment]
+        world.nodes[swim.local.endpoint] = serfs[-1]
     assert serfs[0].rtt_s("n2") is None
-    world.join(serfs[1], serfs[0])  # type: ignore[arg-type]
+    world.join(serfs[1], serfs[0])
     world.run(120)
 
     estimate_s = serfs[0].rtt_s("n2")
     assert estimate_s is not None
     assert 0.001 < estimate_s < 0.004  # twice a delay of 0.5 to 2 ms
-    world.kill(serfs[1])  # type: ignore[arg-type]
+    world.kill(serfs[1])
     world.run(60)
     assert serfs[0].rtt_s("n2") is None

@@ -50,11 +50,11 @@ class SerfWorld(World):
         for number in range(1, size + 1):
             swim = self.add(f"n{number}", number=number)
             serf = Serf(swim, SerfConfig(), swim_config=self.config, rng=Random(number))
-            self.nodes[swim.local.endpoint] = serf  # type: ignore[assignment]
+            self.nodes[swim.local.endpoint] = serf
             serfs.append(serf)
         for serf in serfs[1:]:
-            self.join(serf, serfs[0])  # type: ignore[arg-type]
-        self.run_until(lambda: all(len(present(s)) == size for s in serfs), within=30)  # type: ignore[arg-type]
+            self.join(serf, serfs[0])
+        self.run_until(lambda: all(len(present(s)) == size for s in serfs), within=30)
         return serfs
 
     def of(self, serf: Serf, kind: type[Event]) -> list[Event]:
@@ -79,8 +79,8 @@ def test_who_joins_later_is_spared_the_past() -> None:
     world.run(5)
     swim = world.add("late", number=9)
     late = Serf(swim, SerfConfig(), swim_config=world.config, rng=Random(9))
-    world.nodes[swim.local.endpoint] = late  # type: ignore[assignment]
-    world.join(late, serfs[0])  # type: ignore[arg-type]
+    world.nodes[swim.local.endpoint] = late
+    world.join(late, serfs[0])
     world.run(5)
     serfs[1].user_event("new", b"", can_coalesce=False, now_ns=world.now_ns)
     world.run(5)
@@ -93,8 +93,8 @@ def test_a_leave_is_told_apart_from_a_failure() -> None:
     a, b, c = world.make(3)
     b.leave(now_ns=world.now_ns)
     world.run(3)
-    world.kill(b)  # type: ignore[arg-type]
-    world.kill(c)  # type: ignore[arg-type]
+    world.kill(b)
+    world.kill(c)
     world.run(60)
 
     assert [LeaveFinished(is_complete=True)] == world.of(b, LeaveFinished)
@@ -104,7 +104,7 @@ def test_a_leave_is_told_apart_from_a_failure() -> None:
 def test_a_failed_member_that_is_said_to_have_left_is_not_tried_again() -> None:
     world = SerfWorld()
     a, b = world.make(2)
-    world.kill(b)  # type: ignore[arg-type]
+    world.kill(b)
     world.run(45)
     assert Status.FAILED is a.status("n2")
     assert ["n2"] == list(a._swim._synchronizer._lost)
@@ -119,8 +119,8 @@ def test_members_that_are_gone_are_shown_for_a_day() -> None:
     a, b, c = world.make(3)
     b.leave(now_ns=world.now_ns)
     world.run(3)
-    world.kill(b)  # type: ignore[arg-type]
-    world.kill(c)  # type: ignore[arg-type]
+    world.kill(b)
+    world.kill(c)
     world.run(3_600)
     alive, dead, left = MemberState.ALIVE, MemberState.DEAD, MemberState.LEFT
 
@@ -134,9 +134,9 @@ def test_members_that_are_gone_are_shown_for_a_day() -> None:
 def test_a_member_that_is_back_is_shown_once() -> None:
     world = SerfWorld()
     a, b = world.make(2)
-    world.kill(b)  # type: ignore[arg-type]
+    world.kill(b)
     world.run(60)
-    world.nodes[b.local.endpoint] = b  # type: ignore[assignment]
+    world.nodes[b.local.endpoint] = b
     world.run(60)
 
     assert [("n1", MemberState.ALIVE), ("n2", MemberState.ALIVE)] == [(m.name, m.state) for m in a.members()]
@@ -145,9 +145,9 @@ def test_a_member_that_is_back_is_shown_once() -> None:
 def test_a_member_that_is_removed_is_shown_by_nobody_any_more() -> None:
     world = SerfWorld()
     a, b, c = world.make(3)
-    world.kill(c)  # type: ignore[arg-type]
+    world.kill(c)
     world.run(60)
-    assert MemberState.DEAD is state_of(b, "n3")  # type: ignore[arg-type]
+    assert MemberState.DEAD is state_of(b, "n3")
     a.remove("n3", now_ns=world.now_ns)
     assert ["n1", "n2"] == sorted(member.name for member in a.members()), "the one that was told knows at once"
     world.run(3)
@@ -161,7 +161,7 @@ def test_a_member_that_is_removed_by_mistake_stays() -> None:
     a.remove("n2", now_ns=world.now_ns)
     world.run(3)
 
-    assert (Status.ALIVE, {"n1", "n2"}) == (a.status("n2"), present(a))  # type: ignore[arg-type]
+    assert (Status.ALIVE, {"n1", "n2"}) == (a.status("n2"), present(a))
 
 
 def test_a_false_intent_about_this_node_is_contradicted() -> None:
@@ -217,7 +217,7 @@ def test_state_of_the_application_rides_along_with_the_tables() -> None:
     world = SerfWorld()
     a, b = world.make(2)
     a.set_state(lambda: b"extra")
-    world.join(b, a)  # type: ignore[arg-type]
+    world.join(b, a)
     world.run(2)
 
     assert UserState(b"extra") in world.of(b, UserState)
@@ -412,8 +412,8 @@ def test_a_newcomer_takes_the_times_of_an_old_cluster() -> None:
     a._event_clock.witness(2**40)
     swim = world.add("late", number=9)
     late = Serf(swim, SerfConfig(), swim_config=world.config, rng=Random(9))
-    world.nodes[swim.local.endpoint] = late  # type: ignore[assignment]
-    world.join(late, a)  # type: ignore[arg-type]
+    world.nodes[swim.local.endpoint] = late
+    world.join(late, a)
     world.run(5)
     late.user_event("here", b"", can_coalesce=False, now_ns=world.now_ns)
     world.run(5)

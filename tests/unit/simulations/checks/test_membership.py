@@ -19,7 +19,7 @@ JOINED, SUSPECTED, DIED, REFUTED = (
 
 def concluded(*steps: tuple[str, MemberChange, int, int | None]) -> History:
     """What nodes concluded about n9."""
-    return History(conclusions=[Conclusion(node, "n9", *rest) for node, *rest in steps])  # type: ignore[arg-type]
+    return History(conclusions=[Conclusion(node, "n9", *rest) for node, *rest in steps])
 
 
 def test_death_at_a_doubted_incarnation_is_believed_by_all() -> None:

@@ -25,7 +25,7 @@ def deed(replica: bytes, number: int, *operations: tuple[object, ...], sees: Map
         client=0,
         node="n1",
         key=EntryKey("shop", "k", "T"),
-        operations=tuple(Operation(str(name), tuple(rest)) for name, *rest in operations),  # type: ignore[arg-type]
+        operations=tuple(Operation(str(name), tuple(rest)) for name, *rest in operations),
         is_update=True,
         invoked_ns=0,
         event=EventRun(replica, number, number + len(operations) - 1, 0),

@@ -67,7 +67,7 @@ def add(element: PlainValue) -> Operation:
 
 
 def edge(made: Call, **changes: object) -> Call:
-    return replace(made, route=Route.EDGE, **changes)  # type: ignore[arg-type]
+    return replace(made, route=Route.EDGE, **changes)
 
 
 def at_majority(made: Call, needed: int = 2, voters: frozenset[str] = THREE) -> Call:
@@ -77,7 +77,7 @@ def at_majority(made: Call, needed: int = 2, voters: frozenset[str] = THREE) -> 
 def write_and_read(*value: str, **changes: object) -> History:
     write = at_majority(call(SURE, add("x"), dot=(A, 1), at=1))
     read = at_majority(call(SURE, node="n2", at=9, value=value))
-    return History([write, replace(read, **changes)])  # type: ignore[arg-type]
+    return History([write, replace(read, **changes)])
 
 
 def test_read_at_a_majority_shows_what_a_majority_had_before_it_began() -> None:

@@ -18,7 +18,7 @@ class Bench:
         self.clock = MachineClock(self.scheduler)
         self.failures: list[str] = []
         self.seen: list[str] = []
-        self.loop = VirtualLoop(  # type: ignore[abstract]
+        self.loop = VirtualLoop(
             "p", scheduler=self.scheduler, clock=self.clock, rng=random.Random(1), failed=self.failures.append
         )
 

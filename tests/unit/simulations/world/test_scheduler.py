@@ -11,7 +11,7 @@ def test_events_happen_in_order_of_time_then_of_scheduling() -> None:
     scheduler = Scheduler()
     seen: list[tuple[int, str]] = []
     for time_ns, name in ((20, "c"), (10, "a"), (10, "b")):
-        scheduler.at(time_ns, lambda name=name: seen.append((scheduler.now_ns, name)))  # type: ignore[misc]
+        scheduler.at(time_ns, lambda name=name: seen.append((scheduler.now_ns, name)))
     scheduler.run_until(30)
     assert [(10, "a"), (10, "b"), (20, "c")] == seen
 

@@ -23,7 +23,7 @@ class Side(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.seen.append("made")
-        self.transport = transport  # type: ignore[assignment]
+        self.transport = transport
 
     def data_received(self, data: bytes) -> None:
         self.seen.append(data.decode())
@@ -50,7 +50,7 @@ class Bench:
         self.outcome: list[str] = []
 
     def _loop(self, name: str) -> VirtualLoop:
-        return VirtualLoop(  # type: ignore[abstract]
+        return VirtualLoop(
             name,
             scheduler=self.scheduler,
             clock=MachineClock(self.scheduler),

@@ -61,5 +61,5 @@ def test_wrong_nested_use_is_refused_before_a_dot_is_taken() -> None:
     for _ in range(25):
         value = [value]
     with pytest.raises(InvalidValue, match="nested deeper"):
-        a.apply(Operation("update", ("k", "ORSet", "add", value)))  # type: ignore[arg-type]  # it is plain
+        a.apply(Operation("update", ("k", "ORSet", "add", value)))
     assert not a.context

@@ -12,7 +12,7 @@ def pair(*held: object) -> tuple[State[Nested], State[Nested]]:
     """Two replicas that both hold these values under "k"."""
     table = ReplicaTable()
     a, b = (State(OR_MULTI_MAP, table, replica_id=each * 16) for each in (b"a", b"b"))
-    a.apply(Operation("put", ("k", list(held))))  # type: ignore[arg-type]  # they are plain
+    a.apply(Operation("put", ("k", list(held))))
     exchange(a, b)
     return a, b
 

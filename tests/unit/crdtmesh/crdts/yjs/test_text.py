@@ -144,7 +144,7 @@ def test_updates_are_merged_and_the_text_stays_the_same(seed: int) -> None:
         text = rng.choice([a, b])
         length = len(str(text.value))
         name, what = ("insert", rng.choice(["x", "é😀"])) if rng.random() < 0.7 else ("delete", min(2, length))
-        delta = text.apply(Operation(name, (rng.randint(0, length - (what if name == "delete" else 0)), what)))  # type: ignore[operator]
+        delta = text.apply(Operation(name, (rng.randint(0, length - (what if name == "delete" else 0)), what)))
         if delta is not None:
             sent.append(delta)
         if number % 20 == 0:

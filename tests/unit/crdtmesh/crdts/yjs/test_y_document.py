@@ -100,7 +100,7 @@ def test_of_two_contents_of_one_client_the_smaller_replica_id_holds_everywhere()
     for one, other in ((a, b), (b, a), (late, b), (late, a)):
         one.join_encoded(other.encode())
     assert a.value == b.value == late.value
-    assert "AAAA and more" == reading(a.value)["text"]  # type: ignore[arg-type]  # it is bytes
+    assert "AAAA and more" == reading(a.value)["text"]
     assert (0, 1) == (a.delta().store.rewritten, b.delta().store.rewritten)
 
 
@@ -132,7 +132,7 @@ def test_libraries_show_one_text_though_two_wrote_under_one_client_id(has_owner:
     if has_owner:
         nodes[2].join(deltas[0])
         nodes[2].join(deltas[1])
-        copies[2].apply(nodes[2].value)  # type: ignore[arg-type]  # it is bytes
+        copies[2].apply(nodes[2].value)
         rewritten = nodes[2].apply(Operation("rewrite"))
         assert rewritten is not None
         deltas = [rewritten, *deltas]
@@ -143,7 +143,7 @@ def test_libraries_show_one_text_though_two_wrote_under_one_client_id(has_owner:
             node.join(delta)
             if before.rewritten != node._store.rewritten:
                 copies[at] = Document()
-                copies[at].apply(node.value)  # type: ignore[arg-type]  # it is bytes
+                copies[at].apply(node.value)
             else:
                 copies[at].apply(news(node._store, before))
     assert ["AAAA"] * 3 == [reading(copy.missing(b"\x00"))["text"] for copy in copies]
@@ -215,7 +215,7 @@ def test_writers_merge_their_own_updates_and_lose_nothing() -> None:
             deltas.append((at, states[at].apply(merge(update))))
         if rng.random() < 0.1:
             states[at].join(states[rng.randrange(3)])
-            docs[at].apply_update(states[at].value)  # type: ignore[arg-type]  # it is bytes
+            docs[at].apply_update(states[at].value)
     for state in states:  # it is kept up to date without a look at what was merged
         kept, anew = state._store.coverage(), Coverage(state._store.in_order())
         assert (anew._written, anew.deleted, anew.roots) == (kept._written, kept.deleted, kept.roots)
@@ -225,7 +225,7 @@ def test_writers_merge_their_own_updates_and_lose_nothing() -> None:
             if at != to:
                 state.join(delta)
     assert states[0] == states[1] == states[2]
-    assert reading(whole.get_update()) == reading(states[0].value)  # type: ignore[arg-type]  # it is bytes
+    assert reading(whole.get_update()) == reading(states[0].value)
     assert len(list(Y_DOCUMENT.dots(states[0].delta().store))) < 150
     assert len(states[0].encode()) < 2 * len(whole.get_update())
     late: State[Any] = State(Y_DOCUMENT, states[0].table, replica_id=b"z" * 16)

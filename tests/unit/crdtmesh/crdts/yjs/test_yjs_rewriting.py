@@ -25,7 +25,7 @@ def merge(update: bytes) -> Operation:
 
 def text_of(state: State[Any]) -> str:
     doc: Doc[Any] = Doc()
-    doc.apply_update(state.value)  # type: ignore[arg-type]  # it is bytes
+    doc.apply_update(state.value)
     return str(doc.get("text", type=Text))
 
 
@@ -65,7 +65,7 @@ def test_document_takes_what_a_library_writes_for_it_though_its_writers_are_gone
         for other in docs:
             if other is not doc:
                 other.apply_update(update)
-        owner.join(node.apply(merge(update)))  # type: ignore[arg-type]  # it has an effect
+        owner.join(node.apply(merge(update)))
         if number % 20 == 19:  # a node that starts again has another replica id
             node = replica(table, f"node {number}")
             node.join(owner)

@@ -35,7 +35,7 @@ def test_a_service_of_googles_is_served_where_an_actor_bears_its_name(tmp_path: 
     contracts = contracts_of(tmp_path, text)
     known: dict[ActorAddress, Kind] = {}
     runtime = SimpleNamespace(instances=SimpleNamespace(kind=known.get))
-    contracts._engine = SimpleNamespace(runtime=runtime)  # type: ignore[assignment]
+    contracts._engine = SimpleNamespace(runtime=runtime)
 
     assert contracts.method("/google.bell.Bell/Go") is None
     known[ActorAddress("hall", "Bell")] = Kind.NAMED
@@ -62,7 +62,7 @@ async def test_a_call_belongs_to_the_trace_of_its_request(tmp_path: Path) -> Non
         calls.append(extra)
         return "", b""
 
-    contracts._api = SimpleNamespace(call=call)  # type: ignore[assignment]
+    contracts._api = SimpleNamespace(call=call)
     method = contracts.methods["/Hall/Take"]
     request = contracts.transcoding.message(method.input_type, {"seat": 4})
     for headers in ((), [("Traceparent", "00-1-2-01")]):

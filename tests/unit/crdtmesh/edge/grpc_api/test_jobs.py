@@ -39,7 +39,7 @@ class Asking:
 
     async def ask(self, access: Access, **request: Any) -> actors_pb2.JobState:
         """The answer to a request."""
-        return await job_state(self, self, access, actors_pb2.JobRequest(**request))  # type: ignore[arg-type]
+        return await job_state(self, self, access, actors_pb2.JobRequest(**request))
 
 
 async def test_who_may_not_call_the_action_gets_no_answer_and_cancels_nothing() -> None:

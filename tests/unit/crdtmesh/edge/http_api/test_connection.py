@@ -218,7 +218,7 @@ async def test_nothing_is_written_once_the_connection_closes() -> None:
     async def answer(_: Request) -> Reply:
         return Reply(200, (), b"", pieces())
 
-    link.server.answer = answer  # type: ignore[method-assign]
+    link.server.answer = answer
     await link.send(post(b"a"))
     assert link.connection.serving is not None
     await link.connection.serving

@@ -125,7 +125,7 @@ async def test_the_first_who_lacks_rights_of_an_earlier_run_has_them_taken_back_
     enlist(engine, "a")
     leave_behind(engine, FIRST, 10)
     asks(engine, [FIRST])
-    kind, _ = await PendingCalls(engine).update(Update(KEY, [Operation("decrement", (4,))]))  # type: ignore[misc]
+    kind, _ = await PendingCalls(engine).update(Update(KEY, [Operation("decrement", (4,))]))
     assert STATE_CHANGED == kind
 
 

@@ -52,7 +52,7 @@ def test_one_new_element_costs_the_same_in_a_small_and_in_a_large_set(size: int)
     mesh.update("a", LIST, add("one more"))
     assert bytes_of_repair(mesh) < 110
     assert mesh.agree()
-    assert size + 1 == len(list(mesh.value("b", LIST)))  # type: ignore[arg-type]
+    assert size + 1 == len(list(mesh.value("b", LIST)))
 
 
 def test_removed_elements_are_named_by_their_dots() -> None:
@@ -60,7 +60,7 @@ def test_removed_elements_are_named_by_their_dots() -> None:
     mesh.update("a", LIST, remove("element 7"), remove("element 1234"))
     assert bytes_of_repair(mesh) < 120
     assert mesh.agree()
-    assert 1_998 == len(list(mesh.value("b", LIST)))  # type: ignore[arg-type]
+    assert 1_998 == len(list(mesh.value("b", LIST)))
 
 
 def test_both_sides_have_news_for_each_other() -> None:
@@ -69,7 +69,7 @@ def test_both_sides_have_news_for_each_other() -> None:
     mesh.update("b", LIST, add("of b"), remove("element 4"))
     assert bytes_of_repair(mesh) < 400
     assert mesh.agree()
-    assert 2_000 == len(list(mesh.value("b", LIST)))  # type: ignore[arg-type]
+    assert 2_000 == len(list(mesh.value("b", LIST)))
 
 
 def test_change_deep_in_nested_maps_costs_what_changed() -> None:

@@ -46,7 +46,7 @@ def written(mesh: Mesh) -> int:
 
     image: Any = mesh["a"].disk
     counting = type("Counting", (), {"apply": staticmethod(count), "load": image.load, "state": image.state})
-    mesh["a"].disk = counting  # type: ignore[assignment]  # it does the same
+    mesh["a"].disk = counting
     mesh["a"].sync()
     mesh["a"].disk = image
     return size

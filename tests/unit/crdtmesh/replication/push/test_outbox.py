@@ -245,4 +245,4 @@ def test_much_that_waits_leaves_at_once() -> None:
     mesh.drain()
     mesh.update("a", LIST, *(add(f"{number:04}" * 10) for number in range(2_000)))
     mesh.drain()
-    assert 2_000 == len(mesh.value("b", LIST))  # type: ignore[arg-type]
+    assert 2_000 == len(mesh.value("b", LIST))

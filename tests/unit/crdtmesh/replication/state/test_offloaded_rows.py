@@ -51,7 +51,7 @@ def test_checkpoint_writes_the_row_of_a_long_entry_when_it_is_there() -> None:
     assert [asked.data] == [row.data for row in written(mesh)]
     assert not mesh["a"].replica._outlet.checkpoints.is_running
     mesh.restart("a")
-    assert 600 == len(mesh.value("a", LONG))  # type: ignore[arg-type]
+    assert 600 == len(mesh.value("a", LONG))
 
 
 def test_entry_that_changed_while_its_row_was_written_is_whole_after_a_restart() -> None:
@@ -63,7 +63,7 @@ def test_entry_that_changed_while_its_row_was_written_is_whole_after_a_restart()
     mesh["a"].sync()
     assert [asked.data] == [row.data for row in written(mesh)]
     mesh.restart("a")
-    assert 601 == len(mesh.value("a", LONG))  # type: ignore[arg-type]
+    assert 601 == len(mesh.value("a", LONG))
 
 
 def test_fingerprint_of_a_long_entry_is_made_of_its_row() -> None:
@@ -148,7 +148,7 @@ def test_checkpoint_leaves_the_thread_that_writes_rows_to_others_now_and_then() 
     assert 2 == max(batches)
     assert not mesh["a"].replica._outlet.checkpoints.is_running
     mesh.restart("a")
-    assert [600] * 5 == [len(mesh.value("a", key)) for key in keys]  # type: ignore[arg-type]
+    assert [600] * 5 == [len(mesh.value("a", key)) for key in keys]
 
 
 def test_row_that_could_not_be_written_apart_is_written_by_the_checkpoint() -> None:
@@ -162,7 +162,7 @@ def test_row_that_could_not_be_written_apart_is_written_by_the_checkpoint() -> N
     asked.use()
     mesh["a"].sync()
     mesh.restart("a")
-    assert 601 == len(mesh.value("a", LONG))  # type: ignore[arg-type]
+    assert 601 == len(mesh.value("a", LONG))
 
 
 def test_step_of_sums_takes_fewer_entries_the_larger_they_are() -> None:

@@ -55,7 +55,7 @@ def test_what_a_repair_brings_is_one_change_by_all_who_wrote_it() -> None:
 
     last = changes(mesh, "c")[-1]
     assert last.after is not None
-    assert {"eggs", "tea"} == set(last.after.value)  # type: ignore[arg-type]
+    assert {"eggs", "tea"} == set(last.after.value)
     writers = {writer for change in changes(mesh, "c") for writer in change.replica_ids}
     assert {mesh[name].replica.replica_id for name in "abc"} == writers
 

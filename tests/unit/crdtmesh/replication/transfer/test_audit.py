@@ -149,7 +149,7 @@ def test_one_event_with_two_contents_ends_with_one_of_them_everywhere() -> None:
     other = Mesh("c")
     other.update("c", LIST, add("eggs"))
     (dot,) = entry.data_type.dots(entry.store)
-    [eggs] = other.shard("c", LIST).entries.find(LIST[1:]).store.keys  # type: ignore[union-attr]
+    [eggs] = other.shard("c", LIST).entries.find(LIST[1:]).store.keys
     entry.store = type(entry.store)({eggs: dot})
     mesh.shard("b", LIST)._mark(entry)
     pass_minutes(mesh, 6)

@@ -19,7 +19,7 @@ def one(key: EntryKey) -> Selection:
 
 
 def put(key: str, value: object) -> Operation:
-    return Operation("put", (key, value))  # type: ignore[arg-type]
+    return Operation("put", (key, value))
 
 
 def test_a_reader_that_comes_back_goes_on_where_it_was() -> None:

@@ -30,7 +30,7 @@ def one(key: EntryKey) -> Selection:
 
 
 def put(key: str, value: object) -> Operation:
-    return Operation("put", (key, value))  # type: ignore[arg-type]
+    return Operation("put", (key, value))
 
 
 # --- the snapshot
@@ -56,7 +56,7 @@ def test_long_entry_is_compared_by_who_tells_of_it() -> None:
     desk.update(LIST, *(add(f"element {number}, a text as people write them") for number in range(1_000)))
     watch = desk.open(one(LIST))
     desk.read_all(watch, reader)
-    assert 1_000 == len(reader.shown[LIST])  # type: ignore[arg-type]
+    assert 1_000 == len(reader.shown[LIST])
     desk.update(LIST, add("one more"))
     desk.sync()
     [batch] = watch.queue
@@ -223,7 +223,7 @@ def test_a_change_of_a_yjs_document_brings_what_is_new_and_the_whole_when_asked(
     assert isinstance(event.difference, DocumentDifference)
     assert event.difference.old is not None
     assert first == event.difference.old.whole()
-    assert event.difference.new.whole() == desk.node.replica.read(key).value()  # type: ignore[union-attr]  # it is there
+    assert event.difference.new.whole() == desk.node.replica.read(key).value()
     desk.update(key, Operation("clear"))
     desk.read_all(watch, reader)
     assert {} == reader.shown
@@ -240,7 +240,7 @@ def test_a_reader_is_not_told_of_its_own_change_until_another_one_comes() -> Non
     desk.read_all(watch, reader)
     reader.take_events()
     desk.update(key, own)
-    watch.own.add(desk.node.replica.read(key).version)  # type: ignore[union-attr]  # it is there
+    watch.own.add(desk.node.replica.read(key).version)
     desk.read_all(watch, reader)
     assert [] == reader.take_events()
     desk.update(key, other)

@@ -81,7 +81,7 @@ def test_a_timer_passes_no_argument_and_a_channel_needs_its_action() -> None:
     with pytest.raises(DefinitionError, match="topics"):
         listens()
     with pytest.raises(DefinitionError, match="topics"):
-        listens(Clock.ring)  # type: ignore[arg-type]
+        listens(Clock.ring)
 
 
 @pytest.mark.parametrize(

@@ -81,11 +81,11 @@ async def test_what_the_class_has_not_is_refused_before_anything_is_sent(monkeyp
     with pytest.raises(DefinitionError, match="did you mean 'monday'"):
         client.actor(Shopping, "mondy")
     with pytest.raises(AttributeError, match="did you mean 'add'"):
-        await client.actor(Shopping, "monday").ad("milk")  # type: ignore[attr-defined]
+        await client.actor(Shopping, "monday").ad("milk")
     with pytest.raises(AttributeError, match="no action 'helper'"):
         client.actor(Shopping, "monday").helper()
     with pytest.raises(TypeError, match="missing a required argument: 'item'"):
-        await client.actor(Shopping, "monday").add()  # type: ignore[call-overload]
+        await client.actor(Shopping, "monday").add()
     assert [] == calls.made
 
 
@@ -109,8 +109,8 @@ def check_types_of_scripts(client: sync.Client) -> None:
     """Nobody runs this: mypy reads it."""
     assert_type(client.actor(Shopping, "monday").add("milk", count=2), list[str])
     assert_type(client.actor(ShoppingCart, "mary").put("milk"), Cart)
-    client.actor(Shopping, "monday").add(5)  # type: ignore[call-overload]
-    client.counter("shops", "milk").increment("5")  # type: ignore[arg-type]
+    client.actor(Shopping, "monday").add(5)
+    client.counter("shops", "milk").increment("5")
     counter: Context[PNCounter] = Context(PNCounter())
     counter.state.increment()
 

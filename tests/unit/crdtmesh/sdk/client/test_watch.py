@@ -78,7 +78,7 @@ def prices(old: dict[str, int], new: dict[str, int]) -> state_pb2.StateChange:
 
 def numbered(changes: Sequence[Sequence[state_pb2.StateChange]]) -> list[state_pb2.WatchStateResponse]:
     """Messages behind an empty snapshot, each with its number as token."""
-    first = state_pb2.WatchStateResponse(snapshot_begins=1, snapshot_complete=True, resume_token="0")  # type: ignore[arg-type]
+    first = state_pb2.WatchStateResponse(snapshot_begins=1, snapshot_complete=True, resume_token="0")
     rest = (state_pb2.WatchStateResponse(changes=each, resume_token=f"{n}") for n, each in enumerate(changes, 1))
     return [first, *rest]
 

@@ -61,7 +61,7 @@ def test_a_map_after_a_change_has_its_keys_in_order() -> None:
 
 
 def _event(kind: str, **fields: object) -> WatchEvent:
-    return WatchEvent(kind=kind, system="s", key="k", type_name="t", **fields)  # type: ignore[arg-type]
+    return WatchEvent(kind=kind, system="s", key="k", type_name="t", **fields)
 
 
 def test_a_changed_set_or_map_is_shown_whole_with_what_it_was() -> None:

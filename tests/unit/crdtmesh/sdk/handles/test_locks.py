@@ -27,9 +27,9 @@ class Clock(asyncio.SelectorEventLoop):
         return self._passed_s
 
     def _run_once(self) -> None:
-        if not self._ready and self._scheduled:  # type: ignore[attr-defined]
-            self._passed_s = max(self._passed_s, self._scheduled[0].when())  # type: ignore[attr-defined]
-        super()._run_once()  # type: ignore[misc]
+        if not self._ready and self._scheduled:
+            self._passed_s = max(self._passed_s, self._scheduled[0].when())
+        super()._run_once()
 
 
 @pytest.fixture

@@ -101,14 +101,14 @@ def test_map_of_defaults_gives_those_of_the_caller_first() -> None:
 @pytest.mark.parametrize(
     "change",
     [
-        lambda: LWWMap().put(1, "x"),  # type: ignore[arg-type]
-        lambda: LWWMap().update({1: "x"}),  # type: ignore[dict-item]
-        lambda: PNCounterMap().increment(1),  # type: ignore[arg-type]
-        lambda: ORMultiMap().add_binding(1, "x"),  # type: ignore[arg-type]
-        lambda: ORMultiMap().put(1, ["x"]),  # type: ignore[arg-type]
-        lambda: ORMap()[1, PNCounter],  # type: ignore[index]
-        lambda: RWMap().remove(1),  # type: ignore[arg-type]
-        lambda: JsonDocument().__setitem__(1, "x"),  # type: ignore[index]
+        lambda: LWWMap().put(1, "x"),
+        lambda: LWWMap().update({1: "x"}),
+        lambda: PNCounterMap().increment(1),
+        lambda: ORMultiMap().add_binding(1, "x"),
+        lambda: ORMultiMap().put(1, ["x"]),
+        lambda: ORMap()[1, PNCounter],
+        lambda: RWMap().remove(1),
+        lambda: JsonDocument().__setitem__(1, "x"),
         lambda: JsonDocument({"o": {}})["o"].__setitem__(1, "x"),
     ],
 )
@@ -119,7 +119,7 @@ def test_key_that_is_no_text_is_refused_at_once(change: Callable[[], Any]) -> No
 
 def test_map_of_typed_values_asks_for_the_type() -> None:
     with pytest.raises(InvalidOperation, match=r"expected a key and a type, such as \['ab', PNCounter\]"):
-        ORMap()["ab"]  # type: ignore[index]
+        ORMap()["ab"]
 
 
 def test_answer_may_hold_live_objects() -> None:

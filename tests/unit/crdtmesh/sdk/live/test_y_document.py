@@ -50,7 +50,7 @@ def test_what_others_write_comes_into_the_open_document_and_a_clear_ends_it(node
     end_turn(state, node)
     writer = state.doc.client_id
     editor: Doc[Any] = Doc()
-    editor.apply_update(node.value)  # type: ignore[arg-type]  # it is bytes
+    editor.apply_update(node.value)
     editor.get("body", type=Text).insert(0, "two ")
     node.apply(Operation("merge", (editor.get_update(),)))
     state.load_value(node.value)
@@ -80,7 +80,7 @@ def test_a_clear_takes_away_what_the_turn_wrote_before(node: State[Any]) -> None
     state.clear()
     state.text("body").insert(0, "new")
     end_turn(state, node)
-    assert "new" == str(state.text("body")) == str(YDocument(node.value).text("body"))  # type: ignore[arg-type]  # bytes
+    assert "new" == str(state.text("body")) == str(YDocument(node.value).text("body"))
 
 
 def test_many_turns_read_as_one_document(node: State[Any]) -> None:
@@ -95,7 +95,7 @@ def test_updates_of_others_are_checked() -> None:
     state = YDocument()
     for update in (b"\x01", "text"):
         with pytest.raises(InvalidOperation):
-            state.merge(update)  # type: ignore[arg-type]  # that is the point
+            state.merge(update)
     with pytest.raises(ValueError, match="expected an update"):
         state.load_value(5)
     assert [] == state.pending

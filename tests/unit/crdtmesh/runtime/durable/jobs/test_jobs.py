@@ -217,7 +217,7 @@ def test_a_job_ends_when_its_own_time_is_over() -> None:
     assert JobPhase.RUNNING is job(node).phase
     node.advance(1_001)
     host.take()
-    assert ([turn.number], ErrorCode.TIMEOUT) == (host.cancelled, job(node).failure.code)  # type: ignore[union-attr]
+    assert ([turn.number], ErrorCode.TIMEOUT) == (host.cancelled, job(node).failure.code)
 
 
 def test_a_cancelled_job_is_cancelled_at_its_host() -> None:
