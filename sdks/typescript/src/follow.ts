@@ -3,14 +3,14 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { DescMessage, DescMethodBiDiStreaming, DescMethodServerStreaming, MessageShape } from '@bufbuild/protobuf'
 import { Backoff } from './backoff.js'
 import { notApplied, statusError } from './errors.js'
-import type { Mesh } from './mesh.js'
+import type { Transport } from './transport.js'
 
 /**
  * Yields the messages, and goes on when the node is back, or at the next one. Change the request to go on from elsewhere; a
  * function makes the requests of each call.
  */
 export async function* follow<I extends DescMessage, O extends DescMessage>(
-  mesh: Mesh,
+  mesh: Transport,
   method: DescMethodServerStreaming<I, O> | DescMethodBiDiStreaming<I, O>,
   request: MessageShape<I> | (() => AsyncIterable<MessageShape<I>>),
   signal: AbortSignal | undefined,

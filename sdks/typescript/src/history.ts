@@ -1,8 +1,8 @@
 /** Histories of actors: what they did, in order. */
 import { create } from '@bufbuild/protobuf'
 import { patiently, WAIT_MS } from './jobs.js'
-import type { Mesh } from './mesh.js'
 import { decodePayload } from './payloads.js'
+import type { Transport } from './transport.js'
 import { Actors, HistoryRequestSchema } from './wire/crdtmesh/v1/actors_pb.js'
 
 /** What an actor did. */
@@ -31,7 +31,7 @@ export interface HistoryOptions {
 
 /** The events of an actor; see `Mesh.history`. */
 export async function* history<T>(
-  mesh: Mesh,
+  mesh: Transport,
   system: string,
   name: string,
   { template = '', after = 0, follow = false, signal }: HistoryOptions,

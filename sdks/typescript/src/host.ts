@@ -5,9 +5,9 @@ import { type Hosted, stateType } from './actors.js'
 import { Backoff } from './backoff.js'
 import type { Connection } from './connection.js'
 import { type MeshError, notApplied } from './errors.js'
-import type { Mesh } from './mesh.js'
 import { schemasOf } from './schemas.js'
 import { openStream } from './stream.js'
+import type { Transport } from './transport.js'
 import { Turns } from './turns.js'
 import { VERSION } from './version.js'
 import { ActorHost, HostBatchSchema } from './wire/crdtmesh/v1/actors_pb.js'
@@ -28,7 +28,7 @@ export class Host {
   #refuse!: (error: MeshError) => void
 
   constructor(
-    readonly mesh: Mesh,
+    readonly mesh: Transport,
     readonly system: string,
     readonly actors: readonly Hosted[],
   ) {

@@ -5,8 +5,8 @@ import { Backoff } from './backoff.js'
 import { milliseconds } from './durations.js'
 import { failureOf, MeshError } from './errors.js'
 import type { SendTerms } from './invocations.js'
-import type { Mesh } from './mesh.js'
 import { decodePayload } from './payloads.js'
+import type { Transport } from './transport.js'
 import { Actors, type JobRequest, JobRequestSchema, type JobState } from './wire/crdtmesh/v1/actors_pb.js'
 
 /** The metadata that makes a call a job. */
@@ -49,7 +49,7 @@ function random(): string {
 /** A call whose answer is kept; any program finds it again by its `id`: `mesh.job(id)`. */
 export class Job<T = unknown> {
   constructor(
-    private readonly mesh: Mesh,
+    private readonly mesh: Transport,
     readonly id: string,
   ) {}
 
@@ -112,10 +112,10 @@ export class Job<T = unknown> {
  * call may take.
  */
 export async function patiently<T>(
-  mesh: Mesh,
+  mesh: Transport,
   waitMs: number,
   signal: AbortSignal | undefined,
-  ask: (node: Awaited<ReturnType<Mesh['node']>>, left: number) => Promise<T>,
+  ask: (node: Awaited<ReturnType<Transport['node']>>, left: number) => Promise<T>,
 ): Promise<T> {
   const backoff = new Backoff()
   const until = performance.now() + mesh.timeoutMs + waitMs

@@ -2,7 +2,7 @@
 import { create } from '@bufbuild/protobuf'
 import { fullName } from './handles.js'
 import { invocation } from './invocations.js'
-import type { Mesh } from './mesh.js'
+import type { Transport } from './transport.js'
 import { Actors } from './wire/crdtmesh/v1/actors_pb.js'
 import { ScheduleRequestSchema } from './wire/crdtmesh/v1/kept_calls_pb.js'
 
@@ -37,7 +37,7 @@ export interface ScheduleOptions {
   template?: string
 }
 
-export async function keptCalls(mesh: Mesh): Promise<KeptCall[]> {
+export async function keptCalls(mesh: Transport): Promise<KeptCall[]> {
   const { calls } = await mesh.ask(Actors.method.keptCalls, {})
   return calls.map(({ actor, atMs, id, kind, phase, action, times, reason, by, fraction, text }) => ({
     ...({ id, kind, phase, action, times, reason, by, fraction, text } as KeptCall),
@@ -47,7 +47,7 @@ export async function keptCalls(mesh: Mesh): Promise<KeptCall[]> {
 }
 
 export async function schedule(
-  mesh: Mesh,
+  mesh: Transport,
   [system, name]: readonly [string, string],
   action: string,
   argument: unknown,

@@ -25,6 +25,7 @@ import { decodePayload, encodePayload } from './payloads.js'
 import { StateEntry } from './state.js'
 import { openStream, type Stream } from './stream.js'
 import { consume, type KeptMessage, type Message, subscribe } from './subscribe.js'
+import type { Transport } from './transport.js'
 import { Actors, type CallBatchSchema, PublishRequestSchema } from './wire/crdtmesh/v1/actors_pb.js'
 import { Tickets } from './wire/crdtmesh/v1/tickets_pb.js'
 import type { InvocationRequest } from './wire/spawn/actors/protocol_pb.js'
@@ -87,7 +88,7 @@ export function connect(options: ConnectOptions = {}): Mesh {
   return new Mesh(options)
 }
 
-export class Mesh {
+export class Mesh implements Transport {
   readonly timeoutMs: number
   readonly nodes: readonly Connection[]
   readonly #calls: Calls

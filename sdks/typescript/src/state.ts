@@ -9,8 +9,8 @@ import {
 import type { Connection } from './connection.js'
 import { milliseconds } from './durations.js'
 import { MeshError, notApplied } from './errors.js'
-import type { Mesh } from './mesh.js'
 import type { Session } from './session.js'
+import type { Transport } from './transport.js'
 import { fromData, toData, type Value } from './values.js'
 import { watch } from './watch.js'
 import { State, StateKeySchema, type SwapResponseSchema } from './wire/crdtmesh/v1/state_pb.js'
@@ -85,7 +85,7 @@ export interface Swapped {
 
 export class StateEntry {
   constructor(
-    readonly mesh: Mesh,
+    readonly mesh: Transport,
     readonly system: string,
     readonly key: string,
     private readonly at?: Connection,

@@ -5,9 +5,9 @@ import { MeshError } from './errors.js'
 import { follow } from './follow.js'
 import { fullName } from './handles.js'
 import { anyOf } from './invocations.js'
-import type { Mesh } from './mesh.js'
 import { decodePayload } from './payloads.js'
 import { Outgoing } from './stream.js'
+import type { Transport } from './transport.js'
 import { Actors, ConsumeBatchSchema, SubscribeRequestSchema } from './wire/crdtmesh/v1/actors_pb.js'
 
 /** What an actor has broadcast. */
@@ -30,7 +30,7 @@ export interface KeptMessage<T> extends Message<T> {
 }
 
 export async function* consume<T>(
-  mesh: Mesh,
+  mesh: Transport,
   system: string,
   topic: string,
   name: string,
@@ -70,7 +70,7 @@ function read<T>(topic: string, value: { typeUrl: string; value: Uint8Array } | 
 }
 
 export async function* subscribe<T>(
-  mesh: Mesh,
+  mesh: Transport,
   system: string,
   topic: string,
   signal: AbortSignal | undefined,
