@@ -143,11 +143,12 @@ class Exchange:
 
     def on_vectors(self, source: str, vectors: Vectors, system: System, _: wire.Frame) -> None:
         """A peer sends its vectors of the shards that differ."""
-        self._systems.keep(system)
+        self._systems.require_slot(system.name)  # first, because `told` remembers the vectors
         told = self._repairer.told(source, system.name, vectors)
         if told is None:
             self._kernel.reject(source, "stale_vectors", "they build on vectors that are not remembered here")
             return
+        self._systems.keep(system)
         named = [number for number, _ in told]
         self._compare([(system.shard(number), theirs) for number, theirs in told], source, is_back=False)
         # A peer that answers names all shards that differ.
@@ -155,12 +156,12 @@ class Exchange:
 
     def on_repair(self, source: str, repair: wire.Repair, system: System, frame: wire.Frame) -> None:
         """Joins the entries of a repair, of which this replica lacked events."""
-        self._systems.keep(system)
         self._kernel.witness(repair.clock, source)
         shard = system.shard(repair.shard)
         if not repair.base.issubset(shard.applied):
             self._kernel.reject(source, "stale_repair", "it builds on events that are not applied here")
             return
+        self._systems.keep(system)
         for state in repair.entries:
             self._kernel.check_own_dots(shard, state.context, source)
         changes, has_grown = apply_repair(

@@ -168,6 +168,11 @@ def damaged(draw: st.DrawFn, payloads: Sequence[bytes] = RECORDED) -> bytes:
     b'\x00\x14\x0f\x04shop\xdc\x00\x15\x02\xc4\x10\x00\x00\xf5\xb1e"JX\xb7\x91\xdfj\xf1\xd80>a\xcd\x01'
     b"\x00\x00\x00\x00\x00\x00\x00\x01\xa5stock\xa9PNCounter\x00\xff\x00\x00\x01\x00\x01\x00"
 )
+# Stale vectors of a system that does not exist. The refused message must not create the system.
+@example(
+    b'\x00\x13\x0f\x04\x00hop\x9b\x02\xc4\x10\xf5\xb1e"JX\xb7\x91\xdfj\xf1\xd80>a\xcd'
+    b"\xc4\x04\xed\xea\xb2\x18\x01\x1b\x01\x00\x00\x00\x02\x00"
+)
 @given(st.one_of(damaged(), st.binary(max_size=200), st.binary(max_size=200).map(lambda body: WHOLE + body)))
 @example(VECTORS_OF_CHANGES)
 def test_refused_payload_changes_nothing_and_none_raises(payload: bytes) -> None:

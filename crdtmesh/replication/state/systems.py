@@ -315,16 +315,25 @@ class Systems:
         return System(system, self.shards, self.clock, self.recent, self.long_rows, keeps_deleted=self._keeps_deleted)
 
     def keep(self, system: System) -> None:
-        """Holds a system from here on.
+        """Adds a draft to the known systems. Call it only after a message has passed all checks that can refuse it.
 
         Raises:
-            LimitExceeded: it would be one too many.
+            LimitExceeded: see `require_slot`.
         """
         if system.name not in self._systems:
-            self.require_room(system.name)
+            self.require_slot(system.name)
+            self._systems[system.name] = system
+
+    def require_slot(self, system: str) -> None:
+        """Checks that `keep` would accept a system of this name, and changes nothing.
+
+        Raises:
+            LimitExceeded: the system is new, and the limit on systems with entries or on known names is reached.
+        """
+        if system not in self._systems:
+            self.require_room(system)
             if len(self._systems) >= SYSTEMS_KNOWN_MAX:
                 raise LimitExceeded(f"at most {SYSTEMS_KNOWN_MAX} names of systems expected; one more was named")
-            self._systems[system.name] = system
 
     def require_room(self, system: str) -> None:
         """Refuses the first entry of a system beyond the bound. O(1) up to as many names.

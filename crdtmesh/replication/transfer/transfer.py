@@ -146,8 +146,7 @@ class Transfer:
         """A peer sends a chunk of a shard that it has offered."""
         if self._long_messages.hold_back(frame, source, stage):
             return
-        kernel = self._kernel
-        kernel.systems.keep(system)
+        kernel = self._kernel  # no `Systems.keep`: a chunk is accepted only after its offer, which added the system
         kernel.witness(stage.clock, source)
         shard = system.shard(stage.shard)
         for state in stage.entries:
