@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import shutil
+import uuid
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -11,7 +13,7 @@ import pytest
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.sdk.client.client import Client
-from crdtmesh.sdk.errors import CallTimeout
+from crdtmesh.sdk.errors import CallTimeout, PeerLost
 from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import crdtmesh, eventually
 from tests.e2e.conftest import Nodes
@@ -19,9 +21,16 @@ from tests.e2e.watch import status
 
 
 async def take(node: LocalNode, seat: str, person: str, *, timeout_s: float = 10.0) -> object:
-    """Asks for a seat that is free for all that this caller knows: who has it then."""
+    """Takes a seat if it is free, and returns who has it afterwards.
+
+    If several nodes contend for the register, a write can end with the outcome `unknown`. The manual's remedy is
+    a retry under the same operation id.
+    """
     async with Client(f"unix:{node.socket}") as client:
-        return (await client.state.compare_and_set("home", seat, None, person, timeout=timeout_s)).value
+        options = {"operation_id": uuid.uuid4().hex, "timeout": timeout_s}
+        with contextlib.suppress(PeerLost):
+            return (await client.state.compare_and_set("home", seat, None, person, **options)).value
+        return (await client.state.compare_and_set("home", seat, None, person, **options)).value
 
 
 async def warnings(node: LocalNode) -> str:
