@@ -4,75 +4,98 @@ VENV := .venv
 BIN := $(VENV)/bin
 STAMP := $(VENV)/.installed
 USABLE := $(VENV)/.usable
+DEVELOPMENT := '.[dev,uvloop,text]'
 
-.PHONY: install setup proto reference demo test test-deep test-nightly fuzz e2e bench wheel wheels lint clean
-
-install: $(USABLE)  ## what it takes to use crdtmesh, in .venv
+.PHONY: install help trial demo setup test test-all lint proto reference constraints wheel wheels \
+	test-random test-deep test-nightly fuzz e2e bench clean
 
 define make_venv
 @$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "Python 3.11 or newer is needed; name it with make PYTHON=..."; exit 1; }
 @$(BIN)/python -m pip --version > /dev/null 2>&1 || { $(PYTHON) -m venv $(VENV) && $(BIN)/python -m pip uninstall -qq -y setuptools; }
 endef
 
+##@ Use
+
+install: $(USABLE)  ## install crdtmesh into .venv
+
 $(USABLE): pyproject.toml
 	$(make_venv)
 	$(BIN)/python -m pip install --no-compile --editable '.[uvloop,text]'
-	@$(BIN)/python -c 'import crdtmesh.cli.node.up, crdtmesh.node.node, uvloop'  # makes the byte code of what is used
+	@$(BIN)/python -c 'import crdtmesh.cli.node.up, crdtmesh.node.node, uvloop'  # caches the byte code for a quick start
 	@touch $@
 	@echo "crdtmesh has plain cores here; compiled ones take less processor time: make wheel && $(BIN)/python -m pip install --force-reinstall --no-deps dist/*.whl"
 
-setup: $(STAMP)  ## the tools of its developers, too
+trial: install  ## run three nodes and their web UI until Ctrl-C
+	$(BIN)/crdtmesh trial
 
-# The pip that comes with Python 3.11 takes half as long again for these packages, and tests use it five times more.
-$(STAMP): pyproject.toml
-	$(make_venv)
-	$(BIN)/python -m pip install --quiet 'pip>=25'
-	$(BIN)/python -m pip install --no-compile --editable '.[dev,uvloop,text]'
-	@touch $@ $(USABLE)
-
-proto: setup  ## regenerate the wire code from proto/: crdtmesh/wire/gen, and that of sdks/ with Go and npm
-	$(BIN)/python scripts/generate_proto.py
-	cd sdks/typescript && npm ci
-	$(BIN)/python scripts/generate_sdks.py
-
-reference: setup  ## regenerate docs/reference from the options and the .proto files
-	$(BIN)/python scripts/generate_reference.py
-
-demo: install  ## three nodes on this machine, one killed and restarted
+demo: install  ## run three nodes, kill and restart one, and exit
 	$(BIN)/crdtmesh demo
 
-lint: setup
+help:  ## list the targets
+	@awk -F ':.*## ' '/^##@/ { print "\n" substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  %-13s %s\n", $$1, $$2 }' Makefile
+
+##@ Develop
+
+setup: $(STAMP)  ## install crdtmesh and the development tools, in the versions of constraints.txt
+
+# The pip that comes with Python 3.11 is much slower, and the tests run pip several times.
+$(STAMP): pyproject.toml constraints.txt
+	$(make_venv)
+	$(BIN)/python -m pip install --quiet --constraint constraints.txt --upgrade pip
+	$(BIN)/python -m pip install --no-compile --constraint constraints.txt --build-constraint constraints.txt --editable $(DEVELOPMENT)
+	@touch $@ $(USABLE)
+
+test: setup  ## linters, unit and property tests, a few simulator seeds and real clusters; needs no root
+	PYTHON=$(BIN)/python scripts/test.sh
+
+test-all: setup  ## make test, then browsers, Serf, the SDKs, the compiled wheel and the oldest dependencies
+	PYTHON=$(BIN)/python scripts/test_all.sh
+
+lint: setup  ## ruff, mypy and the import contracts
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 
-test: setup
-	PYTHON=$(BIN)/python scripts/test.sh
+proto: setup  ## regenerate the Python, Go and TypeScript code of proto/; needs Go and npm
+	$(BIN)/python scripts/generate_proto.py
+	cd sdks/typescript && npm ci
+	$(BIN)/python scripts/generate_sdks.py
 
-test-deep: setup  ## 100,000 examples for each data type: half an hour a type and more; TYPES=ORSet,Vote EXAMPLES=10000 BUDGET=600 for less, PART=2/3 on each of three machines; goes on where it stopped
+reference: setup  ## regenerate docs/reference from the code
+	$(BIN)/python scripts/generate_reference.py
+
+constraints:  ## pin the newest allowed dependencies in constraints.txt
+	scripts/refresh_constraints.sh $(PYTHON) $(DEVELOPMENT)
+
+wheel: setup  ## build dist/*.whl with compiled cores; needs a C compiler and about three minutes
+	CRDTMESH_COMPILE=1 $(BIN)/python -m build --wheel --no-isolation
+
+wheels: setup  ## build a wheel for each supported Python on this machine
+	$(BIN)/python scripts/wheels.py
+
+clean:  ## remove .venv, caches and build output
+	rm -rf $(VENV) .mypy_cache .ruff_cache .pytest_cache .hypothesis dist build
+
+##@ Long runs (BUDGET=SECONDS limits a run; test-deep, test-nightly and e2e resume where they stopped)
+
+test-random: setup  ## the property tests with new random examples
+	TESTS_HYPOTHESIS_PROFILE=random $(BIN)/python -m pytest -q -n auto --dist worksteal tests/property
+
+test-deep: setup  ## 100,000 examples for each CRDT, half an hour a type; TYPES=ORSet,Vote EXAMPLES=10000 PART=2/3
 	$(BIN)/python -m tests.deep $(if $(TYPES),--types $(TYPES)) $(if $(EXAMPLES),--examples $(EXAMPLES)) $(if $(BUDGET),--seconds $(BUDGET)) $(if $(PART),--part $(PART))
 	$(if $(TYPES)$(BUDGET)$(PART),,$(BIN)/python -m tests.mutations crdts --json --resume .mutations.jsonl)
 
-e2e: setup  ## real nodes on 3, 5 and 9 hosts of this machine, 156 cells of faults: over an hour; CELLS='3-*' BUDGET=300 for less; goes on where it stopped
+e2e: setup  ## real nodes on 3, 5 and 9 hosts under faults, over an hour; CELLS='3-*'
 	$(BIN)/python -m tests.hosts --json --results .e2e.jsonl $(if $(CELLS),--only '$(CELLS)') $(if $(BUDGET),--budget $(BUDGET))
 
-test-nightly: setup  ## 2,000 simulated seeds, of which each marker and kind of fault needs one, and planted bugs that they must catch: hours; BUDGET=600 for a part; goes on where it stopped
+test-nightly: setup  ## 2,000 simulator seeds and all planted bugs, several hours; SEEDS=1:200
 	$(BIN)/python -m simulations run --seeds $(or $(SEEDS),1:2000) --require-all --resume .nightly.jsonl --json $(if $(BUDGET),--budget $(BUDGET))
 	$(if $(SEEDS)$(BUDGET),,$(BIN)/python -m simulations mutations --json)
 
-fuzz: setup  ## a minute for each parser, TARGET=replication BUDGET=3600 for one; new inputs are kept in tests/fuzz/corpus
+fuzz: setup  ## a minute for each parser, with new inputs saved in tests/fuzz/corpus; TARGET=replication
 	$(BIN)/python -m tests.fuzz --keep $(if $(TARGET),--target $(TARGET)) $(if $(BUDGET),--seconds $(BUDGET)) $(if $(SEED),--seed $(SEED))
 
-wheel: setup  ## dist/*.whl for this platform, its cores compiled: a busy node takes half of the time; needs a C compiler, and three minutes
-	CRDTMESH_COMPILE=1 $(BIN)/python -m build --wheel --no-isolation
-
-wheels: setup  ## the same for each supported Python that is on this machine
-	$(BIN)/python scripts/wheels.py
-
-bench: setup  ## all benchmarks, JSON lines on standard output
+bench: setup  ## all benchmarks, as JSON lines
 	$(BIN)/python -m pip install --quiet --editable '.[bench]'
 	$(BIN)/python -m benchmarks all --json
-
-clean:
-	rm -rf $(VENV) .mypy_cache .ruff_cache .pytest_cache .hypothesis dist build

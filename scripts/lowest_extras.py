@@ -39,6 +39,12 @@ def lowest() -> list[str]:
     return [f"{each[1]}=={each[2]}" for each in found if each is not None]
 
 
+def constraints(pins: list[str]) -> str:
+    """Returns constraints.txt without the packages under test and OpenTelemetry's, which pin each other."""
+    free = ("opentelemetry-", *(pin.partition("==")[0] + "==" for pin in pins))
+    return "\n".join(line for line in (ROOT / "constraints.txt").read_text().splitlines() if not line.startswith(free))
+
+
 def main() -> None:
     """Exits with the code of the tests."""
     pins = lowest()
@@ -46,7 +52,9 @@ def main() -> None:
     with tempfile.TemporaryDirectory(prefix="lowest-") as folder:
         subprocess.run([sys.executable, "-m", "venv", folder], check=True)  # noqa: S603
         python = str(Path(folder, "bin", "python"))
-        install = [python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
+        install = [python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile"]
+        Path(folder, "constraints.txt").write_text(constraints(pins))
+        install += ["--constraint", str(Path(folder, "constraints.txt"))]
         subprocess.run([*install, f"{ROOT}[{','.join(EXTRAS)}]", *pins, *TOOLS], check=True)  # noqa: S603
         subprocess.run([python, "-m", "pip", "uninstall", "--quiet", "--yes", "crdtmesh"], check=True)  # noqa: S603
         tests = [python, "-m", "pytest", "-q", "-p", "no:cacheprovider", *TESTS]

@@ -1,19 +1,34 @@
 #!/usr/bin/env bash
-# Debian packages that tests use: a real Serf agent to talk to, strace to make syncs fail, iproute2 for machines on one
-# cable, a browser for the page, nginx in front of a node, tini as process 1, systemd to check its unit, and what compiles
-# the cores for the Python that is named.
+# Installs the Debian packages that `make test-all` uses, or names them if it cannot install. The argument is the Python
+# for which the cores are compiled.
 set -euo pipefail
-packages=(serf strace iproute2 chromium nginx tini systemd)
+packages=(
+    serf     # a real gossip agent to talk to
+    strace   # makes syncs fail
+    iproute2 # network namespaces
+    chromium # the web UI
+    nginx    # a proxy in front of a node
+    tini     # process 1 of the container
+    systemd  # checks the unit file
+)
 command -v cc >/dev/null || packages+=(gcc libc6-dev)
 headers=$("$1" -c 'import sysconfig; print(sysconfig.get_path("include"))')
 [ -e "$headers/Python.h" ] || packages+=(python3-dev)
+
+for program in go node npm; do
+    command -v "$program" >/dev/null || echo "$program is missing, so the tests that need it cannot run"
+done
 missing=()
 for package in "${packages[@]}"; do
     dpkg -s "$package" >/dev/null 2>&1 || missing+=("$package")
 done
 [ ${#missing[@]} -eq 0 ] && exit 0
+if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then
+    echo "Some tests cannot run without these Debian packages or their equivalents: ${missing[*]}"
+    exit 0
+fi
 export DEBIAN_FRONTEND=noninteractive
-# Packages start no servers; tests start what they need.
+# The packages must not start servers; each test starts what it needs.
 policy=/usr/sbin/policy-rc.d
 if [ ! -e "$policy" ]; then
     trap 'rm -f "$policy"' EXIT

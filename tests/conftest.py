@@ -15,7 +15,11 @@ _THRESHOLD = gc.get_threshold()
 gc.set_threshold(100_000, 20, 50)
 
 # Two shared cores stall at random: a deadline per example would measure the machine.
-settings.register_profile("ci", deadline=None, suppress_health_check=[HealthCheck.too_slow])
+# Seeds are fixed, so that a commit passes or fails everywhere alike; `make test-random` draws new examples.
+settings.register_profile("ci", deadline=None, derandomize=True, suppress_health_check=[HealthCheck.too_slow])
+settings.register_profile(
+    "random", deadline=None, derandomize=False, print_blob=True, suppress_health_check=[HealthCheck.too_slow]
+)
 # Where CI is set, Hypothesis makes the same draws at each run unless told otherwise; here a seed says which.
 settings.register_profile(
     "deep",

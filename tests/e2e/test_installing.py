@@ -1,7 +1,7 @@
 """What pip installs from a source archive and from a git address runs outside any checkout.
 
-The stage "wheel" of `scripts/test.sh` does the same with a wheel and its dependencies; here those of this environment
-are used.
+The stage "wheel" of `scripts/test_all.sh` does the same with a wheel and its dependencies; here those of this
+environment are used.
 """
 
 from __future__ import annotations

@@ -1,0 +1,57 @@
+# Sourced by test.sh and test_all.sh: how a stage runs, and which tests belong to the quick command.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+export PYTHON=${PYTHON:-.venv/bin/python}
+BIN=$(dirname "$PYTHON")
+# Tests start thousands of processes. Without cached byte code, each process would compile all sources first.
+unset PYTHONDONTWRITEBYTECODE
+started=$(date +%s)
+work=$(mktemp -d)
+
+# `make test` runs these files of tests/simulation and tests/e2e; `make test-all` adds the other files.
+QUICK_SIMULATIONS=(tests/simulation/test_seeds.py)
+QUICK_E2E=(tests/e2e/test_{crashes,levels,readme}.py)
+
+# `background NAME COMMAND...` starts a command, and `finish NAME` waits for it and prints its output. The command has
+# the lowest priority, also as a scheduler autogroup, so that it does not starve tests with timeouts.
+declare -A running=()
+background() {
+    local name=$1
+    shift
+    setsid bash -c 'echo 19 2>/dev/null >/proc/self/autogroup; exec nice -n 19 "$@"' - "$@" >"$work/$name.log" 2>&1 &
+    running[$name]=$!
+}
+finish() {
+    local code=0
+    wait "${running[$1]}" || code=$?
+    unset "running[$1]"
+    cat "$work/$1.log"
+    return "$code"
+}
+clean_up() {
+    local group
+    for group in "${running[@]}"; do kill -- "-$group" 2>/dev/null || true; done
+    rm -rf "$work"
+}
+trap clean_up EXIT
+
+stage() {
+    local name=$1 before
+    shift
+    before=$(date +%s)
+    echo "== $name"
+    "$@"
+    echo "== $name: $(($(date +%s) - before)) s"
+}
+passed() { echo "$1 passed in $(($(date +%s) - started)) s"; }
+
+PYTEST=("$PYTHON" -m pytest -q --durations=5 --durations-min=1)
+pytest() { "${PYTEST[@]}" "$@"; }
+
+# Tests with real processes. They wait for a third of their time, so two cores can serve three workers. Their folder
+# is short because the path of a Unix socket is limited to 107 bytes. After a failure it stays, with the nodes' logs.
+e2e() {
+    local folder
+    folder=$(mktemp -d)
+    pytest -n 3 --dist worksteal --basetemp "$folder/e2e" "$@" && rm -rf "$folder"
+}
