@@ -2,8 +2,8 @@
 
 Text, so that `serf members` can show it: `1;c=CLUSTER;s=START;l=PORT;g=PORT`. CLUSTER is a hash of the cluster's name:
 two meshes that share one gossip network never replicate to each other. START is the start id, fresh for each run.
-`;r=1`: the node's disk has failed. `;b=1`, `;k=1` and `;w=1` are abilities that earlier versions lack. `;u=1`: it
-lacks too much state of the others to count in majorities.
+`;r=1`: the node's disk has failed. `;b=1`, `;k=1`, `;w=1` and `;o=1` are abilities that earlier versions lack.
+`;u=1`: it lacks too much state of the others to count in majorities.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ TAG: Final = "mesh"
 # The whole metadata of a member is 512 bytes in every Serf cluster; the operator's own tags need room beside ours.
 TAG_SIZE_BYTES_MAX: Final = 200
 VERSION: Final = "1"
-_ABILITIES: Final = {"b": Ability.BALLOTS, "k": Ability.CALLS, "w": Ability.WORK}
+_ABILITIES: Final = {"b": Ability.BALLOTS, "k": Ability.CALLS, "w": Ability.WORK, "o": Ability.OWNERSHIP}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

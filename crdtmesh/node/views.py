@@ -161,6 +161,7 @@ def warnings_of(
         (Condition.OLD_VOTER, announcer.awaits),
         (Condition.OLD_AND_FORGETFUL, announcer.forgetful),
         (Condition.OLD_AND_IDLE, announcer.idle),
+        (Condition.OLD_AND_UNFENCED, announcer.unfenced),
     ):
         yield from (condition.says(name=name) for name in older if name not in told)
         told |= {*older}

@@ -77,7 +77,7 @@ class Receiver:
             Kind.MARK: quorum.on_mark,
             Kind.TOLD: quorum.on_told,
             Kind.PREPARE: quorum.on_question,
-            Kind.REFUSED: quorum.coordinator.on_refused,
+            Kind.REFUSED: quorum.on_refused,
             Kind.ACCEPT: quorum.on_question,
             Kind.ACCEPTED: quorum.coordinator.on_accepted,
             Kind.INHERIT: quorum.on_inherit,

@@ -81,6 +81,7 @@ class Replica:
     Attributes:
         options: as given.
         founding: makes this node the first one of a mesh, or has it join another one.
+        lease: says whether this node may start durable work, and has the voters' median clock.
         recent: the last changes of all entries; see `changes`.
     """
 
@@ -111,6 +112,7 @@ class Replica:
         self._repairer: Final = Repairer(kernel, rng)
         self._quorum: Final = Quorum(kernel, self._updates, rng)
         self.founding: Final = self._quorum.founding
+        self.lease: Final = self._quorum.lease
         self._tokens: Final = Tokens(kernel)
         self._polls: Final = Polls(kernel, self._quorum, self._expiry)
         self._removal: Final = ExpiryRemoval(kernel, self._expiry, self._quorum.voters, self._polls, self._updates)
@@ -134,6 +136,7 @@ class Replica:
             Timer.WRITE: lambda _: self._outlet.settle(),
             Timer.PASS_ON: lambda _: kernel.due.add(FlushStep.OUTLET),
             Timer.PUSH: lambda _: None,  # there is a turn: that is all they waited for
+            Timer.LEASE: lambda _: self._quorum.renew_lease(),
             Timer.AGE: lambda _: self.founding.grow_older(),
         }
         self._on_flush: Final[Mapping[FlushStep, Callable[[], None]]] = {

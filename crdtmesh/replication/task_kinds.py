@@ -21,12 +21,19 @@ class FlushStep(enum.IntEnum):
     HANDOVER = enum.auto()
     VOTER = enum.auto()
     COORDINATOR = enum.auto()
+    LEASE = enum.auto()
     TOKENS = enum.auto()
     OUTLET = enum.auto()
     """It closes the group."""
 
 
-BY_VOTER_LISTS: Final = (FlushStep.RECOVERY, FlushStep.HANDOVER, FlushStep.VOTER, FlushStep.COORDINATOR)
+BY_VOTER_LISTS: Final = (
+    FlushStep.RECOVERY,
+    FlushStep.HANDOVER,
+    FlushStep.VOTER,
+    FlushStep.COORDINATOR,
+    FlushStep.LEASE,
+)
 """The parts that depend on the voter lists."""
 
 
@@ -42,6 +49,8 @@ class Timer(enum.IntEnum):
     """Events that were gathered for the neighbours."""
     PUSH = enum.auto()
     """Pushes that waited for the next ones."""
+    LEASE = enum.auto()
+    """The lease is to be renewed, or expires."""
     AGE = enum.auto()
     """A node has been the only voter for twice as long as before."""
 

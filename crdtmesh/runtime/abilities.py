@@ -18,6 +18,8 @@ class Ability(enum.Enum):
     """The node understands calls that are kept in states (`crdtmesh.runtime.state.durable_calls`)."""
     WORK = "work"
     """The node does the other work that waits in the mesh: schedules, jobs, kept messages, and histories."""
+    OWNERSHIP = "ownership"
+    """The node honours the recorded owners of queues and jobs, and pinned task ids (`crdtmesh.runtime.durable`)."""
 
 
 ABILITIES: Final = frozenset(Ability)

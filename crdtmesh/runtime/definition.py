@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 from crdtmesh.common.cron_times import CronTimes
 from crdtmesh.common.entry_keys import MESH_SYSTEM
 from crdtmesh.common.levels import LevelKind
+from crdtmesh.common.retry_policy import RetryPolicy
 from crdtmesh.replication.levels import Level
 from crdtmesh.replication.options import SYSTEM_BYTES_MAX
 from crdtmesh.runtime.address import ActorAddress
@@ -155,6 +156,7 @@ class ActorDefinition:
         follows: whose events it gets.
         tells_states: its events are the states that its turns leave, in place of its calls.
         limits: (action, how many of its turns one host has beside each other): of jobs, and of TASK actors.
+        retries: (action, its retry policy as a job, durable call or subscriber).
     """
 
     address: ActorAddress
@@ -177,6 +179,7 @@ class ActorDefinition:
     follows: tuple[Follow, ...] = ()
     tells_states: bool = False
     limits: tuple[tuple[str, int], ...] = ()
+    retries: tuple[tuple[str, RetryPolicy], ...] = ()
 
     @property
     def type_name(self) -> str | None:
@@ -227,6 +230,10 @@ class ActorDefinition:
     def runs_apart(self) -> bool:
         """Each of its turns goes on beside the others, as Spawn's TASK actors have it."""
         return self.kind is Kind.TASK and self.state is StateKind.NONE
+
+    def retry_policy(self, action: str) -> RetryPolicy | None:
+        """Returns the retry policy that an action declares, or None."""
+        return dict(self.retries).get(action)
 
     def beside_max(self, action: str) -> int:
         """How many turns of an action one host has at once, where they go on beside each other."""

@@ -18,6 +18,8 @@ WORDS_CHARS_MAX: Final = 2_000
 REFUSAL_CHARS_MAX: Final = 1_024
 """As JSON in ASCII. It travels in trailers too, of which gRPC's clients take 8 KiB with the message."""
 
+_FINAL: Final = " (not retried)"
+
 _NO_RIGHTS: Final = "insufficient_rights"
 INSUFFICIENT_RIGHTS: Final = json.dumps({"reason": _NO_RIGHTS, "values": {}})
 """Of a bounded counter that can't spend as much."""
@@ -28,6 +30,16 @@ def with_refusal(words: str, refusal: str) -> str:
     if not refusal or len(refusal) > REFUSAL_CHARS_MAX:
         return words
     return f"{words[: WORDS_CHARS_MAX - len(refusal) - 1]}{_SEPARATOR}{refusal}"
+
+
+def as_final(words: str) -> str:
+    """Marks the text of a handler's failure as excluded from its action's retry policy."""
+    return f"{words[: WORDS_CHARS_MAX - len(_FINAL)]}{_FINAL}"
+
+
+def is_final(failure: CallFailure) -> bool:
+    """Whether `as_final` has marked a failure."""
+    return failure.message.endswith(_FINAL)
 
 
 def told(failure: CallFailure) -> CallFailure:

@@ -156,6 +156,7 @@ class Runtime:
         definitions = self._type_rules.applied(definitions)
         self._register(host, definitions)
         self._hosts.connect(host, definitions, keeps_state=keeps_state)
+        self._kernel.lease.hold(is_held=True)
         if keeps_state and not is_reader:  # others come by HTTP, and may be known from before the start
             self._router.awaits_host = False
         self._channels.offers_changed()
@@ -213,6 +214,7 @@ class Runtime:
         if (record := self._hosts.lose(host)) is None:
             return
         self._channels.names_changed()
+        self._kernel.lease.hold(is_held=bool(self._hosts.offers()))
         self._lifecycle.host_lost(record, now_ns=self._kernel.now_ns)
         self._kernel.emit(OffersChanged())
 
@@ -516,6 +518,13 @@ class Runtime:
             self._channels.offers_changed()
             self._scheduler.owners_changed()
 
+    def record_owners(self, *, is_enabled: bool) -> None:
+        """Turns recorded ownership on when all nodes have `Ability.OWNERSHIP`, and off when one lacks it."""
+        if self._kernel.records_owners is not is_enabled:
+            self._kernel.records_owners = is_enabled
+            self._scheduler.owners_changed()
+            self.jobs.owners_changed()
+
     def name_callers(self, name_of: Callable[[Cause], str]) -> None:
         """Takes the function that names the cause of a change in histories of actors, also of those at other nodes."""
         self._kernel.name_of = lambda turn: name_of(cause_of(turn))
@@ -549,6 +558,7 @@ class Runtime:
 
     def _go_on(self) -> None:
         """Carries out the calls, messages and jobs that finished turns have asked for."""
+        self._kernel.lease.notify()
         if self._replies.carrying:
             self._moving_out.run(now_ns=self._kernel.now_ns)
             self._in_doubt_writes.take(now_ns=self._kernel.now_ns)

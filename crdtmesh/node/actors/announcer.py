@@ -36,6 +36,7 @@ class Announcer:
         awaits: voters that don't compare ballots yet; until all do, opaque states are written in a form that they read.
         forgetful: nodes that may drop calls which are kept in states; until there are none, calls are kept elsewhere.
         idle: nodes that don't know other work for later; until there are none, such work is refused or waits.
+        unfenced: nodes that ignore recorded owners; until there are none, owners are computed from the members.
     """
 
     def __init__(
@@ -58,6 +59,7 @@ class Announcer:
         self.awaits: list[str] = []
         self.forgetful: list[str] = []
         self.idle: list[str] = []
+        self.unfenced: list[str] = []
         for key in sorted(filter(is_entry_key, engine.replica.keys(MESH_SYSTEM))):
             self._read(key)
         self._look_at_voters()
@@ -114,6 +116,8 @@ class Announcer:
         self._engine.runtime.keep_calls(
             are_kept=is_known and not self.forgetful, is_work_kept=is_known and not self.idle
         )
+        self.unfenced = self.announcements.without(Ability.OWNERSHIP, voters, abstaining)
+        self._engine.runtime.record_owners(is_enabled=is_known and not self.unfenced)
 
     def _contradict(self) -> None:
         """Announces again if an entry of an earlier run has won: its clock was ahead, and its disk is lost."""

@@ -180,3 +180,7 @@ class Condition(Enum):
     OLD_AND_IDLE = _Row(
         _UPGRADE + "schedules, jobs, kept messages and histories wait, or are refused",
     )
+    OLD_AND_UNFENCED = _Row(
+        _UPGRADE + "a pause, a restart or a partition may run a durable call, a message or a job twice, and a "
+        "consumer group delivers to one node only",
+    )

@@ -169,6 +169,10 @@ class Coordinator:
         self._ask_for_entry(gathering)
         self._look(gathering)
 
+    def next_number(self) -> int:
+        """Returns an unused request number under the present voter list."""
+        return self._number()
+
     # --- what voters answer
 
     def on_confirmed(self, peer: str, number: int) -> None:

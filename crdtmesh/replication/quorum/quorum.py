@@ -22,6 +22,7 @@ from crdtmesh.replication.outputs import CommitFailed, EntryKey, EventRun, ReadA
 from crdtmesh.replication.quorum import messages as quorum_wire
 from crdtmesh.replication.quorum.bootstrap import Bootstrap
 from crdtmesh.replication.quorum.coordinator import Coordinator
+from crdtmesh.replication.quorum.lease import Lease
 from crdtmesh.replication.quorum.recovery import Recovery
 from crdtmesh.replication.quorum.voter import Voter
 from crdtmesh.replication.quorum.voter_handoff import VoterHandoff
@@ -38,6 +39,7 @@ _RANDOM_BITS = 58
 
 # Far from the questions of the recovery, which are counted on from the same number.
 _HANDOVER_BIT = 1 << 25
+_LEASE_BIT = 1 << 56
 
 
 class Quorum:
@@ -47,6 +49,7 @@ class Quorum:
         seats: the list of the mesh, by disks.
         coordinator: asks voters, and takes their answers.
         recovery: decides whether this node counts.
+        lease: says whether this node may start durable work.
         founding: knows which mesh this node is of.
         on_flush: the method of each part to call before the group is closed.
     """
@@ -64,11 +67,13 @@ class Quorum:
         self._voter = Voter(kernel, self.recovery, self._handover, self.seats, self.promises)
         self.coordinator = Coordinator(kernel, self.voters, self.recovery, self.seats, self.promises, rng=rng)
         self.founding = Bootstrap(kernel, updates, self.voters, self.recovery, self.coordinator)
+        self.lease = Lease(kernel, self.voters, self.recovery, self.coordinator.next_number, number=number ^ _LEASE_BIT)
         self.on_flush: Mapping[FlushStep, Callable[[], None]] = {
             FlushStep.RECOVERY: self._flush_recovery,
             FlushStep.HANDOVER: self._flush_handover,
             FlushStep.VOTER: self._voter.flush,
             FlushStep.COORDINATOR: self.coordinator.flush,
+            FlushStep.LEASE: self.renew_lease,
         }
 
     def follow(self) -> None:
@@ -156,6 +161,7 @@ class Quorum:
         """Takes up the peers that the disk names."""
         self.recovery.loaded(peers)
         self.founding.loaded()
+        self.lease.loaded()
 
     # --- the disk
 
@@ -178,6 +184,7 @@ class Quorum:
         self.recovery.peer_up(peer)
         self._handover.peer_up(peer)
         self.coordinator.peer_up(peer)
+        self.lease.peer_up()
 
     def peer_down(self, peer: str) -> None:
         """A link is down."""
@@ -186,6 +193,7 @@ class Quorum:
         self._handover.peer_down(peer)
         self._voter.peer_down(peer)
         self.coordinator.peer_down(peer)
+        self.lease.peer_down(peer, now_ns=self._kernel.now_ns)
 
     # --- messages of peers, by kind, after `follow`; `coordinator` and `recovery` take the others
 
@@ -208,6 +216,7 @@ class Quorum:
         self._kernel.systems.keep(system)
         self.recovery.on_mark(source, system, mark)
         self._handover.on_mark(source, system, mark)
+        self.lease.on_mark(source, system, mark)
 
     def on_inherit(self, source: str, inherit: quorum_wire.PromiseTransfer) -> None:
         """The ballots that a peer has promised."""
@@ -218,6 +227,12 @@ class Quorum:
         """A peer has sent all of its marks and promises."""
         self.recovery.on_told(source, told)
         self._handover.on_told(source, told)
+        self.lease.on_told(source, told)
+
+    def on_refused(self, source: str, refused: quorum_wire.Refused) -> None:
+        """A voter has refused a ballot, or has sent its wall clock."""
+        self.coordinator.on_refused(source, refused)
+        self.lease.on_answer(source, refused)
 
     def _shard_of(self, message: quorum_wire.AboutShard, system: System) -> Shard:
         # A question about a system of which no node has an event does not bring it into being.
@@ -226,6 +241,11 @@ class Quorum:
         return system.shard(message.shard)
 
     # --- verbs
+
+    def renew_lease(self) -> None:
+        """Evaluates the lease under the present voter list."""
+        self.follow()
+        self.lease.evaluate()
 
     def _flush_recovery(self) -> None:
         self.founding.follow()

@@ -243,7 +243,7 @@ class Recovery:
         self._marks.clear()
         self._strangers.forget()
         self._keep()
-        self._kernel.due.update((FlushStep.RECOVERY, FlushStep.COORDINATOR))
+        self._kernel.due.update((FlushStep.RECOVERY, FlushStep.COORDINATOR, FlushStep.LEASE))
 
     def follow(self) -> None:
         """Takes up the voter list as it is. Complexity: O(1) while it is the same."""

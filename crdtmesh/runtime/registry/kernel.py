@@ -15,6 +15,7 @@ from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.events import Event
 from crdtmesh.runtime.options import RuntimeOptions
+from crdtmesh.runtime.registry.lease_view import LeaseView
 from crdtmesh.runtime.registry.phases import TimedTask
 from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.registry.records import Turn
@@ -59,6 +60,8 @@ class Kernel:
         takers: by need, the functions that see to it, in this order.
         awaited_rights: bounded counters of which this node is about to take back the rights of its earlier runs.
         name_of: gives the name of a turn's caller, for people.
+        lease: says which durable work this node may start.
+        records_owners: all nodes have `Ability.OWNERSHIP`. Until then, owners are computed from the members.
         keeps_work: all nodes that could drop or misread them understand schedules, jobs, kept messages and histories
             (`abilities`); until then they are refused, or wait.
     """
@@ -74,7 +77,14 @@ class Kernel:
         self.takers: Final[dict[Need, tuple[Callable[[Any, int], None], ...]]] = {}
         self.awaited_rights: frozenset[EntryKey] = frozenset()
         self.keeps_work = False
+        self.records_owners = False
+        self.lease: Final = LeaseView(replica.lease, placement.node, lambda: self.now_ns)
         self.name_of: Callable[[Turn], str] = _name_of
+
+    @property
+    def agreed_ms(self) -> int:
+        """The voters' median wall clock, in Unix milliseconds. Use it for steps that cannot be undone."""
+        return self.replica.lease.clock.median_ms(self.now_ns, self.wall_ms)
 
     def awaits_rights(self, address: ActorAddress) -> bool:
         """Whether an actor's state is one of the `awaited_rights`."""

@@ -70,7 +70,8 @@ async def test_what_the_node_offers_is_written_with_its_start(bench: Bench) -> N
     _announcer(bench).announce()
 
     view: Any = bench.engine.replica.read(entry_key("a"))
-    assert {"start": "00" * 16, "actors": (), "ballots": True, "calls": True, "work": True} == view.value()
+    abilities = {"ballots": True, "calls": True, "work": True, "ownership": True}
+    assert {"start": "00" * 16, "actors": (), **abilities} == view.value()
 
 
 async def test_a_refused_announcement_is_told(bench: Bench) -> None:
@@ -99,7 +100,8 @@ async def test_a_node_contradicts_an_earlier_run_of_its_own_whose_clock_was_ahea
     announcer.entry_changed(entry_key("a"))
 
     view: Any = bench.engine.replica.read(entry_key("a"))
-    assert {"start": "00" * 16, "actors": (), "ballots": True, "calls": True, "work": True} == view.value()
+    abilities = {"ballots": True, "calls": True, "work": True, "ownership": True}
+    assert {"start": "00" * 16, "actors": (), **abilities} == view.value()
 
 
 async def test_two_running_nodes_of_one_name_do_not_contradict_each_other_for_ever(bench: Bench) -> None:
@@ -205,4 +207,5 @@ async def test_node_without_hosts_replaces_what_its_earlier_version_has_announce
     _announcer(bench).members_changed({"a": "00" * 16})
 
     view: Any = bench.engine.replica.read(entry_key("a"))
-    assert {"start": "00" * 16, "actors": (), "ballots": True, "calls": True, "work": True} == view.value()
+    abilities = {"ballots": True, "calls": True, "work": True, "ownership": True}
+    assert {"start": "00" * 16, "actors": (), **abilities} == view.value()

@@ -25,6 +25,7 @@ def test_each_condition_is_told_with_its_facts() -> None:
     found = [each for path in NODE.rglob("*.py") for each in told(path.read_text())]
     # Of several, one is chosen by the caller, who gives the facts of all.
     chosen = {"OLD_VOTER", "OLD_AND_FORGETFUL", "OLD_AND_IDLE", "CERTIFICATE_ENDS", "CERTIFICATE_ENDED"}
+    chosen.add("OLD_AND_UNFENCED")
     assert {row.name for row in Condition} == {name for name, _ in found} | chosen
     for name, facts in found:
         expected = {field for _, field, _, _ in string.Formatter().parse(Condition[name].words) if field}

@@ -1,0 +1,288 @@
+"""The lease that says whether this node's copy of the state is current enough to start durable work.
+
+A node is *current* while a majority of the voters has answered it within `FRESH_NS`, and it has caught up with a
+majority since it started or since the lease last expired. Without the catch-up, a node that was paused would run calls
+that other nodes have completed meanwhile.
+
+    every RENEW_NS     READ of an empty range  ──►  each linked voter
+                       ◄── REFUSED, which carries the voter's wall clock (`voter_clock`)
+    after an expiry    TELL                    ──►  each linked peer
+                       ◄── MARK ..., TOLD: the events that it has; anti-entropy brings those that are missing
+
+Both exchanges predate the lease, so older nodes answer them. A voter answers the READ only while it counts toward
+quorum under the same voter list. The lease grants no exclusive right and is renewed only while it is needed.
+"""
+
+import enum
+from collections.abc import Callable, Collection
+from typing import Final
+
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import ReplicaTable
+from crdtmesh.replication import messages as wire
+from crdtmesh.replication.fields import body_of
+from crdtmesh.replication.kernel import Kernel
+from crdtmesh.replication.levels import MAJORITY, MESH_SYSTEM
+from crdtmesh.replication.quorum import messages as quorum_wire
+from crdtmesh.replication.quorum.catch_up_targets import CatchUpTargets
+from crdtmesh.replication.quorum.recovery import Recovery
+from crdtmesh.replication.quorum.voter_clock import VoterClock
+from crdtmesh.replication.quorum.voter_lists import VoterLists, needed_of
+from crdtmesh.replication.state.events import EntryName
+from crdtmesh.replication.state.systems import System
+from crdtmesh.replication.task_kinds import NEVER_NS, FlushStep, Timer
+
+FRESH_NS: Final = 2_000_000_000
+"""How long a voter's answer counts, from the time of the request. Members are declared dead after 5 s at least."""
+
+RENEW_NS: Final = 500_000_000
+"""Interval between renewals. The lease stays valid as long as a round trip takes less than 1.5 s."""
+
+GRACE_NS: Final = 10_000_000_000
+"""How long a node waits for a majority, from its start or from the loss, before it runs any work without one."""
+
+WANTED_NS: Final = 60_000_000_000
+"""How long the lease is renewed after `want`."""
+
+# The request names a system without entries, so that both messages stay small and voters do not queue it.
+_SYSTEM: Final = "_lease"
+_EMPTY_RANGE: Final = EntryName("\x1f", "")
+
+
+class LeaseState(enum.Enum):
+    """Which durable work a node may start."""
+
+    WAITING = enum.auto()
+    """None: the node is catching up, or its grace period is running."""
+    CURRENT = enum.auto()
+    """The work that it owns."""
+    ISOLATED = enum.auto()
+    """Only work that was submitted at this node, because it has had no majority for the grace period."""
+    SURVIVOR = enum.auto()
+    """All open work: it is one of exactly two voters, and the other has been missing for the grace period."""
+
+
+class Lease:
+    """Renews the lease, and catches up with peers on request.
+
+    Args:
+        next_number: returns a request number that the coordinator does not use.
+        number: random; the numbers of catch-up requests follow it.
+
+    Attributes:
+        state: as of the last evaluation. CURRENT holds only before `until_ns`.
+        until_ns: when the majority's answers expire.
+        since_ns: when `state` began.
+        version: grows when `state` changes or a catch-up with a peer ends.
+        voters: of the mesh.
+        majority: how many voters form a majority.
+        clock: the voters' median clock.
+    """
+
+    def __init__(
+        self, kernel: Kernel, lists: VoterLists, recovery: Recovery, next_number: Callable[[], int], *, number: int
+    ) -> None:
+        self._kernel: Final = kernel
+        self._lists: Final = lists
+        self._recovery: Final = recovery
+        self._next_number: Final = next_number
+        self._first_number: Final = number
+        self.clock: Final = VoterClock()
+        self.state = LeaseState.CURRENT if needed_of(MAJORITY, frozenset(), kernel) == 1 else LeaseState.WAITING
+        self.until_ns = NEVER_NS if self.state is LeaseState.CURRENT else 0
+        self.since_ns = kernel.now_ns
+        self.version = 0
+        self.voters: frozenset[str] = frozenset()
+        self.majority = 1
+        self._is_held = False
+        self._wanted_until_ns = self._renew_ns = 0
+        # When this node noticed that it has no majority, and when a link last went down.
+        self._lost_ns = self._unlinked_ns = kernel.now_ns
+        self._has_majority = False
+        # Send times: of recent requests by number, and of the latest answered request by voter.
+        self._requests: dict[int, int] = {}
+        self._answered: dict[str, int] = {}
+        # Catch-up rounds: the latest one, the one that this lease needs, and by peer the running and finished ones.
+        self._round = self._needed_round = 0
+        self._pulls: dict[str, tuple[int, CatchUpTargets]] = {}
+        self._reached: dict[str, int] = {}
+
+    # --- commands
+
+    def hold(self, *, is_held: bool, now_ns: int) -> None:
+        """Keeps renewing the lease while `is_held`."""
+        self.want(now_ns)
+        self._is_held = is_held
+
+    def want(self, now_ns: int) -> None:
+        """Renews the lease for the next `WANTED_NS`."""
+        if not self._is_wanted(now_ns):
+            # Nobody was asked so far, so only a missing link shows that the majority was lost earlier.
+            linked = len(self.voters.intersection(self._kernel.outbox.peers)) + (self._kernel.node in self.voters)
+            self._lost_ns = now_ns if linked >= self.majority else self._unlinked_ns
+            self._kernel.timers.arm_by((Timer.LEASE, None), now_ns)
+        self._wanted_until_ns = now_ns + WANTED_NS
+
+    def begin_catch_up(self) -> int:
+        """Starts to fetch the events that the linked peers have now. Returns the round to pass to `has_caught_up`."""
+        self._round += 1
+        self._kernel.due.add(FlushStep.LEASE)
+        self._kernel.timers.arm_by((Timer.LEASE, None), self._kernel.now_ns)
+        return self._round
+
+    def has_caught_up(self, round_number: int) -> bool:
+        """Whether this node has all events that a majority of the voters had when the round began."""
+        reached = sum(self._reached.get(voter, 0) >= round_number for voter in self.voters)
+        return reached + self._own_vote() >= self.majority
+
+    def has_caught_up_with(self, round_number: int, peers: Collection[str]) -> bool:
+        """Whether this node has all events that each of these peers had when the round began."""
+        return all(self._reached.get(peer, 0) >= round_number for peer in peers if peer != self._kernel.node)
+
+    # --- inputs
+
+    def loaded(self) -> None:
+        """Waits until the next evaluation, which reads the voter list that the disk had."""
+        self.state, self.until_ns = LeaseState.WAITING, 0
+
+    def on_answer(self, peer: str, answer: quorum_wire.Refused) -> None:
+        """Records a voter's answer to a renewal; answers to other requests are ignored."""
+        asked_ns, now_ns = self._requests.get(answer.number), self._kernel.now_ns
+        if asked_ns is None or asked_ns + FRESH_NS <= now_ns:
+            return
+        self._notice_expiry()
+        self._answered[peer] = max(asked_ns, self._answered.get(peer, 0))
+        self.clock.record(peer, answer.ballot.counter, now_ns=now_ns)
+        self._kernel.due.add(FlushStep.LEASE)
+
+    def on_mark(self, peer: str, system: System, mark: quorum_wire.Mark) -> None:
+        """Records which events of one system a peer has."""
+        if (targets := self._targets(peer, mark.number)) is not None:
+            targets.by_system[system.name] = [(system.shard(shard), applied) for shard, applied in mark.applied]
+
+    def on_told(self, peer: str, told: quorum_wire.Told) -> None:
+        """Records that a peer has sent all of its marks."""
+        if (targets := self._targets(peer, told.number)) is not None:
+            targets.end(told.marks)
+
+    def peer_up(self) -> None:
+        """Renews at once, because the new link may complete a majority."""
+        self._renew_ns = 0
+        self._kernel.due.add(FlushStep.LEASE)
+
+    def peer_down(self, peer: str, *, now_ns: int) -> None:
+        """Abandons the catch-up with a peer. Its last answer still counts until it expires."""
+        self._pulls.pop(peer, None)
+        self._unlinked_ns = now_ns
+        self._kernel.due.add(FlushStep.LEASE)
+
+    def evaluate(self) -> None:
+        """Sends the requests that are due, and updates `state`. Complexity: O(voters + shards being fetched)."""
+        now_ns = self._kernel.now_ns
+        self._notice_expiry()
+        self._follow_voters()
+        self._count_answers()
+        is_wanted = self._is_wanted(now_ns) and self._kernel.read_only_reason is None
+        if is_wanted:
+            self._catch_up(is_repeat=self._renew_ns <= now_ns)
+            if self._renew_ns <= now_ns:
+                self._renew()
+        state = self._state_now(is_wanted=is_wanted)
+        if state is not self.state:
+            self.state, self.since_ns = state, now_ns
+            self.version += 1
+        if is_wanted and (self.until_ns != NEVER_NS or self._kernel.outbox):
+            due_ns = min(self._renew_ns, self.until_ns) if self._has_majority else self._renew_ns
+            self._kernel.timers.arm_by((Timer.LEASE, None), due_ns)
+
+    # --- the lease
+
+    def _is_wanted(self, now_ns: int) -> bool:
+        return self._is_held or now_ns < self._wanted_until_ns
+
+    def _own_vote(self) -> int:
+        """1 if this node counts toward quorum. A node that knows neither voters nor peers is a mesh by itself."""
+        if self.voters:
+            return int(self._recovery.counts(MESH_SYSTEM) or self.voters == {self._kernel.node})
+        return int(not self._kernel.outbox)
+
+    def _follow_voters(self) -> None:
+        voters = self._lists.of(MESH_SYSTEM)
+        self.majority = needed_of(MAJORITY, voters, self._kernel)
+        if voters != self.voters:
+            self.voters, self._renew_ns = voters, 0
+            self._answered = {peer: at_ns for peer, at_ns in self._answered.items() if peer in voters}
+        self.clock.follow(voters, is_voter=self._kernel.node in voters, now_ns=self._kernel.now_ns)
+
+    def _notice_expiry(self) -> None:
+        """Ends an expired lease. The grace period starts now, because this process may just have been paused."""
+        if self._has_majority and self.until_ns <= self._kernel.now_ns:
+            self._has_majority, self._lost_ns = False, self._kernel.now_ns
+            self.state, self.since_ns = LeaseState.WAITING, self._kernel.now_ns
+            self.version += 1
+
+    def _count_answers(self) -> None:
+        others = self.majority - self._own_vote()
+        times = sorted((at_ns for peer, at_ns in self._answered.items() if peer in self.voters), reverse=True)
+        if others <= 0:
+            self.until_ns = NEVER_NS
+        else:
+            self.until_ns = times[others - 1] + FRESH_NS if len(times) >= others else 0
+        self._notice_expiry()
+        if not self._has_majority and self._kernel.now_ns < self.until_ns:
+            self._has_majority = True
+            self._round = self._needed_round = self._round + 1
+
+    def _state_now(self, *, is_wanted: bool) -> LeaseState:
+        if self._has_majority:
+            is_current = self.state is LeaseState.CURRENT or self.has_caught_up(self._needed_round)
+            return LeaseState.CURRENT if is_current else LeaseState.WAITING
+        if not is_wanted or self._kernel.now_ns < self._lost_ns + GRACE_NS:
+            return LeaseState.WAITING
+        is_one_of_two = len(self.voters) == 2 and self._kernel.node in self.voters
+        return LeaseState.SURVIVOR if is_one_of_two else LeaseState.ISOLATED
+
+    def _renew(self) -> None:
+        now_ns = self._kernel.now_ns
+        self._renew_ns = now_ns + RENEW_NS
+        peers = [peer for peer in self._kernel.outbox.peers if peer in self.voters]
+        if not peers:
+            return
+        self._requests = {number: at_ns for number, at_ns in self._requests.items() if at_ns + FRESH_NS > now_ns}
+        number = self._next_number()
+        self._requests[number] = now_ns
+        table = ReplicaTable()
+        body = body_of(table, quorum_wire.READ.write, quorum_wire.Read(0, number, _EMPTY_RANGE, CausalContext(table)))
+        for peer in peers:
+            self._kernel.tell(peer, wire.Kind.READ, body, _SYSTEM)
+
+    # --- catching up
+
+    def _catch_up(self, *, is_repeat: bool) -> None:
+        """Finishes the rounds whose events have arrived, and asks the peers that have not had the latest round."""
+        for peer, (number, targets) in list(self._pulls.items()):
+            if targets.are_reached:
+                del self._pulls[peer]
+                self._reached[peer] = number
+                self.version += 1
+            elif is_repeat and not targets.is_complete:
+                self._ask_for_marks(peer, number)
+        for peer in self._kernel.outbox.peers:
+            if peer not in self._pulls and self._reached.get(peer, 0) < self._round and self._may_be_asked(peer):
+                self._pulls[peer] = self._round, CatchUpTargets()
+                self._ask_for_marks(peer, self._round)
+        if self._pulls:
+            self._kernel.due.add(FlushStep.LEASE)
+
+    def _may_be_asked(self, peer: str) -> bool:
+        """A voter is asked only while it answers renewals, because a voter on an empty disk has nothing to tell."""
+        asked_ns = self._answered.get(peer)
+        return peer not in self.voters or (asked_ns is not None and self._kernel.now_ns < asked_ns + FRESH_NS)
+
+    def _ask_for_marks(self, peer: str, round_number: int) -> None:
+        number = quorum_wire.unlabelled(self._first_number + round_number)
+        self._kernel.tell(peer, wire.Kind.TELL, body_of(ReplicaTable(), quorum_wire.NUMBER.write, number))
+
+    def _targets(self, peer: str, number: int) -> CatchUpTargets | None:
+        pull = self._pulls.get(peer)
+        return pull[1] if pull is not None and quorum_wire.unlabelled(self._first_number + pull[0]) == number else None

@@ -1,0 +1,57 @@
+"""The median of the voters' wall clocks, for steps that cannot be undone, such as running a call that is due.
+
+The readings come with the answers to lease renewals (`lease`), and the monotonic clock advances them. One wrong clock
+among three voters therefore changes nothing. If the number of clocks is even, the middle clock that is closer to the
+previous median wins, so a jump of one of two clocks is ignored too.
+"""
+
+from collections.abc import Collection
+from typing import Final
+
+TOLERANCE_MS: Final = 2_000
+"""A node uses its own clock while that is this close to the median. A reading may be 2 s old when it arrives."""
+
+READING_NS: Final = 60_000_000_000
+"""How long a reading is used. It must expire, because the monotonic clock stops while a machine is suspended."""
+
+_MS_NS: Final = 1_000_000
+
+
+class VoterClock:
+    """Clock readings of the other voters, stored as offsets from this node's monotonic clock."""
+
+    def __init__(self) -> None:
+        # By voter: the offset in milliseconds, and when it was read.
+        self._readings: dict[str, tuple[int, int]] = {}
+        self._offsets: list[int] = []
+        self._is_voter = True
+        self._until_ns = 0
+        self._previous: int | None = None
+
+    def record(self, voter: str, wall_ms: int, *, now_ns: int) -> None:
+        """Records a voter's wall clock; `follow` makes it count."""
+        self._readings[voter] = wall_ms - now_ns // _MS_NS, now_ns
+        self._until_ns = now_ns + READING_NS
+
+    def follow(self, voters: Collection[str], *, is_voter: bool, now_ns: int) -> None:
+        """Drops expired readings and those of former voters."""
+        self._is_voter = is_voter
+        self._readings = {
+            voter: reading
+            for voter, reading in self._readings.items()
+            if voter in voters and now_ns < reading[1] + READING_NS
+        }
+        self._offsets = [offset for offset, _ in self._readings.values()]
+
+    def median_ms(self, now_ns: int, wall_ms: int) -> int:
+        """Returns the median in Unix milliseconds, or `wall_ms` if that is close to it or there are no readings."""
+        if not self._offsets or self._until_ns <= now_ns:
+            self._previous = None
+            return wall_ms
+        own = wall_ms - now_ns // _MS_NS
+        offsets = sorted([*self._offsets, own] if self._is_voter else self._offsets)
+        low, high = offsets[(len(offsets) - 1) // 2], offsets[len(offsets) // 2]
+        # Without a previous median the earlier clock wins, because running late can be repaired and running early not.
+        previous = low if self._previous is None else self._previous
+        self._previous = median = low if abs(low - previous) <= abs(high - previous) else high
+        return wall_ms if abs(median - own) <= TOLERANCE_MS else wall_ms + median - own

@@ -1,0 +1,124 @@
+"""The retry decision for durable calls, messages and jobs: exponential backoff with jitter, then a dead letter.
+
+A failure is either *transient* or an *attempt*. A transient failure, such as a missing host or a full mailbox, ran no
+handler and is retried without limit. An attempt ran the handler, or may have, and counts toward the policy's limit.
+"""
+
+from hashlib import blake2b
+from typing import Final, NamedTuple
+
+from crdtmesh.common.retry_policy import RetryPolicy
+from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.messages import CallFailure
+from crdtmesh.runtime.refusals import is_final, told
+
+MS_NS: Final = 1_000_000
+
+TRANSIENT_DELAY_MS: Final = 5_000
+"""Pause after a transient failure. A host that connects ends the pause early."""
+
+UPGRADE_MS_MAX: Final = 24 * 3_600_000
+"""How long after its due time a task is retried if its host lacks the action. The host may run an older release of
+the actor, and a rolling upgrade with a night in between is over by then."""
+
+# Transient if the outcome is `not_applied`: the state of the mesh causes these errors, not the task itself.
+_TRANSIENT: Final = frozenset(
+    {
+        ErrorCode.NO_HOST,
+        ErrorCode.UNKNOWN_ACTOR,
+        ErrorCode.MAILBOX_FULL,
+        ErrorCode.UNDONE,
+        ErrorCode.LIMIT_REACHED,
+        ErrorCode.DRAINING,
+        ErrorCode.TIMEOUT,
+        ErrorCode.PEER_LOST,
+    }
+)
+
+_INTERRUPTED: Final = frozenset({ErrorCode.HOST_LOST, ErrorCode.PEER_LOST, ErrorCode.STORAGE_FAILED, ErrorCode.TIMEOUT})
+
+
+class Defaults(NamedTuple):
+    """How one kind of task is retried if its action declares no policy.
+
+    Attributes:
+        policy: the number of attempts and the backoff.
+        interruptions: errors with an unknown outcome that are retried. They get at least this policy's attempts even
+            if an action declares fewer, because delivery is at least once.
+        retries_errors: all other failures are retried too, including refusals.
+    """
+
+    policy: RetryPolicy
+    interruptions: frozenset[ErrorCode] = _INTERRUPTED
+    retries_errors: bool = False
+
+
+# A call that kills its host would otherwise do so forever, while a host that merely restarts needs few attempts.
+CALL_DEFAULTS: Final = Defaults(RetryPolicy(attempts=9, backoff_ms=5_000, max_backoff_ms=5_000, jitter=0.0))
+
+# Redelivered after 1, 2, 4 ... seconds: four minutes in total.
+MESSAGE_DEFAULTS: Final = Defaults(
+    RetryPolicy(attempts=9, backoff_ms=1_000, max_backoff_ms=128_000, jitter=0.0), retries_errors=True
+)
+
+JOB_DEFAULTS: Final = Defaults(
+    RetryPolicy(attempts=3, backoff_ms=5_000, max_backoff_ms=5_000, jitter=0.0), frozenset({ErrorCode.HOST_LOST})
+)
+
+
+class Retry(NamedTuple):
+    """The decision to run a task again.
+
+    Attributes:
+        delay_ns: the pause before the next attempt.
+        attempts: how many attempts count so far; unchanged after a transient failure.
+    """
+
+    delay_ns: int
+    attempts: int
+
+
+def decide(
+    defaults: Defaults, declared: RetryPolicy | None, failure: CallFailure, *, attempts: int, age_ms: int, name: str
+) -> Retry | None:
+    """Returns when to retry a failed task, or None if it becomes a dead letter.
+
+    Args:
+        defaults: of the task's kind.
+        declared: the policy of its action, if it has one.
+        failure: how this execution ended.
+        attempts: how many earlier attempts count.
+        age_ms: time since the task was due.
+        name: identifies the task. The jitter is derived from it, so that the simulator stays deterministic.
+    """
+    if failure.code is ErrorCode.UNKNOWN_ACTION:
+        return Retry(TRANSIENT_DELAY_MS * MS_NS, attempts) if age_ms < UPGRADE_MS_MAX else None
+    if is_transient(failure):
+        return Retry(TRANSIENT_DELAY_MS * MS_NS, attempts)
+    policy = declared or defaults.policy
+    if failure.outcome is Outcome.UNKNOWN and failure.code in defaults.interruptions:
+        limit = max(policy.attempts, defaults.policy.attempts)
+    elif declared is not None:
+        is_retried = failure.code in (ErrorCode.HANDLER_ERROR, ErrorCode.TIMEOUT)
+        limit = declared.attempts if is_retried and not told(failure).refusal and not is_final(failure) else 0
+    else:
+        limit = policy.attempts if defaults.retries_errors else 0
+    attempts += 1
+    return Retry(backoff_ns(policy, attempts, name), attempts) if attempts < limit else None
+
+
+def is_transient(failure: CallFailure) -> bool:
+    """Whether a failure changed nothing and was not caused by the task."""
+    return failure.outcome is Outcome.NOT_APPLIED and failure.code in _TRANSIENT
+
+
+def backoff_ns(policy: RetryPolicy, attempts: int, name: str) -> int:
+    """Returns the pause after this many failed attempts: doubled each time, capped, then shortened by the jitter."""
+    delay_ms = min(policy.backoff_ms << min(attempts - 1, 64), policy.max_backoff_ms)
+    digest = blake2b(f"{name}\0{attempts}".encode("utf-8", "surrogatepass"), digest_size=2).digest()
+    return int(delay_ms * MS_NS * (1.0 - policy.jitter * int.from_bytes(digest, "big") / 0x10000))
+
+
+def reason_of(failure: CallFailure) -> str:
+    """Returns the text that lists of calls and dead letters show for a failure."""
+    return f"{failure.code.name.lower()}: {told(failure).message}"

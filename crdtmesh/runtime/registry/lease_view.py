@@ -1,0 +1,95 @@
+"""The runtime's view of the node's lease (`crdtmesh.replication.quorum.lease`): which durable work may start now."""
+
+from collections.abc import Callable, Collection
+from typing import Final
+
+from crdtmesh.replication.quorum.lease import Lease, LeaseState
+
+VERDICT_NS: Final = 5_000_000_000
+"""How long a node must have been current before it takes over from a missing node. Just after a partition has healed,
+its view of the members still says that healthy nodes are dead."""
+
+
+class LeaseView:
+    """Reads the lease at the runtime's present time, and notifies listeners of changes.
+
+    Args:
+        now_ns: returns the monotonic time.
+
+    Attributes:
+        listeners: called when `state` has changed or a catch-up has progressed.
+    """
+
+    def __init__(self, lease: Lease, node: str, now_ns: Callable[[], int]) -> None:
+        self._lease: Final = lease
+        self._node: Final = node
+        self._now_ns: Final = now_ns
+        self._version = lease.version
+        self.listeners: Final[list[Callable[[], None]]] = []
+
+    @property
+    def state(self) -> LeaseState:
+        """Which work may start. Reading it keeps the lease renewed for a minute, as a connected host does."""
+        now_ns, lease = self._now_ns(), self._lease
+        lease.want(now_ns)
+        return LeaseState.WAITING if lease.state is LeaseState.CURRENT and lease.until_ns <= now_ns else lease.state
+
+    @property
+    def is_current(self) -> bool:
+        """Whether a majority has answered recently, and this node has caught up with a majority."""
+        return self.state is LeaseState.CURRENT
+
+    @property
+    def is_survivor(self) -> bool:
+        """Whether this node is one of exactly two voters, and has missed the other for the grace period."""
+        return self.state is LeaseState.SURVIVOR
+
+    @property
+    def may_run_own_work(self) -> bool:
+        """Whether this node is current, or has had no majority for the grace period."""
+        return self.state is not LeaseState.WAITING
+
+    @property
+    def is_indispensable(self) -> bool:
+        """Whether no majority can form without this node."""
+        voters = self._lease.voters
+        return len(voters - {self._node}) < self._lease.majority
+
+    @property
+    def since_ns(self) -> int:
+        """When the present `state` began. Failure timers must not count from an earlier time."""
+        return self._lease.since_ns
+
+    @property
+    def may_take_over(self) -> bool:
+        """Whether this node has been current for `VERDICT_NS`. No listener is called when that time has passed."""
+        return self.is_current and self._lease.since_ns + VERDICT_NS <= self._now_ns()
+
+    @property
+    def voters(self) -> frozenset[str]:
+        """The voters of the mesh."""
+        return self._lease.voters
+
+    def hold(self, *, is_held: bool) -> None:
+        """Keeps the lease renewed while `is_held`."""
+        self._lease.hold(is_held=is_held, now_ns=self._now_ns())
+
+    def begin_catch_up(self) -> int:
+        """Starts to fetch the events that the linked peers have now. Returns the round for the next two methods."""
+        self._lease.want(self._now_ns())
+        return self._lease.begin_catch_up()
+
+    def has_caught_up(self, round_number: int) -> bool:
+        """Whether this node has all events that a majority had when the round began."""
+        return self._lease.has_caught_up(round_number)
+
+    def has_caught_up_with(self, round_number: int, peers: Collection[str]) -> bool:
+        """Whether this node has all events that each of these peers had when the round began."""
+        return self._lease.has_caught_up_with(round_number, peers)
+
+    def notify(self) -> None:
+        """Calls the listeners if the lease has changed since the last call."""
+        if self._version != self._lease.version:
+            self._version = self._lease.version
+            for listener in self.listeners:
+                listener()
