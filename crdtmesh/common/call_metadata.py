@@ -58,5 +58,17 @@ NOT_INHERITED: Final = frozenset({OPERATION_METADATA, NODE_METADATA})
 JOB_TTL_METADATA: Final = "crdtmesh.job-ttl"
 """With the id of a job: for how many milliseconds its answer is kept."""
 
+JOB_PRIORITY_METADATA: Final = "crdtmesh.job-priority"
+"""With the id of a job: an integer. Among the waiting jobs of one action, a higher priority starts first."""
+
+JOB_PRIORITY_MAX: Final = 1_000_000
+"""The largest absolute value of a priority."""
+
+JOB_NEW_METADATA: Final = "crdtmesh.job-new"
+"""With the id of a job: the id again, if it is random and was never sent before, so that no other node can have it."""
+
+JOB_DUE_METADATA: Final = "crdtmesh.job-due"
+"""With the id of a job that a turn submits: its due time in Unix milliseconds. The submission itself is due at once."""
+
 JOB_TIMEOUT_METADATA: Final = "crdtmesh.job-timeout"
 """With the id of a job: how many milliseconds it may take from its beginning on."""

@@ -51,6 +51,7 @@ __all__ = [
     "Undone",
     "UnknownAction",
     "UnknownActor",
+    "UnknownJob",
     "error_for",
 ]
 
@@ -215,6 +216,10 @@ class InvalidRequest(CallError):
     """The request is malformed, or asks for a feature that the node's version lacks."""
 
     code = "invalid_request"
+
+
+class UnknownJob(InvalidRequest):
+    """The node knows no job with this id: it was never submitted, or its result has expired."""
 
 
 class LimitReached(CallError):

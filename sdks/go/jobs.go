@@ -3,23 +3,30 @@ package crdtmesh
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"iter"
 	"strconv"
+	"strings"
 	"time"
 
 	"example.com/crdtmesh/internal/wire"
 )
 
 const (
-	jobMetadata        = "crdtmesh.job"
-	jobTTLMetadata     = "crdtmesh.job-ttl"
-	jobTimeoutMetadata = "crdtmesh.job-timeout"
+	jobMetadata         = "crdtmesh.job"
+	jobTTLMetadata      = "crdtmesh.job-ttl"
+	jobTimeoutMetadata  = "crdtmesh.job-timeout"
+	jobPriorityMetadata = "crdtmesh.job-priority"
+	jobNewMetadata      = "crdtmesh.job-new"
 	// jobWait is how often a node answers who waits, also when nothing happens: so a dead one is noticed.
 	jobWait = 20 * time.Second
 	// stepPeriod is how often a handler's progress is sent.
 	stepPeriod = 250 * time.Millisecond
 )
+
+// ErrUnknownJob matches, with [errors.Is], the "invalid_request" error for an ID that was never submitted or whose result has expired.
+var ErrUnknownJob = errors.New("unknown job")
 
 // Job is a call whose answer is kept; any program finds it again by its ID. See [Submit].
 type Job struct {
@@ -37,6 +44,11 @@ type Step struct {
 
 // WithJobID names a job: the same ID again is the same job, so to submit it twice does no harm.
 func WithJobID(id string) CallOption { return WithMetadata(jobMetadata, id) }
+
+// WithPriority sets the priority of a job, 0 by default. Among the waiting jobs of one action at one node, a higher priority starts first.
+func WithPriority(priority int) CallOption {
+	return WithMetadata(jobPriorityMetadata, strconv.Itoa(priority))
+}
 
 // WithResultFor has the answer of a job kept for so long; a day without it.
 func WithResultFor(length time.Duration) CallOption { return withMilliseconds(jobTTLMetadata, length) }
@@ -58,7 +70,11 @@ func withMilliseconds(name string, length time.Duration) CallOption {
 // Submit calls an action whose answer is kept. It returns when the call is kept on disk; the job then runs for as long as it takes,
 // beside the other calls of its actor, which has no state. When its host is stopped or lost it begins again, under the same ID.
 func Submit(ctx context.Context, actor Actor, action string, argument any, options ...CallOption) (Job, error) {
+	isNew := termsOfCall(options).metadata[jobMetadata] == ""
 	id, options := jobOptions(options)
+	if isNew {
+		options = append(options, WithMetadata(jobNewMetadata, id))
+	}
 	job := Job{actor.mesh, id}
 	request, err := actor.invocation(action, argument, options)
 	if err != nil {
@@ -93,7 +109,7 @@ func (m *Mesh) Job(id string) Job { return Job{m, id} }
 func Result[T any](ctx context.Context, job Job) (T, error) {
 	var result T
 	var last *wire.JobState
-	for state, err := range job.states(ctx) {
+	for state, err := range job.states(ctx, true) {
 		if err != nil {
 			return result, err
 		}
@@ -112,7 +128,7 @@ func Result[T any](ctx context.Context, job Job) (T, error) {
 func (j Job) Progress(ctx context.Context) iter.Seq2[Step, error] {
 	return func(yield func(Step, error) bool) {
 		before := Step{}
-		for state, err := range j.states(ctx) {
+		for state, err := range j.states(ctx, false) {
 			step := Step{state.GetFraction(), state.GetText()}
 			if (err != nil || !hasEnded(state) && step != before) && !yield(step, err) {
 				return
@@ -128,10 +144,20 @@ func (j Job) Cancel(ctx context.Context) error {
 	return err
 }
 
-// states yields a job whenever it has changed, until it has ended.
-func (j Job) states(ctx context.Context) iter.Seq2[*wire.JobState, error] {
+// Retry starts a failed job again under the same ID, as [Mesh.RetryCalls] does. It reports false if the job is not a dead letter.
+// For operators.
+func (j Job) Retry(ctx context.Context) (bool, error) {
+	if _, err := j.ask(ctx, &wire.JobRequest{Id: j.ID}); err != nil {
+		return false, err
+	}
+	found, err := j.mesh.RetryCalls(ctx, j.ID)
+	return len(found) == 1 && found[0], err
+}
+
+// states yields the state of a job after each change, until the job has ended. With untilEnd the node may skip changes.
+func (j Job) states(ctx context.Context, untilEnd bool) iter.Seq2[*wire.JobState, error] {
 	return func(yield func(*wire.JobState, error) bool) {
-		request := &wire.JobRequest{Id: j.ID}
+		request := &wire.JobRequest{Id: j.ID, UntilEnd: untilEnd, WaitMs: uint32(jobWait.Milliseconds())}
 		for {
 			state, err := j.ask(ctx, request)
 			if err != nil {
@@ -141,26 +167,40 @@ func (j Job) states(ctx context.Context) iter.Seq2[*wire.JobState, error] {
 			if state.GetVersion() != request.GetSeen() && !yield(state, nil) || hasEnded(state) {
 				return
 			}
-			request.Seen, request.WaitMs = state.GetVersion(), uint32(jobWait.Milliseconds())
+			request.Seen = state.GetVersion()
 		}
 	}
 }
 
 func (j Job) ask(ctx context.Context, request *wire.JobRequest) (*wire.JobState, error) {
 	wait := time.Duration(request.GetWaitMs()) * time.Millisecond
-	return patiently[wire.JobRequest, wire.JobState](ctx, j.mesh, "crdtmesh.v1.Actors/Job", request, wait)
+	state, err := patiently[wire.JobRequest, wire.JobState](ctx, j.mesh, "crdtmesh.v1.Actors/Job", request, wait)
+	var known *Error
+	if errors.As(err, &known) && known.Code == "invalid_request" && strings.Contains(known.Message, " is not known here") {
+		known.cause = ErrUnknownJob
+	}
+	return state, err
 }
 
 // patiently asks what a node may wait with its answer to. It asks the next node if one goes away, until none was there for as long as
-// a call may take.
+// a call may take. The outcome of an error is unknown if the outcome of any attempt was unknown.
 func patiently[Q, A any](ctx context.Context, mesh *Mesh, method string, request *Q, wait time.Duration) (*A, error) {
 	until, pauses := time.Now().Add(wait+defaultTimeout), backoff{}
+	mayHaveArrived := false
 	for {
 		limited, cancel := context.WithDeadline(ctx, until)
 		found, err := ask[Q, A](limited, mesh, method, request)
 		cancel()
+		var known *Error
+		if mayHaveArrived && errors.As(err, &known) {
+			known.Outcome = Unknown
+		}
+		mayHaveArrived = MayHaveHappened(err)
 		if err == nil || ctx.Err() != nil || !isPassing(err) || time.Now().After(until) {
 			return found, err
+		}
+		if submission, ok := any(request).(*wire.InvocationRequest); ok && mayHaveArrived {
+			delete(submission.Metadata, jobNewMetadata) // another node may have the job by now
 		}
 		pauses.wait(ctx)
 	}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 from typing import TYPE_CHECKING
 
 import click
@@ -10,6 +11,7 @@ import click
 from crdtmesh.cli.actors.job import follow
 from crdtmesh.cli.support.client import JsonCommand, client_command, split_name
 from crdtmesh.cli.support.values import typed
+from crdtmesh.common.terminal_text import visible
 from crdtmesh.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -20,10 +22,11 @@ if TYPE_CHECKING:
 @click.argument("actor", metavar="[SYSTEM/]ACTOR")
 @click.argument("action")
 @click.argument("argument", metavar="[VALUE]", required=False)
-@click.option("--id", "job_id", default="", help="Of your choice: the same ID again is the same job.")
-@click.option("--result-ttl", metavar="TIME", help="Keep its answer for so long: 12h, 7d. Default: a day.")
-@click.option("--job-timeout", metavar="TIME", help="How long it may take. Default: as long as it does.")
-@click.option("--follow", "is_followed", is_flag=True, help="Show its progress, and its answer when it has one.")
+@click.option("--id", "job_id", default="", help="An ID of your choice. The same ID always refers to the same job.")
+@click.option("--priority", type=int, default=0, help="Jobs with a higher priority start first. Default: 0.")
+@click.option("--result-ttl", metavar="TIME", help="How long the result is stored: 12h, 7d. Default: a day.")
+@click.option("--job-timeout", metavar="TIME", help="How long one attempt may take. Default: no limit.")
+@click.option("--follow", "is_followed", is_flag=True, help="Show its progress, and then its result.")
 @client_command
 async def command(  # noqa: PLR0913 - one for each option
     client: Client,
@@ -33,17 +36,18 @@ async def command(  # noqa: PLR0913 - one for each option
     action: str,
     argument: str | None,
     job_id: str,
+    priority: int,
     result_ttl: str | None,
     job_timeout: str | None,
     is_followed: bool,
 ) -> None:
-    """Call an action whose answer is kept, however long it takes.
+    """Submit a job: a call whose result is stored.
 
-    Prints the ID of the job, by which crdtmesh job shows what became of it, at any node.
+    Prints the ID of the job. crdtmesh job ID shows its progress or result at any node.
 
     crdtmesh submit media/render encode film.mov
 
-    VALUE is as of crdtmesh invoke.
+    VALUE is read as for crdtmesh invoke.
     """
     from crdtmesh.wire.payloads import NULL, PayloadError
 
@@ -51,15 +55,33 @@ async def command(  # noqa: PLR0913 - one for each option
     value = None if argument is None else typed(argument)
     if value is None and argument is not None:
         value = NULL
+    failure = await _earlier_failure(client, job_id) if job_id else None
     try:
         job = await client.submit(
-            system, name, action, value, job_id=job_id, result_ttl=result_ttl, timeout=job_timeout
+            system, name, action, value, job_id=job_id, priority=priority, result_ttl=result_ttl, timeout=job_timeout
         )
     except PayloadError:
         raise
     except ValueError as error:
         raise ConfigError(str(error)) from None
+    if failure is not None:
+        advice = f"; to run it again: crdtmesh job {shlex.quote(job_id)} --retry"
+        ending, advice = ("was cancelled", "; use a new ID") if failure == "cancelled" else ("has failed", advice)
+        click.echo(visible(f"job {job_id} {ending}, and was not started again{advice}"), err=True)
     if is_followed:
         await follow(client, job, output=output)
     else:
         click.echo(json.dumps({"id": job.id}) if output == "json" else job.id)
+
+
+async def _earlier_failure(client: Client, job_id: str) -> str | None:
+    """Returns the reason, which may be empty, if a job with this id has failed already; otherwise None."""
+    from crdtmesh.sdk.client.jobs import ask, error_in
+    from crdtmesh.sdk.errors import Forbidden, UnknownJob
+    from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import JobRequest
+
+    try:
+        state = await ask(client.job(job_id), JobRequest(id=job_id, at_once=True))
+    except (UnknownJob, Forbidden):
+        return None
+    return getattr(error_in(state), "reason", "") if state.phase == "failed" else None

@@ -218,6 +218,7 @@ class Context(Generic[StateT]):
         *,
         parent: str = "",
         job_id: str = "",
+        priority: int = 0,
         result_ttl: str | float | None = None,
         timeout: str | float | None = None,
         at: datetime | None = None,
@@ -237,7 +238,7 @@ class Context(Generic[StateT]):
         """
         from crdtmesh.sdk.actors.effects import job_metadata
 
-        named = job_metadata(job_id, result_ttl, timeout, metadata)
+        named = job_metadata(job_id, result_ttl, timeout, metadata, priority)
         keep = at is None and delay is None
         self.effect(actor, action, payload, parent=parent, at=at, delay=delay, keep=keep, metadata=named)
         return named[JOB_METADATA]

@@ -9,7 +9,14 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Any
 
-from crdtmesh.common.call_metadata import ANSWERED_SEPARATOR, JOB_METADATA, JOB_TIMEOUT_METADATA, JOB_TTL_METADATA
+from crdtmesh.common.call_metadata import (
+    ANSWERED_SEPARATOR,
+    JOB_METADATA,
+    JOB_PRIORITY_MAX,
+    JOB_PRIORITY_METADATA,
+    JOB_TIMEOUT_METADATA,
+    JOB_TTL_METADATA,
+)
 from crdtmesh.common.durations import duration_ms
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.sdk.transport.times import scheduled_ms, seconds
@@ -109,12 +116,16 @@ def invocation(
 
 
 def job_metadata(
-    job: str, result_ttl: str | float | None, timeout: str | float | None, metadata: Mapping[str, str] | None
+    job: str,
+    result_ttl: str | float | None,
+    timeout: str | float | None,
+    metadata: Mapping[str, str] | None,
+    priority: int = 0,
 ) -> dict[str, str]:
-    """The metadata that makes a call for later a job; a job without a name gets one, which begins with the time.
+    """Returns the metadata that makes a delayed call a job. An empty id is replaced by a random id.
 
     Raises:
-        ValueError, TypeError: a length of time is none.
+        ValueError, TypeError: a duration or the priority is invalid.
     """
     named = {JOB_METADATA: job or f"{time.time_ns() // 1_000_000:011x}-{secrets.token_hex(6)}"}
     for key, name, length in (
@@ -123,6 +134,12 @@ def job_metadata(
     ):
         if length is not None:
             named[key] = str(_ms(name, length))
+    if isinstance(priority, bool) or not isinstance(priority, int):
+        raise TypeError(f"priority: expected an integer, got {priority!r:.64}")
+    if abs(priority) > JOB_PRIORITY_MAX:
+        raise ValueError(f"priority: expected {-JOB_PRIORITY_MAX} to {JOB_PRIORITY_MAX}, got {priority}")
+    if priority:
+        named[JOB_PRIORITY_METADATA] = str(int(priority))
     return {**(metadata or {}), **named}
 
 

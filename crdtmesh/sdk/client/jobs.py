@@ -1,5 +1,5 @@
-# ruff: noqa: ASYNC109 - a timeout here says how long the caller is patient
-"""Jobs, as their clients see them: a name by which any program asks for the outcome of a call."""
+# ruff: noqa: ASYNC109 - a timeout here says how long the caller waits
+"""Client side of jobs: a handle by which any program can follow, await, cancel or retry a job."""
 
 from __future__ import annotations
 
@@ -8,29 +8,44 @@ import math
 from collections.abc import AsyncGenerator
 from typing import Any, Final, NamedTuple, TypeVar
 
+from crdtmesh.common.call_metadata import JOB_NEW_METADATA
 from crdtmesh.sdk.actors.call_options import answer_as
-from crdtmesh.sdk.errors import CallError, CallTimeout, ConnectionLost, NodeDraining, NotConnected, error_for
+from crdtmesh.sdk.errors import (
+    CallError,
+    CallTimeout,
+    ConnectionLost,
+    InvalidRequest,
+    NodeDraining,
+    NotConnected,
+    UnknownJob,
+    error_for,
+)
 from crdtmesh.sdk.modes import OfBoth, Runner, method, stream
 from crdtmesh.sdk.transport.calls import error_code, outcome_of
 from crdtmesh.sdk.transport.connection import Backoff
 from crdtmesh.sdk.transport.times import seconds
 from crdtmesh.sdk.transport.unary import Unary
-from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
+from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, kept_calls_pb2
 
 Mode = TypeVar("Mode")
 
 _WAIT_S: Final = 20.0
-"""A node answers a waiting client at least so often, also when nothing happens: so a dead one is noticed."""
+"""A node answers a waiting client at least this often, so that the client notices a dead node."""
 
 _TRANSIENT: Final = (CallTimeout, ConnectionLost, NodeDraining, NotConnected)
 
+_UNKNOWN_JOB: Final = " is not known here"
+"""Part of a node's message for an unknown id. Its error code is that of any invalid request, in every release."""
+
+_OPEN: Final = ("waiting", "running")
+
 
 class JobStep(NamedTuple):
-    """How far a job is, as its handler told by `ctx.progress(0.4, "sound")`.
+    """The progress of a job, as its handler reported it with `ctx.progress(0.4, "sound")`.
 
     Attributes:
         fraction: from 0 to 1.
-        text: the job's current step, in words.
+        text: a description of the current step.
     """
 
     fraction: float
@@ -42,14 +57,14 @@ class JobStep(NamedTuple):
 
 
 class JobStatus(NamedTuple):
-    """A job as it is now.
+    """The current state of a job.
 
     Attributes:
-        phase: "waiting" for its time or for room in a host, "running", "done" or "failed".
+        phase: "waiting" (for its due time, a retry or a free slot), "running", "done" or "failed".
         step: the last step that its handler reported.
-        node: that has it.
+        node: the node that owns the job.
         actor, action: the target of the call; the actor as `SYSTEM/NAME`.
-        error: why it failed; None otherwise.
+        error: why the job failed; None in other phases.
     """
 
     phase: str
@@ -61,10 +76,13 @@ class JobStatus(NamedTuple):
 
 
 class Job(OfBoth[Mode]):
-    """A call whose answer is kept; any program finds it again by its id, `client.job(id)`.
+    """A durable call whose result is stored. Any program can look it up with `client.job(id)`.
+
+    Every method raises `UnknownJob` if the id is unknown, and another `CallError` if no node answers within the
+    client's timeout.
 
     Attributes:
-        id: its name in the mesh.
+        id: identifies the job in the mesh.
     """
 
     __slots__ = ("_returns", "_timeout_s", "_unary", "id")
@@ -78,98 +96,115 @@ class Job(OfBoth[Mode]):
 
     @method
     async def result(self, timeout: float | None = None) -> Any:
-        """Waits for its answer, for as long as it takes; asked again, it is the same.
+        """Waits for the job to end, and returns its result. Every call reports the same outcome.
 
         Args:
-            timeout: in seconds; `CallTimeout` when they are over, and the job goes on.
+            timeout: seconds after which `CallTimeout` is raised. The job continues.
 
         Raises:
-            CallError: it failed, as an awaited call does; `Refused` with the reason "cancelled" if somebody cancelled
-                it. Or no node answered within the client's timeout, or knows the job.
-            UnreadableAnswer: the answer can't be read, or is none of `returns`.
+            CallError: the job failed; `Refused` with the reason "cancelled" if it was cancelled.
+            UnreadableAnswer: the result cannot be decoded, or is not an instance of `returns`.
         """
-        until_s = math.inf if timeout is None else asyncio.get_running_loop().time() + seconds("timeout", timeout)
-        state = await self._next(None, until_s)
-        while state.phase in ("waiting", "running"):
-            state = await self._next(state, until_s)
+        loop = asyncio.get_running_loop()
+        until_s = math.inf if timeout is None else loop.time() + seconds("timeout", timeout)
+        request = actors_pb2.JobRequest(id=self.id, until_end=True)
+        while True:
+            request.wait_ms = max(1, round(1_000 * min(until_s - loop.time(), _WAIT_S)))
+            state = await ask(self, request)
+            if state.phase not in _OPEN:
+                break
+            if loop.time() >= until_s:
+                message = f"job {self.id} is still {state.phase}; ask for its result later"
+                raise CallTimeout(message, outcome="unknown")
+            request.seen = state.version  # an older node ignores `until_end`, and waits for the next change
         if state.phase == "failed":
-            raise _error(state)
+            raise error_in(state)
         return answer_as(state.answer.type_url, state.answer.value, self._returns, state.action)
 
     @stream
     async def progress(self) -> AsyncGenerator[JobStep, None]:
-        """The steps that the handler reports, the last of each second; ends with the job, then `result` has the answer.
-
-        Raises:
-            CallError: no node answered within the client's timeout, or knows the job.
-        """
-        state = await self._next(None, math.inf)
+        """Yields the steps that the handler reports, at most one per second, until the job ends."""
+        request = actors_pb2.JobRequest(id=self.id)
         before = JobStep(0.0, "")
-        while state.phase in ("waiting", "running"):
+        while (state := await ask(self, request)).phase in _OPEN:
             if (step := JobStep(state.fraction, state.text)) != before:
                 before = step
                 yield step
-            state = await self._next(state, math.inf)
+            request.seen, request.wait_ms = state.version, round(1_000 * _WAIT_S)
 
     @method
     async def status(self) -> JobStatus:
-        """How far it is.
-
-        Raises:
-            CallError: no node answered within the client's timeout, or knows the job.
-        """
-        state = await self._ask(actors_pb2.JobRequest(id=self.id))
-        error = _error(state) if state.phase == "failed" else None
+        """Returns the current state of the job."""
+        state = await ask(self, actors_pb2.JobRequest(id=self.id))
+        error = error_in(state) if state.phase == "failed" else None
         actor = f"{state.actor.system}/{state.actor.name}"
         return JobStatus(state.phase, JobStep(state.fraction, state.text), state.node, actor, state.action, error)
 
     @method
     async def cancel(self) -> None:
-        """Ends it wherever it runs: its handler is cancelled. One that has ended stays as it is.
+        """Cancels the job and its handler. A job that has already ended keeps its outcome.
 
         Raises:
-            CallError: no node answered within the client's timeout, or knows the job.
+            CallTimeout: no majority confirmed the cancellation in time. It may still take effect.
         """
-        await self._ask(actors_pb2.JobRequest(id=self.id, cancel=True))
+        await ask(self, actors_pb2.JobRequest(id=self.id, cancel=True))
 
-    async def _next(self, known: actors_pb2.JobState | None, until_s: float) -> actors_pb2.JobState:
-        """The job as it is, or once it is another than is known."""
-        request = actors_pb2.JobRequest(id=self.id)
-        if known is None:
-            return await self._ask(request)
-        left_s = until_s - asyncio.get_running_loop().time()
-        if left_s <= 0:
-            raise CallTimeout(f"job {self.id} is {known.phase} still; ask for its result later", outcome="unknown")
-        request.seen, request.wait_ms = known.version, max(1, round(1_000 * min(left_s, _WAIT_S)))
-        return await self._ask(request)
+    @method
+    async def retry(self) -> bool:
+        """Starts a failed job again under the same id, as `retry_calls` does; for operators.
 
-    async def _ask(self, request: actors_pb2.JobRequest) -> actors_pb2.JobState:
-        state: actors_pb2.JobState = await persistent(self._unary, "Actors.Job", request, self._timeout_s)
-        return state
+        Returns:
+            False if the job is not a dead letter, because it is waiting, running, done or cancelled.
+        """
+        await ask(self, actors_pb2.JobRequest(id=self.id))
+        changed = await self._unary("Actors.RetryCalls", kept_calls_pb2.KeptCallIds(ids=[self.id]), self._timeout_s)
+        return bool(changed.found[0])
 
     def __repr__(self) -> str:
         return f"<Job {self.id}>"
 
 
-async def persistent(unary: Unary, name: str, request: Any, timeout_s: float) -> Any:
-    """The answer to a request that may be sent twice, by the next node if one goes away.
+async def ask(job: Job[Any], request: actors_pb2.JobRequest) -> actors_pb2.JobState:
+    """Sends a request about a job, and returns the job's state.
 
     Raises:
-        CallError: it was refused, or no node answered in time.
+        CallError: the request was refused, or no node answered in time.
+    """
+    try:
+        state: actors_pb2.JobState = await persistent(job._unary, "Actors.Job", request, job._timeout_s)
+    except InvalidRequest as error:
+        if _UNKNOWN_JOB in str(error):
+            raise UnknownJob(str(error), outcome=error.outcome) from None
+        raise
+    return state
+
+
+async def persistent(unary: Unary, name: str, request: Any, timeout_s: float) -> Any:
+    """Sends an idempotent request, and retries it at the next node after a transient error.
+
+    Raises:
+        CallError: the request was refused, or no node answered in time. The outcome is unknown if the outcome of any
+            attempt was unknown.
     """
     loop, backoff = asyncio.get_running_loop(), Backoff()
-    wait_s = getattr(request, "wait_ms", 0) / 1_000
-    until_s = loop.time() + timeout_s + wait_s
+    until_s = loop.time() + timeout_s + getattr(request, "wait_ms", 0) / 1_000
+    may_have_arrived = False
     while True:
         try:
             return await unary(name, request, max(0.001, until_s - loop.time()))
-        except _TRANSIENT:
+        except CallError as error:
+            if may_have_arrived:
+                error.outcome = "unknown"
+            may_have_arrived = error.outcome == "unknown"
             pause_s = backoff.next_s()
-            if loop.time() + pause_s >= until_s:
+            if not isinstance(error, _TRANSIENT) or loop.time() + pause_s >= until_s:
                 raise
-            await asyncio.sleep(pause_s)
+        if may_have_arrived and hasattr(request, "metadata"):
+            request.metadata.pop(JOB_NEW_METADATA, None)  # another node may have the job by now
+        await asyncio.sleep(pause_s)
 
 
-def _error(state: actors_pb2.JobState) -> CallError:
+def error_in(state: actors_pb2.JobState) -> CallError:
+    """Returns the error of a failed job."""
     failure = state.failure
     return error_for(error_code(failure.code), failure.message, outcome_of(failure.outcome), failure.refusal)

@@ -16,7 +16,7 @@ from functools import partial
 from types import SimpleNamespace
 from typing import Any, TypeVar, Unpack
 
-from crdtmesh.common.call_metadata import JOB_METADATA
+from crdtmesh.common.call_metadata import JOB_METADATA, JOB_NEW_METADATA
 from crdtmesh.common.entry_keys import entry_key
 from crdtmesh.sdk.actors.call_options import answer_as, with_terms
 from crdtmesh.sdk.actors.context import AnswerT
@@ -579,6 +579,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         *,
         parent: str = "",
         job_id: str = "",
+        priority: int = 0,
         result_ttl: str | float | None = None,
         timeout: str | float | None = None,
         at: datetime | None = None,
@@ -586,16 +587,17 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         metadata: Mapping[str, str] | None = None,
         returns: type[AnswerT] = ANY_CLASS,
     ) -> Job[Mode]:
-        """Calls an action whose answer is kept, for any program that knows the job's id.
+        """Submits a job: a durable call whose result is stored for any program that knows its id.
 
             job = await client.submit("media", "render", "encode", "film.mov")
             async for step in job.progress():
                 print(step)
             print(await job.result())
 
-        It runs for as long as it takes, beside the other calls of its actor, which has no state. When its host is
-        stopped or lost it begins again, under the same id; `ctx.operation_id` is that id. `@action(limit=2)` bounds how
-        many one host has at once. One that fails, or with which three hosts are lost, is given up (`crdtmesh calls`).
+        The actor must be stateless. The job runs concurrently with its other calls, for as long as it takes. If the
+        host is stopped or lost, the job starts again under the same id, which is `ctx.operation_id`. `@action(limit=2)`
+        bounds the jobs that one host runs at once. A job that fails for the last time, or that crashes three hosts,
+        becomes a dead letter (`crdtmesh calls`).
 
         Args:
             system: name of the actor system.
@@ -603,9 +605,10 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             action: name of the action.
             argument: a plain value, a dataclass or a protobuf message; a dict is keyword arguments, None no argument.
             parent: the template that the actor is an instance of; it is spawned if need be.
-            job_id: its name in the mesh, of your choice: the same one again is the same job. One is made up if empty.
-            result_ttl: for how long its answer is kept: "12h", or seconds; a day if None.
-            timeout: how long it may take from its beginning on, likewise; for ever if None.
+            job_id: an id of your choice; random if empty. A known id returns that job, even if it has failed.
+            priority: among the waiting jobs of this action at one node, a higher priority starts first.
+            result_ttl: how long the result is stored: "12h", or seconds; a day if None.
+            timeout: how long one attempt may take, in the same format; unlimited if None.
             at: when to begin, with a time zone; None for now.
             delay: in seconds, instead of a time.
             metadata: passed on to the handler.
@@ -616,10 +619,12 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             PayloadError: the argument can't travel.
             ValueError: a time or a length of time is none; nothing was sent.
         """
-        named = job_metadata(job_id, result_ttl, timeout, metadata)
+        named = job_metadata(job_id, result_ttl, timeout, metadata, priority)
         delay = 0.0 if at is None and delay is None else delay
         target = ActorRef(system, actor, parent)
         request = invocation(target, action, argument, at=at, delay=delay, metadata=named)
+        if not job_id:
+            request.metadata[JOB_NEW_METADATA] = named[JOB_METADATA]
         await persistent(self.unary, "Actors.Invoke", request, self.timeout)
         return Job(self.unary, self._run, named[JOB_METADATA], timeout_s=self.timeout, returns=returns)
 

@@ -24,6 +24,13 @@ export class MeshError extends Error {
   }
 }
 
+/** The node knows no job with this id: it was never submitted, or its result has expired. */
+export class UnknownJob extends MeshError {
+  constructor(message: string) {
+    super('invalid_request', 'not_applied', message)
+  }
+}
+
 const REFUSAL_CHARS_MAX = 1_024 // what a node passes on
 
 /**

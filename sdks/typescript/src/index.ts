@@ -1,6 +1,6 @@
 export { type ActorOptions, actor, type Hosted, Stateless } from './actors.js'
 export { LWWMap, ORSet } from './collections.js'
-export { MeshError, mayHaveHappened, type Outcome, Refused } from './errors.js'
+export { MeshError, mayHaveHappened, type Outcome, Refused, UnknownJob } from './errors.js'
 export type { HistoryEvent, HistoryOptions } from './history.js'
 export type { Host } from './host.js'
 export type { SendTerms } from './invocations.js'

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { create } from '@bufbuild/protobuf'
 import { Backoff } from './backoff.js'
 import { milliseconds } from './durations.js'
-import { failureOf, MeshError } from './errors.js'
+import { failureOf, MeshError, mayHaveHappened, UnknownJob } from './errors.js'
 import type { SendTerms } from './invocations.js'
 import { decodePayload } from './payloads.js'
 import type { Transport } from './transport.js'
@@ -12,6 +12,9 @@ import { Actors, type JobRequest, JobRequestSchema, type JobState } from './wire
 /** The metadata that makes a call a job. */
 export const JOB_METADATA = 'crdtmesh.job'
 
+/** Metadata that repeats a random id which was never sent before, so that no other node can have the job. */
+export const JOB_NEW_METADATA = 'crdtmesh.job-new'
+
 /** A node answers who waits at least so often, also when nothing happens: so a dead one is noticed. */
 export const WAIT_MS = 20_000
 const PASSING = new Set(['connection_lost', 'not_connected', 'draining', 'timeout'])
@@ -19,6 +22,8 @@ const PASSING = new Set(['connection_lost', 'not_connected', 'draining', 'timeou
 export interface JobOptions extends SendTerms {
   /** Its name in the mesh: the same one again is the same job, so to submit it twice does no harm. */
   id?: string
+  /** An integer, 0 if not set. Among the waiting jobs of one action at one node, a higher priority starts first. */
+  priority?: number
   /** For how long its answer is kept, in seconds; a day if not set. */
   resultTtl?: number
   /** How long it may take, in seconds; as long as it does if not set. */
@@ -33,12 +38,16 @@ export interface Step {
 }
 
 /** The metadata of a job. */
-export function jobMetadata({ id, resultTtl, timeout, metadata }: JobOptions): Record<string, string> {
+export function jobMetadata({ id, priority, resultTtl, timeout, metadata }: JobOptions): Record<string, string> {
   const named: Record<string, string> = { ...metadata, [JOB_METADATA]: id || `${Date.now().toString(16)}-${random()}` }
   const lengths = { 'job-ttl': resultTtl, 'job-timeout': timeout }
   for (const [name, length] of Object.entries(lengths)) {
     if (length !== undefined) named[`crdtmesh.${name}`] = String(Math.ceil(milliseconds(name, length)))
   }
+  if (priority !== undefined && !Number.isInteger(priority)) {
+    throw new RangeError(`priority: expected an integer, got ${priority}`)
+  }
+  if (priority) named['crdtmesh.job-priority'] = String(priority)
   return named
 }
 
@@ -61,7 +70,7 @@ export class Job<T = unknown> {
    */
   async result({ signal }: { signal?: AbortSignal } = {}): Promise<T> {
     let last: JobState | undefined
-    for await (const state of this.#states(signal)) last = state
+    for await (const state of this.#states(signal, true)) last = state
     const { failure, answer } = last as JobState
     if (failure) throw failureOf(failure.code, failure.outcome, failure.message, failure.refusal)
     try {
@@ -75,7 +84,7 @@ export class Job<T = unknown> {
   /** What its handler tells, the last step of each second, until it ends. */
   async *progress({ signal }: { signal?: AbortSignal } = {}): AsyncGenerator<Step, void> {
     let before: Step = { fraction: 0, text: '' }
-    for await (const state of this.#states(signal)) {
+    for await (const state of this.#states(signal, false)) {
       const { fraction, text } = state
       if (!hasEnded(state) && (fraction !== before.fraction || text !== before.text)) {
         before = { fraction, text }
@@ -89,41 +98,56 @@ export class Job<T = unknown> {
     await this.#ask(create(JobRequestSchema, { id: this.id, cancel: true }), undefined)
   }
 
-  async *#states(signal: AbortSignal | undefined): AsyncGenerator<JobState, void> {
-    const request = create(JobRequestSchema, { id: this.id })
+  /**
+   * Starts a failed job again under the same id, as `mesh.retryCalls` does. Resolves to false if the job is not a dead letter.
+   * For operators.
+   */
+  async retry(): Promise<boolean> {
+    await this.#ask(create(JobRequestSchema, { id: this.id }), undefined)
+    const { found } = await this.mesh.ask(Actors.method.retryCalls, { ids: [this.id] })
+    return found[0] === true
+  }
+
+  async *#states(signal: AbortSignal | undefined, untilEnd: boolean): AsyncGenerator<JobState, void> {
+    const request = create(JobRequestSchema, { id: this.id, untilEnd, waitMs: WAIT_MS })
     while (true) {
       const state = await this.#ask(request, signal)
       if (state.version !== request.seen) yield state
       if (hasEnded(state)) return
       request.seen = state.version
-      request.waitMs = WAIT_MS
     }
   }
 
   #ask(request: JobRequest, signal: AbortSignal | undefined): Promise<JobState> {
     return patiently(this.mesh, request.waitMs, signal, (node, left) =>
       node.unary(Actors.method.job, request, left, signal),
-    )
+    ).catch((reason: unknown) => {
+      const isInvalid = reason instanceof MeshError && reason.code === 'invalid_request'
+      throw isInvalid && reason.message.includes(' is not known here') ? new UnknownJob(reason.message) : reason
+    })
   }
 }
 
 /**
  * Asks what a node may wait with its answer to. It asks the next node if one goes away, until none was there for as long as a
- * call may take.
+ * call may take. The outcome of an error is unknown if the outcome of any attempt was unknown.
  */
 export async function patiently<T>(
   mesh: Transport,
   waitMs: number,
   signal: AbortSignal | undefined,
-  ask: (node: Awaited<ReturnType<Transport['node']>>, left: number) => Promise<T>,
+  ask: (node: Awaited<ReturnType<Transport['node']>>, left: number, mayHaveArrived: boolean) => Promise<T>,
 ): Promise<T> {
   const backoff = new Backoff()
   const until = performance.now() + mesh.timeoutMs + waitMs
+  let mayHaveArrived = false
   while (true) {
     const left = until - performance.now()
     try {
-      return await ask(await mesh.node(left, signal), left)
+      return await ask(await mesh.node(left, signal), left, mayHaveArrived)
     } catch (reason) {
+      if (mayHaveArrived && reason instanceof MeshError) Object.assign(reason, { outcome: 'unknown' })
+      mayHaveArrived = mayHaveHappened(reason)
       const isPassing = reason instanceof MeshError && PASSING.has(reason.code)
       if (!isPassing || signal?.aborted || performance.now() >= until) throw reason
       await sleep(backoff.next())

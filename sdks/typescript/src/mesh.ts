@@ -18,7 +18,7 @@ import type { ActorName } from './handles.js'
 import { type HistoryEvent, type HistoryOptions, history } from './history.js'
 import { Host } from './host.js'
 import { anyOf, invocation, type SendTerms } from './invocations.js'
-import { JOB_METADATA, Job, type JobOptions, jobMetadata, patiently } from './jobs.js'
+import { JOB_METADATA, JOB_NEW_METADATA, Job, type JobOptions, jobMetadata, patiently } from './jobs.js'
 import { type KeptCall, keptCalls, type ScheduleOptions, schedule } from './kept.js'
 import { type Lock, type LockOptions, withLock } from './locks.js'
 import { decodePayload, encodePayload } from './payloads.js'
@@ -174,8 +174,13 @@ export class Mesh implements Transport {
       ...(at ? { at } : { delay: delay ?? 0 }),
     })
     // Under its id it may be submitted twice, so it is tried again while the node is away.
-    await patiently(this, 0, undefined, (node, left) => node.unary(Actors.method.invoke, request, left))
-    return this.job<T>(metadata[JOB_METADATA] ?? '')
+    const id = metadata[JOB_METADATA] ?? ''
+    await patiently(this, 0, undefined, (node, left, mayHaveArrived) => {
+      const isNew = !options.id && !mayHaveArrived
+      request.metadata = isNew ? { ...metadata, [JOB_NEW_METADATA]: id } : metadata
+      return node.unary(Actors.method.invoke, request, left)
+    })
+    return this.job<T>(id)
   }
 
   /** A job that any program has submitted, by its id. */

@@ -2225,7 +2225,11 @@ type JobRequest struct {
 	Seen   string `protobuf:"bytes,2,opt,name=seen,proto3" json:"seen,omitempty"`
 	WaitMs uint32 `protobuf:"varint,3,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	// Ends the job before; one that has ended stays as it is.
-	Cancel        bool `protobuf:"varint,4,opt,name=cancel,proto3" json:"cancel,omitempty"`
+	Cancel bool `protobuf:"varint,4,opt,name=cancel,proto3" json:"cancel,omitempty"`
+	// Wait for the end of the job, at most `wait_ms`, and not for its next change.
+	UntilEnd bool `protobuf:"varint,5,opt,name=until_end,json=untilEnd,proto3" json:"until_end,omitempty"`
+	// Refuse an unknown id at once. By default the node waits a second, because the job may not have been replicated yet.
+	AtOnce        bool `protobuf:"varint,6,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2288,6 +2292,20 @@ func (x *JobRequest) GetCancel() bool {
 	return false
 }
 
+func (x *JobRequest) GetUntilEnd() bool {
+	if x != nil {
+		return x.UntilEnd
+	}
+	return false
+}
+
+func (x *JobRequest) GetAtOnce() bool {
+	if x != nil {
+		return x.AtOnce
+	}
+	return false
+}
+
 type JobState struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Id     string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2304,7 +2322,11 @@ type JobState struct {
 	// Of a job that is done; absent for nothing.
 	Answer *anypb.Any `protobuf:"bytes,9,opt,name=answer,proto3" json:"answer,omitempty"`
 	// Of one that failed. One that was cancelled is refused with the reason "cancelled".
-	Failure       *CallFailure `protobuf:"bytes,10,opt,name=failure,proto3" json:"failure,omitempty"`
+	Failure *CallFailure `protobuf:"bytes,10,opt,name=failure,proto3" json:"failure,omitempty"`
+	// The number of attempts that have started.
+	Attempt uint32 `protobuf:"varint,11,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// The traceback of a failed job, if its host sent one. Only operators receive it.
+	Traceback     string `protobuf:"bytes,12,opt,name=traceback,proto3" json:"traceback,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2407,6 +2429,20 @@ func (x *JobState) GetFailure() *CallFailure {
 		return x.Failure
 	}
 	return nil
+}
+
+func (x *JobState) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *JobState) GetTraceback() string {
+	if x != nil {
+		return x.Traceback
+	}
+	return ""
 }
 
 type HistoryRequest struct {
@@ -3442,13 +3478,15 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\aJobStep\x12\x12\n" +
 	"\x04turn\x18\x01 \x01(\x04R\x04turn\x12\x1a\n" +
 	"\bfraction\x18\x02 \x01(\x01R\bfraction\x12\x12\n" +
-	"\x04text\x18\x03 \x01(\tR\x04text\"a\n" +
+	"\x04text\x18\x03 \x01(\tR\x04text\"\x97\x01\n" +
 	"\n" +
 	"JobRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04seen\x18\x02 \x01(\tR\x04seen\x12\x17\n" +
 	"\await_ms\x18\x03 \x01(\rR\x06waitMs\x12\x16\n" +
-	"\x06cancel\x18\x04 \x01(\bR\x06cancel\"\xb5\x02\n" +
+	"\x06cancel\x18\x04 \x01(\bR\x06cancel\x12\x1b\n" +
+	"\tuntil_end\x18\x05 \x01(\bR\buntilEnd\x12\x17\n" +
+	"\aat_once\x18\x06 \x01(\bR\x06atOnce\"\xed\x02\n" +
 	"\bJobState\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12+\n" +
 	"\x05actor\x18\x02 \x01(\v2\x15.spawn.actors.ActorIdR\x05actor\x12\x16\n" +
@@ -3460,7 +3498,9 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\aversion\x18\b \x01(\tR\aversion\x12,\n" +
 	"\x06answer\x18\t \x01(\v2\x14.google.protobuf.AnyR\x06answer\x122\n" +
 	"\afailure\x18\n" +
-	" \x01(\v2\x18.crdtmesh.v1.CallFailureR\afailure\"\x99\x01\n" +
+	" \x01(\v2\x18.crdtmesh.v1.CallFailureR\afailure\x12\x18\n" +
+	"\aattempt\x18\v \x01(\rR\aattempt\x12\x1c\n" +
+	"\ttraceback\x18\f \x01(\tR\ttraceback\"\x99\x01\n" +
 	"\x0eHistoryRequest\x12+\n" +
 	"\x05actor\x18\x01 \x01(\v2\x15.spawn.actors.ActorIdR\x05actor\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\x04R\x05after\x12\x14\n" +

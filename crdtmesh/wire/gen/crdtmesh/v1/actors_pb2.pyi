@@ -409,19 +409,23 @@ class JobStep(_message.Message):
     def __init__(self, turn: _Optional[int] = ..., fraction: _Optional[float] = ..., text: _Optional[str] = ...) -> None: ...
 
 class JobRequest(_message.Message):
-    __slots__ = ("id", "seen", "wait_ms", "cancel")
+    __slots__ = ("id", "seen", "wait_ms", "cancel", "until_end", "at_once")
     ID_FIELD_NUMBER: _ClassVar[int]
     SEEN_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     CANCEL_FIELD_NUMBER: _ClassVar[int]
+    UNTIL_END_FIELD_NUMBER: _ClassVar[int]
+    AT_ONCE_FIELD_NUMBER: _ClassVar[int]
     id: str
     seen: str
     wait_ms: int
     cancel: bool
-    def __init__(self, id: _Optional[str] = ..., seen: _Optional[str] = ..., wait_ms: _Optional[int] = ..., cancel: _Optional[bool] = ...) -> None: ...
+    until_end: bool
+    at_once: bool
+    def __init__(self, id: _Optional[str] = ..., seen: _Optional[str] = ..., wait_ms: _Optional[int] = ..., cancel: _Optional[bool] = ..., until_end: _Optional[bool] = ..., at_once: _Optional[bool] = ...) -> None: ...
 
 class JobState(_message.Message):
-    __slots__ = ("id", "actor", "action", "phase", "node", "fraction", "text", "version", "answer", "failure")
+    __slots__ = ("id", "actor", "action", "phase", "node", "fraction", "text", "version", "answer", "failure", "attempt", "traceback")
     ID_FIELD_NUMBER: _ClassVar[int]
     ACTOR_FIELD_NUMBER: _ClassVar[int]
     ACTION_FIELD_NUMBER: _ClassVar[int]
@@ -432,6 +436,8 @@ class JobState(_message.Message):
     VERSION_FIELD_NUMBER: _ClassVar[int]
     ANSWER_FIELD_NUMBER: _ClassVar[int]
     FAILURE_FIELD_NUMBER: _ClassVar[int]
+    ATTEMPT_FIELD_NUMBER: _ClassVar[int]
+    TRACEBACK_FIELD_NUMBER: _ClassVar[int]
     id: str
     actor: _actor_pb2.ActorId
     action: str
@@ -442,7 +448,9 @@ class JobState(_message.Message):
     version: str
     answer: _any_pb2.Any
     failure: CallFailure
-    def __init__(self, id: _Optional[str] = ..., actor: _Optional[_Union[_actor_pb2.ActorId, _Mapping]] = ..., action: _Optional[str] = ..., phase: _Optional[str] = ..., node: _Optional[str] = ..., fraction: _Optional[float] = ..., text: _Optional[str] = ..., version: _Optional[str] = ..., answer: _Optional[_Union[_any_pb2.Any, _Mapping]] = ..., failure: _Optional[_Union[CallFailure, _Mapping]] = ...) -> None: ...
+    attempt: int
+    traceback: str
+    def __init__(self, id: _Optional[str] = ..., actor: _Optional[_Union[_actor_pb2.ActorId, _Mapping]] = ..., action: _Optional[str] = ..., phase: _Optional[str] = ..., node: _Optional[str] = ..., fraction: _Optional[float] = ..., text: _Optional[str] = ..., version: _Optional[str] = ..., answer: _Optional[_Union[_any_pb2.Any, _Mapping]] = ..., failure: _Optional[_Union[CallFailure, _Mapping]] = ..., attempt: _Optional[int] = ..., traceback: _Optional[str] = ...) -> None: ...
 
 class HistoryRequest(_message.Message):
     __slots__ = ("actor", "after", "limit", "wait_ms", "is_own")

@@ -241,9 +241,11 @@ class ActorsServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Job(self, request, context):
-        """What became of a job, or cancels it. `Invoke` submits one: a call for later, whose metadata `crdtmesh.job` is an id of the
-        caller's choice. The same id again is the same job. `crdtmesh.job-ttl` says for how many milliseconds its answer is kept,
-        a day if absent, and `crdtmesh.job-timeout` how many it may take.
+        """Returns the state of a job, or cancels the job. `Invoke` submits a job: a delayed call whose metadata `crdtmesh.job` is an
+        id of the caller's choice. Submitting the same id again refers to the same job. Optional metadata: `crdtmesh.job-ttl`, for
+        how many milliseconds the result is stored (default: a day); `crdtmesh.job-timeout`, how many milliseconds an attempt may
+        take; `crdtmesh.job-priority`, an integer (higher starts first); and `crdtmesh.job-new`, the id again, if it is random and
+        has never been sent before, which saves two round trips between the nodes.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
