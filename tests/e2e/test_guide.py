@@ -4,40 +4,40 @@ import asyncio
 import re
 import shlex
 import sys
+import time
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.e2e.cli import eventually
 from tests.e2e.machine import Machine
 
 DOCS = Path(__file__).parents[2] / "docs"
-PAGES = ["guides/actors.md", "guides/errors.md", "guides/locks.md", "operations/operating.md", "guides/state.md"]
 PYTHON = re.compile(r"[Ss]ave this as `(?P<name>\w+\.py)`:\n\n```python\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL)
 CONSOLE = re.compile(r"^```console\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL)
 STARTS = "crdtmesh up "
+# These commands only read. They are repeated until they agree, because effects and replication are asynchronous.
+READS = tuple(f"crdtmesh {name}" for name in ("state get", "sql", "history", "members", "status"))
+TESTED_ELSEWHERE = {"getting-started/installation.md", "getting-started/tutorial.md", "guides/recipes.md"}
+PAGES = sorted(
+    {str(page.relative_to(DOCS)) for page in DOCS.rglob("*.md") if CONSOLE.search(page.read_text())} - TESTED_ELSEWHERE
+)
 
 
 @pytest.fixture
-async def machine(tmp_path: Path) -> AsyncIterator[Machine]:
-    """A machine with the manual's files, on which `crdtmesh up --actors shop:system` runs as the node `cellar`."""
+async def machine(tmp_path: Path, page: str) -> AsyncIterator[Machine]:
+    """A machine with the page's files, on which the page's `crdtmesh up` runs as the node `cellar`."""
     print(f"logs in {tmp_path}")
     made = Machine.make(tmp_path / "cellar", cluster=tmp_path.name)
-    for match in (found for page in PAGES for found in PYTHON.finditer((DOCS / page).read_text())):
+    for match in PYTHON.finditer((DOCS / page).read_text()):
         # The endpoint's port is this test's.
         text = match["text"].replace("127.0.0.1:9980", f"127.0.0.1:{made.environment['CRDTMESH_GRPC_PORT']}")
         (made.folder / match["name"]).write_text(text)
-    (up,) = (line for line, _ in commands("guides/actors.md") if line.startswith(STARTS))
+    (up,) = [line for line, _ in commands(page) if line.startswith(STARTS)] or [STARTS]
     process = await made.start(up)
     try:
         assert process.stdout is not None
-        assert b"is ready" in await asyncio.wait_for(process.stdout.readline(), 30)
-
-        async def hosted() -> bool:
-            return "shop/stock" in await made.run("crdtmesh actors list")
-
-        assert await eventually(hosted)
+        assert b"is ready" in await asyncio.wait_for(process.stdout.readline(), 60)
         yield made
     finally:
         if process.returncode is None:
@@ -52,8 +52,23 @@ async def test_the_pages_commands_print_what_it_says(machine: Machine, page: str
     assert found
 
     for line, expected in found:
-        printed = (await machine.run(runnable(line))).splitlines()
-        assert agree(expected, printed), (line, expected, printed)
+        await check(machine, line, expected)
+
+
+async def check(machine: Machine, line: str, expected: list[str]) -> None:
+    """Runs a command of the manual and compares its output with the manual's."""
+    if "pytest" in line:  # the variables would be settings of the embedded nodes in those tests
+        kept = {name: value for name, value in machine.environment.items() if not name.startswith("CRDTMESH_")}
+        machine = Machine(machine.folder, kept)
+    is_read = line.startswith(READS) or line == "crdtmesh calls"
+    deadline = time.monotonic() + (30 if is_read else 0)
+    while True:
+        process = await machine.start(runnable(line))
+        printed = (await asyncio.wait_for(process.communicate(), 90))[0].decode().splitlines()
+        if process.returncode == 0 and agree(expected, printed):
+            return
+        assert time.monotonic() < deadline, (line, expected, printed, (machine.folder / "log").read_text()[-2000:])
+        await asyncio.sleep(0.2)
 
 
 async def test_a_program_brings_its_own_node(tmp_path: Path) -> None:
@@ -85,14 +100,8 @@ def runnable(line: str) -> str:
 
 
 def agree(expected: list[str], printed: list[str]) -> bool:
-    """Whether a command has printed what the manual says."""
+    """Whether a command printed what the manual shows. `...` is any text in a line, or alone any number of lines."""
     if expected == ["..."]:
         return bool(printed)
-    if expected[-1:] != ["..."]:
-        return expected == printed
-    head = expected[:-1]
-    found = [
-        shown.startswith(said.removesuffix("...")) if said.endswith("...") else shown == said
-        for said, shown in zip(head, printed, strict=False)
-    ]
-    return len(printed) >= len(head) and all(found)
+    lines = ("(?:.*\n)*" if line == "..." else ".*".join(map(re.escape, line.split("..."))) + "\n" for line in expected)
+    return re.fullmatch("".join(lines), "".join(f"{line}\n" for line in printed)) is not None
