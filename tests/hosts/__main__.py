@@ -19,6 +19,7 @@ from pathlib import Path
 
 from tests.hosts import joining, languages
 from tests.hosts.blackbox import Crowd, brief_crowd
+from tests.hosts.durable import scenarios
 from tests.hosts.enclosure import enclose, survey
 from tests.hosts.matrix import Cell, brief, whole
 from tests.hosts.planted import BUGS
@@ -34,6 +35,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     if given.joining:
         enclose(words)
         return asyncio.run(joining.run(survey(given.means), given.joining, _say))
+    if given.durable:
+        enclose(words)
+        return asyncio.run(scenarios.run(survey(given.means), given.durable, given.seconds, given.seed, _say))
     patterns = given.only.split(",")
     cells = [
         cell
@@ -132,6 +136,11 @@ def _parser() -> argparse.ArgumentParser:
         "--joining", type=int, metavar="KEYS",
         help="no cells: a new host gets so many keys while its links are cut and its sender is killed; 15 minutes",
     )  # fmt: skip
+    parser.add_argument(
+        "--durable", nargs="+", choices=scenarios.SCENARIOS, metavar="SCENARIO",
+        help=f"instead of the matrix, check durable work in these scenarios: {', '.join(scenarios.SCENARIOS)}",
+    )  # fmt: skip
+    parser.add_argument("--seconds", type=float, default=600, help="how long the faults of `--durable faults` last")
     parser.add_argument("--json", action="store_true", help="one line of JSON on standard output")
     parser.add_argument(
         "--table", type=Path, metavar="RESULTS", help="print results as tables in Markdown, run nothing"

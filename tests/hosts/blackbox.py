@@ -83,9 +83,9 @@ class RealRecord(Record):
         return len(calls), len(gone)
 
 
-def released(folder: Path) -> dict[str, str]:
-    """Unpacks the first release; the variables with which Python runs its nodes, with these actors beside them."""
-    variables = unpack(folder)
+def released(folder: Path, commit: str) -> dict[str, str]:
+    """Unpacks a release, and returns the variables with which Python runs its nodes and the actors of these tests."""
+    variables = unpack(folder, commit)
     return {**variables, "PYTHONPATH": os.pathsep.join((variables["PYTHONPATH"], str(ROOT)))}
 
 

@@ -53,7 +53,8 @@ class Mesh:
         seed: of what happens to their frames.
         has_disks: whether each gets a small file system of its own.
         bug: planted in all nodes; empty for none.
-        is_released: whether its nodes are of the first release, until each is updated.
+        release: the commit that its nodes run until each is updated; empty for this checkout.
+        application: the arguments that give a node its actors.
     """
 
     def __init__(
@@ -65,7 +66,8 @@ class Mesh:
         seed: int,
         has_disks: bool,
         bug: str = "",
-        is_released: bool = False,
+        release: str = "",
+        application: Sequence[str] = APPLICATION,
     ) -> None:
         self.means = means
         self.folder = folder
@@ -74,7 +76,8 @@ class Mesh:
         self._size = size
         self._has_disks = has_disks
         self._bug = bug
-        self._is_released = is_released
+        self._release = release
+        self._application = application
         self._cluster = f"hosts-{secrets.token_hex(4)}"
 
     async def start(self) -> float:
@@ -91,8 +94,8 @@ class Mesh:
         names = [f"h{number}" for number in range(self._size)]
         trust = await make_identity(self.folder / "identity", self._cluster, names)
         # Without their number a host that lost its disk is a majority of one until it has found the others.
-        settings = ("--expected-nodes", str(self._size), *APPLICATION, *trust)
-        release = released(self.folder / "release") if self._is_released else NO_VARIABLES
+        settings = ("--expected-nodes", str(self._size), *self._application, *trust)
+        release = released(self.folder / "release", self._release) if self._release else NO_VARIABLES
         for number in range(self._size):
             host = Host(
                 number, self.folder, wire=self.wire, cluster=self._cluster, settings=settings, has_disk=self._has_disks,

@@ -18,7 +18,7 @@ from tests.hosts.matrix import Cell
 from tests.hosts.mesh import CALLS, Mesh, logs_of
 from tests.hosts.results import Results, commit
 from tests.hosts.trial import Trial, Verdict
-from tests.interop.released import has_release
+from tests.interop.released import RELEASE, has_release
 
 CAPTURE: Final = "capture.pcapng"
 FAILED: Final = "failed-"
@@ -163,7 +163,7 @@ class Runner:
             folder.mkdir(parents=True)
             self._mesh = Mesh(
                 cell.size, folder, means=grounds.means, seed=self._seed, has_disks=kind[1], bug=self._bug,
-                is_released=fault.is_update,
+                release=RELEASE if fault.is_update else "",
             )  # fmt: skip
             # After the cell its nodes are of today.
             self._mesh_kind = *kind[:2], False

@@ -1,0 +1,152 @@
+"""Durable work on real nodes: under random faults, after the loss of one of two nodes, and during an upgrade."""
+
+import asyncio
+import contextlib
+import random
+import shutil
+import tempfile
+import time
+from collections import Counter
+from pathlib import Path
+
+from crdtmesh.sdk import CallError
+from tests.hosts.durable.load import SETTLE_S, Load, listed
+from tests.hosts.mesh import Mesh
+from tests.hosts.shape import Weather, between
+
+FIRST_WITH_JOBS = "ba5e0394"
+
+
+async def faults(mesh, seconds, seed, say):
+    """Hits one node after another. Faults last from under the lease to beyond the grace period of an isolated node."""
+    draw = random.Random(f"{seed}:faults")
+    load = Load(mesh.hosts, seed)
+    happened = Counter()
+    async with running(load):
+        end = time.monotonic() + seconds
+        while time.monotonic() < end:
+            await asyncio.sleep(draw.uniform(1, 8))
+            fault, host, lasts_s = draw.choice(FAULTS), draw.choice(mesh.hosts), draw.choice((1, 4, 9, 16))
+            say(f"{time.strftime('%X')} {fault.__name__} {host.name}, {lasts_s} s")
+            await fault(mesh, host, lasts_s)
+            happened[fault.__name__] += 1
+    await mesh.link()
+    broken = await load.judge()
+    say(f"faults {dict(happened)}; acknowledged {load.totals()}")
+    return broken
+
+
+async def kill(mesh, host, lasts_s):
+    await host.kill()
+    await asyncio.sleep(lasts_s)
+    await host.start()
+
+
+async def restart(mesh, host, lasts_s):
+    await host.node.stop()
+    await asyncio.sleep(lasts_s)
+    await host.start()
+
+
+async def pause(mesh, host, lasts_s):
+    host.pause()
+    await asyncio.sleep(lasts_s)
+    host.resume()
+
+
+async def partition(mesh, host, lasts_s):
+    others = frozenset(other.number for other in mesh.hosts if other is not host)
+    await mesh.become(Weather().cutting(between(frozenset({host.number}), others)))
+    await asyncio.sleep(lasts_s)
+    await mesh.become(Weather())
+
+
+FAULTS = (kill, restart, pause, partition)
+
+
+async def upgrade(mesh, seconds, seed, say):
+    """Replaces the nodes one by one. Delayed calls and running jobs are pending at each step."""
+    load = Load(mesh.hosts, seed)
+    async with running(load):
+        for host in mesh.hosts:
+            await asyncio.sleep(10)
+            await host.update()
+            await mesh.link()
+            say(f"{host.name} is upgraded")
+        await mesh.outgrow()
+        await load.excuse_repeats()
+        await asyncio.sleep(10)
+        await kill(mesh, mesh.hosts[0], 9)
+    await mesh.link()
+    broken = await load.judge()
+    say(f"acknowledged {load.totals()}")
+    return broken
+
+
+async def survivor(mesh, seconds, seed, say):
+    """Submits work at one of two nodes, and kills that node before the work is done."""
+    victim, other = mesh.hosts[seed % 2], mesh.hosts[1 - seed % 2]
+    tasks = {f"{kind}-{number}" for kind in ("call", "message") for number in range(20)}
+    jobs = [(await victim.client.submit("pair", "worker", "work", 8.0)).id for _ in range(10)]
+    for number in range(20):
+        await victim.client.send("pair", "seen", "call", f"call-{number}", delay=8)
+        await victim.client.publish("pair", "orders", f"message-{number}", keep=True)
+    await asyncio.sleep(1.5)  # work that has not been replicated yet is only on the victim's disk
+    await victim.kill()
+    killed = time.monotonic()
+    broken = []
+    for job in jobs:
+        try:
+            await other.client.job(job).result(max(0.1, killed + SETTLE_S - time.monotonic()))
+        except CallError as error:
+            broken.append(f"job {job}: {error}")
+    missing = tasks
+    while missing and time.monotonic() < killed + SETTLE_S:
+        await asyncio.sleep(0.5)
+        missing = tasks - set(await other.client.invoke("pair", "seen", "show"))
+    took_s = time.monotonic() - killed
+    say(f"{other.name} ran {len(jobs) - len(broken)} jobs and {len(tasks - missing)} tasks within {took_s:.0f} s")
+    return broken + listed("not run by the survivor", missing)
+
+
+@contextlib.asynccontextmanager
+async def running(load):
+    task = asyncio.create_task(load.run())
+    try:
+        yield
+    finally:
+        load.stop()
+        await task
+
+
+# For each scenario: its function, the number of nodes, the system of actors.py, and the commit that the nodes run.
+SCENARIOS = {
+    "faults": (faults, 3, "system", ""),
+    "upgrade": (upgrade, 3, "system", FIRST_WITH_JOBS),
+    "survivor": (survivor, 2, "stateless", ""),
+}
+
+
+async def run(grounds, names, seconds, seed, say):
+    """Runs scenarios, each on a new mesh, and returns the exit status. The logs of a failed scenario are kept."""
+    status = 0
+    for name in names:
+        scenario, size, system, release = SCENARIOS[name]
+        folder = Path(tempfile.mkdtemp(prefix=f"durable-{name}-"))
+        application = ("--actors", f"tests.hosts.durable.actors:{system}")
+        mesh = Mesh(
+            size, folder, means=grounds.means, seed=seed, has_disks=False, release=release, application=application
+        )
+        try:
+            await mesh.start()
+            await mesh.link()
+            broken = await scenario(mesh, seconds, seed, say)
+        finally:
+            await mesh.close()
+        if broken:
+            status = 1
+            say("\n    ".join((f"{name}: FAILED; the logs are in {folder}", *broken)))
+        else:
+            say(f"{name}: ok")
+            shutil.rmtree(folder)
+    return status
