@@ -138,7 +138,7 @@ class NodeConfig:
             nodes; they grow with all that was ever written.
         push_interval_ms: 0: updates go to all nodes at once. Else a node sends its neighbours at most one message in so
             many milliseconds, and they pass it on: the fewest bytes, later everywhere. The same on all nodes.
-        drain_timeout_s: how long a shutdown waits for calls in flight, in seconds.
+        drain_timeout_s: how long a shutdown waits for running jobs and calls, in seconds.
     """
 
     name: str = field(default_factory=_default_name)

@@ -124,6 +124,7 @@ class Engine:
         runtime.name_callers(self.caller_names.of)
         self._flushed: list[asyncio.Future[None]] = []
         self._drained = asyncio.Event()
+        self.shutdown_begun = asyncio.Event()
         self._reports = Reports(self.hooks, self.counters)
         self.client_rejected = self._reports.client_rejected
 
@@ -293,6 +294,13 @@ class Engine:
         self._flushed.append(future)
         self.wake()
         await future
+
+    async def finish_jobs(self) -> None:
+        """Starts no new jobs, has hosts told of the shutdown, and waits until the running jobs have ended."""
+        self.woken().finish_jobs()
+        self.shutdown_begun.set()
+        while self.runtime.jobs.running_count:  # noqa: ASYNC110 - an event would cost a check in every loop iteration
+            await asyncio.sleep(0.05)
 
     async def drain(self) -> None:
         """Refuses new calls, ends all watches, and waits until the calls in flight have their replies.

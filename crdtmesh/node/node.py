@@ -57,6 +57,7 @@ from crdtmesh.node.rights import counter_rights
 from crdtmesh.node.rights.own_rights import OwnRights, begin_run, forget_run
 from crdtmesh.node.rights.rights_requests import RightsRequests
 from crdtmesh.node.security.security import NodeSecurity
+from crdtmesh.node.shutdown import GracePeriod
 from crdtmesh.node.voting.bootstrapper import Bootstrapper, look_s
 from crdtmesh.node.voting.invitation import Invitation
 from crdtmesh.node.voting.removals import Removals
@@ -109,6 +110,7 @@ class Node:
         self._whole: asyncio.Future[ClusterView] = asyncio.get_running_loop().create_future()
         self._actors = OwnActors(config, on_refused=self._host_refused)
         self._stop_requested = asyncio.Event()
+        self._grace = GracePeriod(config.drain_timeout_s)
         self._stalls = StallWatch()
         self._closing = contextlib.AsyncExitStack()
 
@@ -141,6 +143,11 @@ class Node:
         self._stop_requested.set()
         self._actors.stopping()
 
+    def hurry(self) -> None:
+        """Ends the grace period of a shutdown: running jobs and calls are no longer waited for."""
+        self._grace.cut()
+        self._actors.hurry()
+
     async def stop(self) -> None:
         """Drains, leaves and closes; in a few seconds, unless another node still takes over data that goes with it."""
         await self.drain()
@@ -151,15 +158,15 @@ class Node:
         logs.event(_LOG, logging.INFO, "node.stopped", node=self.config.name)
 
     async def drain(self) -> None:
-        """Refuses new calls and waits for those in flight, at most the drain timeout."""
+        """Lets running jobs finish, then refuses new calls and waits for those in flight; see `GracePeriod`."""
+        await self._server.set_serving(serving=False)
+        if not self.failure:
+            await self._grace.wait_for_jobs(self._engine)
         if self.is_draining:
             return
         self._step(phases.DRAINED)
-        await self._server.set_serving(serving=False)
         self._server.dismiss()
-        try:
-            await asyncio.wait_for(self._engine.drain(), self.config.drain_timeout_s)
-        except TimeoutError:
+        if not await self._grace.wait_for_calls(self._engine):
             self._pending.give_up()
         if not self.failure:
             staying = heirs(self._voters, self._membership.peers())
@@ -330,7 +337,7 @@ class Node:
         self._engine.wake()
         own_rights.started()
         self._closing.push_async_callback(self._actors.stop)  # before the endpoint that they answer to
-        self._actors.release()
+        self._actors.release(self._engine)
         await self._actors.arrive(self._engine, is_stopping=self._stop_requested.is_set)
         await self._founder.stated(is_stopping=self._stop_requested.is_set)
         logs.event(_LOG, logging.INFO, "node.ready", node=config.name, cluster=config.cluster)
@@ -522,7 +529,7 @@ class Node:
     # --- views
 
     def _state(self) -> str:
-        if self._phase.is_read_only or self.is_draining:
+        if self._phase.is_read_only or self.is_draining or self._engine.shutdown_begun.is_set():
             return "read_only" if self._phase.is_read_only else "draining"
         return "starting" if self._actors.are_awaited or self._founder.awaits_state else "ready"
 

@@ -157,6 +157,7 @@ class Runtime:
         self._register(host, definitions)
         self._hosts.connect(host, definitions, keeps_state=keeps_state)
         self._kernel.lease.hold(is_held=True)
+        self._retire_replaced()
         if keeps_state and not is_reader:  # others come by HTTP, and may be known from before the start
             self._router.awaits_host = False
         self._channels.offers_changed()
@@ -200,6 +201,19 @@ class Runtime:
         if turn.operation_id:
             self._left.note_answer(turn, *answer[1:])
         return self._turns.results.long_update(turn, answer[3])
+
+    def host_finishing(self, host: HostId) -> None:
+        """The host is shutting down: it gets no new jobs, and other turns only if no other host here can run them."""
+        if (record := self._hosts.get(host)) is not None:
+            record.is_finishing = True
+            self._retire_replaced()
+            self.jobs.owners_changed()
+
+    def _retire_replaced(self) -> None:
+        for record in self._hosts.retire_replaced():
+            self._channels.names_changed()
+            self._lifecycle.host_leaving(record, now_ns=self._kernel.now_ns)
+            self._kernel.emit(OffersChanged())
 
     def host_leaving(self, host: HostId) -> None:
         """The host wants to end: it gets no further turns, and may answer those that it has."""
@@ -538,6 +552,11 @@ class Runtime:
         self._router.hurry(now_ns=self._kernel.now_ns)
 
     # --- shutting down
+
+    def finish_jobs(self) -> None:
+        """Starts no new jobs from here on. Everything else continues, because running jobs may make calls."""
+        self._hosts.finish_all()
+        self.jobs.owners_changed()
 
     def drain(self) -> None:
         """Refuses new calls from here on; those that are here go on to their end."""

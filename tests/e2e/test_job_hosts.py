@@ -1,4 +1,4 @@
-"""Jobs outlive the nodes that run them: stopped ones hand them on, killed ones are followed."""
+"""Jobs outlive the nodes that run them: a stopped node finishes them, and another node takes over from a killed one."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.e2e.conftest import Nodes, start_trio
 
 
 @pytest.mark.parametrize("is_killed", [False, True])
-async def test_a_job_goes_on_elsewhere_when_its_node_ends(nodes: Nodes, is_killed: bool) -> None:
+async def test_a_job_restarts_elsewhere_only_if_its_node_is_killed(nodes: Nodes, is_killed: bool) -> None:
     trio = await start_trio(nodes)
     hosts: dict[str, LocalNode] = {"a": trio.a, "c": trio.c}
     async with Client(trio.b.grpc) as client:
@@ -35,7 +35,7 @@ async def test_a_job_goes_on_elsewhere_when_its_node_ends(nodes: Nodes, is_kille
         else:
             stopping = asyncio.create_task(hosts[first].stop())
         assert "waited" == await job.result(timeout=40)
-        assert {first} != {(await job.status()).node}
+        assert is_killed == (first != (await job.status()).node)
         if not is_killed:
             assert 0 == await stopping
 

@@ -48,8 +48,8 @@ _SAME_PRESS_S: Final = 0.5
 def command(output: str, **options: object) -> None:
     """Run a node, with an actor host beside it if asked.
 
-    Ends with exit code 0 on Ctrl-C, SIGTERM or `crdtmesh leave`: calls in flight end first, and the others are told. A
-    second Ctrl-C ends it at once.
+    Ends with exit code 0 on Ctrl-C, SIGTERM or `crdtmesh leave`: running jobs and calls get the drain timeout to
+    finish, and the other nodes are told. A second SIGTERM stops waiting for them. A second Ctrl-C ends it at once.
     SIGHUP reads certificates and keys again; they are also read when their files change.
     """
     from crdtmesh.observability import logs, tracing
@@ -139,18 +139,21 @@ async def _run(config: NodeConfig, *, as_json: bool, cuts: InjectedPartitions | 
     node = Node(config, cuts=cuts)
     loop = asyncio.get_running_loop()
 
-    interrupted_s = 0.0
+    interrupted_s = signalled_s = 0.0
 
     def stop(number: int, _: object) -> None:
-        nonlocal interrupted_s
+        nonlocal interrupted_s, signalled_s
+        signalled_s = signalled_s or time.monotonic()
         if number == signal.SIGINT:
             if interrupted_s and time.monotonic() > interrupted_s + _SAME_PRESS_S:
                 _end_now(config)
             if not interrupted_s and not as_json:
-                _say(f"stopping: calls have {config.drain_timeout_s:g} s to end; Ctrl-C again ends this node at once")
+                _say(f"stopping: jobs and calls have {config.drain_timeout_s:g} s to end; Ctrl-C again ends it at once")
             interrupted_s = interrupted_s or time.monotonic()
         with contextlib.suppress(RuntimeError):  # the loop is closed
             loop.call_soon_threadsafe(node.request_stop)
+            if time.monotonic() > signalled_s + _SAME_PRESS_S:
+                loop.call_soon_threadsafe(node.hurry)
 
     # Not by the loop's handlers: once the loop is closed, the next signal would kill the process.
     for number in _STOPS:

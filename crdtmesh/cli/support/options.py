@@ -79,7 +79,7 @@ _SETTINGS: Final[Mapping[str, str]] = {
     "or any time (none).",
     "push_interval_ms": "Pass updates on from node to node, at most this often: the fewest bytes. "
     "Default: 0, to all at once.",
-    "drain_timeout_s": "How long a shutdown waits for calls in flight, in seconds.",
+    "drain_timeout_s": "How long a shutdown waits for running jobs and calls, in seconds.",
     "log_level": "How much is logged.",
 }
 """Help texts of the settings. A default that is a plain value stands in `NodeConfig` alone."""

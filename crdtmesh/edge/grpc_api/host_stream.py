@@ -39,6 +39,8 @@ from crdtmesh.wire.gen.spawn.actors import actor_pb2
 TURN_OVERHEAD_BYTES: Final = 200
 # Two hosts that mean different things by one actor try to connect again and again.
 NOTICES_REMEMBERED: Final = 64
+# A traceback is stored with its job on every node. About 60 frames fit.
+TRACEBACK_CHARS_MAX: Final = 8_000
 
 # The largest message that a host reads, less the names of an actor and its action.
 TURN_SIZE_BYTES_MAX: Final = MESSAGE_SIZE_BYTES_MAX - 16 * 1024
@@ -58,6 +60,7 @@ class HostStream:
         self._told: deque[str] = deque(maxlen=NOTICES_REMEMBERED)
         # The marker that comes behind the last turn, once the host wants to end.
         self._last: TurnColumns | None = None
+        self._is_shutdown_unsent = False
         self._pump: Pump[TurnColumns] = Pump(context.write, self._batches, passed=passed(context))
         self._spans = tracing.Spans() if tracing.is_on() else None
 
@@ -77,7 +80,7 @@ class HostStream:
             await self._context.abort(grpc.StatusCode.INVALID_ARGUMENT, str(error))
             return
         try:
-            async with companion(self._pump.run()):
+            async with companion(self._pump.run()), companion(self._announce_shutdown()):
                 if (pause := self._take(host, first)) is not None:
                     await pause
                 await each(requests, partial(self._take, host))
@@ -130,8 +133,15 @@ class HostStream:
         self._notices.append(message)
         self._pump.put(TurnColumns(), len(message))
 
+    async def _announce_shutdown(self) -> None:
+        await self._engine.shutdown_begun.wait()
+        self._is_shutdown_unsent = True
+        self._pump.put(TurnColumns(), 0)
+
     async def _let_go(self, host: HostId) -> None:
         """Tells a host that wants to end when the last turn is on its way."""
+        # Jobs that the host has just answered must be recorded first, or they would start again elsewhere.
+        await self._engine.flushed()
         self._engine.woken().host_leaving(host)
         await self._engine.flushed()
         self._last = TurnColumns()
@@ -156,6 +166,12 @@ class HostStream:
         if batch.steps:
             steps = [(step.turn, step.fraction, step.text) for step in batch.steps]
             self._engine.woken().jobs.told(host, steps)
+        if batch.finishing:
+            self._engine.woken().host_finishing(host)
+        if batch.failures:
+            traced = [(each.turn, each.traceback[-TRACEBACK_CHARS_MAX:]) for each in batch.failures if each.traceback]
+            if traced:
+                self._engine.woken().jobs.traced(host, traced)
         turns = list(batch.turn)
         count = len(turns)
         if self._spans is not None:
@@ -195,6 +211,9 @@ class HostStream:
 
     def _batches(self, items: list[TurnColumns]) -> Iterator[actors_pb2.TurnBatch]:
         is_last = self._last is not None and any(item is self._last for item in items)
+        if self._is_shutdown_unsent:
+            self._is_shutdown_unsent = False
+            yield actors_pb2.TurnBatch(shutting_down=True)
         if self._notices:
             notices, self._notices = self._notices, []
             yield actors_pb2.TurnBatch(notices=notices)

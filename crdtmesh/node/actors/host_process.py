@@ -14,6 +14,7 @@ import contextlib
 import logging
 import os
 import random
+import signal
 import socket as sockets
 import sys
 from collections.abc import Callable
@@ -26,7 +27,8 @@ _LOG = logging.getLogger(__name__)
 
 BACKOFF_FIRST_S: Final = 0.5
 BACKOFF_MAX_S: Final = 15.0
-# By this exit code `crdtmesh.sdk.host` says that the actors can't be loaded, or that the node refused them.
+# By this exit code `crdtmesh.sdk.host` says that the actors can't be loaded, or that the node refused them. A library
+# may exit with the same code, so it stops the node only if the actors have never run.
 REFUSED_CODE: Final = 2
 # A child that lived this long was healthy: the next failure starts the back-off anew.
 HEALTHY_AFTER_S: Final = 30.0
@@ -44,7 +46,8 @@ class HostProcess:
         socket: the node's Unix socket.
         log_level: passed on to the child.
         stop_timeout_s: how long a child may take to finish its turns before it is killed, in seconds.
-        on_refused: called when the actors can't be loaded or the node refuses them: starting again would not help.
+        on_refused: called if the actors can't be loaded or the node refuses them, before they have ever run.
+        has_registered: returns whether the node has accepted a host since it started.
         follows_files: whether changed files bring a new host in the place of the old one (`sdk.host.reloading`).
     """
 
@@ -56,16 +59,18 @@ class HostProcess:
         log_level: str,
         stop_timeout_s: float,
         on_refused: Callable[[], None],
+        has_registered: Callable[[], bool] = lambda: False,
         follows_files: bool = False,
     ) -> None:
         self._command = [
             *(sys.executable, "-m", "crdtmesh.sdk.host.reloading" if follows_files else "crdtmesh.sdk.host", actors),
             *("--endpoint", f"unix:{socket}", "--parent-pid", str(os.getpid())),
             *("--log-level", log_level, "--log-format", logs.current_format()),
-            *("--blocked-timeout", str(BLOCKED_TIMEOUT_S)),
+            *("--blocked-timeout", str(BLOCKED_TIMEOUT_S), "--drain-timeout", str(stop_timeout_s)),
         ]
         self._stop_timeout_s = stop_timeout_s
         self._on_refused = on_refused
+        self._has_registered = has_registered
         self._task: asyncio.Task[None] | None = None
         self._child: asyncio.subprocess.Process | None = None
         # The socket to a child that waits for `release`.
@@ -115,7 +120,7 @@ class HostProcess:
                 await asyncio.wait_for(child.wait(), max(STOP_TIMEOUT_S_MIN, self._stop_timeout_s - waited_s))
             except TimeoutError:
                 logs.event(_LOG, logging.WARNING, "host.killed", pid=child.pid)
-                child.kill()
+                os.killpg(child.pid, signal.SIGKILL)  # with `--reload` the child only supervises the hosts
                 await child.wait()
 
     def _close_held(self) -> None:
@@ -160,6 +165,7 @@ class HostProcess:
     async def _supervise(self) -> None:
         loop = asyncio.get_running_loop()
         backoff_s = BACKOFF_FIRST_S
+        was_loaded = False
         while True:
             started = loop.time()
             try:
@@ -171,13 +177,15 @@ class HostProcess:
                 backoff_s = min(backoff_s * 2, BACKOFF_MAX_S)
                 continue
             logs.event(_LOG, logging.INFO, "host.started", pid=self._child.pid)
-            if self._held is not None and await self._has_loaded(self._held):
+            if self._held is None or await self._has_loaded(self._held):
+                was_loaded = True
                 self._is_tried.set()
             code = await self._child.wait()
-            if code == REFUSED_CODE:
+            is_refused = code == REFUSED_CODE and not (was_loaded and self._has_registered())
+            if is_refused:
                 self._on_refused()
             self._is_tried.set()
-            if code == REFUSED_CODE:
+            if is_refused:
                 return
             if loop.time() - started > HEALTHY_AFTER_S:
                 backoff_s = BACKOFF_FIRST_S

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import time
 from collections.abc import Callable
 from typing import Final
@@ -40,6 +41,7 @@ class OwnActors:
         self._on_refused = on_refused
         self._changed = asyncio.Event()
         self._stopping_s: float | None = None
+        self._engine: Engine | None = None
         self._host: HostProcess | None = None
         if config.actors is not None:
             self._host = HostProcess(
@@ -48,6 +50,7 @@ class OwnActors:
                 log_level=config.log_level,
                 stop_timeout_s=config.drain_timeout_s,
                 on_refused=self._refused,
+                has_registered=self._has_registered,
                 follows_files=config.reload,
             )
 
@@ -72,8 +75,9 @@ class OwnActors:
         imported.cancel()
         self._check()
 
-    def release(self) -> None:
+    def release(self, engine: Engine) -> None:
         """Lets the actors register."""
+        self._engine = engine
         if self._host is not None:
             self._host.release()
 
@@ -106,6 +110,10 @@ class OwnActors:
             self._stopping_s = time.monotonic()
         self._changed.set()
 
+    def hurry(self) -> None:
+        """Gives the child no further time for its turns."""
+        self._stopping_s = -math.inf
+
     async def stop(self) -> None:
         """Ends the child process; stopping twice is harmless."""
         if self._host is not None:
@@ -120,6 +128,9 @@ class OwnActors:
             except TimeoutError:
                 self._is_late = True
                 logs.event(_LOG, logging.WARNING, "host.late", waited_s=TIMEOUT_S)
+
+    def _has_registered(self) -> bool:
+        return self._engine is not None and not self._engine.runtime.awaits_host
 
     def _refused(self) -> None:
         self._is_refused = True

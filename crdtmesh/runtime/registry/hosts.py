@@ -25,6 +25,7 @@ class Hosts:
         self._by_id: dict[HostId, Host] = {}
         self._definitions: dict[ActorAddress, ActorDefinition] = {}
         self._definitions_max = definitions_max
+        self._are_finishing = False
         # In the order of their latest registration.
         self._hosts_of: dict[ActorAddress, list[Host]] = {}
 
@@ -55,6 +56,7 @@ class Hosts:
         host = self._by_id.get(host_id)
         if host is None:
             host = self._by_id[host_id] = Host(host_id, keeps_state=keeps_state, window_max=self._window_max)
+            host.is_finishing = self._are_finishing
         for definition in definitions:
             address = definition.address
             host.definitions[address] = definition
@@ -75,15 +77,42 @@ class Hosts:
         host = self._by_id.get(host_id)
         if host is None:
             return None
-        definitions, host.definitions = host.definitions, {}
-        for address in definitions:
+        self._withdraw(host, list(host.definitions))
+        return host
+
+    def finish_all(self) -> None:
+        """Marks all hosts as finishing, including those that connect later."""
+        self._are_finishing = True
+        for host in self._by_id.values():
+            host.is_finishing = True
+
+    def retire_replaced(self) -> list[Host]:
+        """Takes from each finishing host the actors that another host can run. Returns the hosts that lost an actor.
+
+        After a reload, calls must reach the new code at once, while the old host finishes its jobs.
+        """
+        changed = []
+        for host in self._by_id.values():
+            if host.is_finishing:
+                replaced = [
+                    address
+                    for address in host.definitions
+                    if not all(other.is_finishing for other in self._hosts_of[address])
+                ]
+                if replaced:
+                    self._withdraw(host, replaced)
+                    changed.append(host)
+        return changed
+
+    def _withdraw(self, host: Host, addresses: Sequence[ActorAddress]) -> None:
+        for address in addresses:
+            del host.definitions[address]
             hosts = self._hosts_of[address]
             hosts.remove(host)
             if hosts:
                 self._definitions[address] = hosts[-1].definitions[address]
             else:
                 del self._hosts_of[address]
-        return host
 
     def definition(self, address: ActorAddress) -> ActorDefinition | None:
         """The definition of an actor, with or without a host; an instance has that of its template."""

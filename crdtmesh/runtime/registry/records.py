@@ -332,6 +332,7 @@ class Host:
         keeps_state: it has a copy of each state that it works on; one that doesn't is given the whole state with each
             turn, and one turn of an actor at a time.
         window_max: turns of one actor that it may have in flight.
+        is_finishing: the host or its node is shutting down, so the host gets no new jobs.
     """
 
     __slots__ = (
@@ -340,6 +341,7 @@ class Host:
         "blocked",
         "definitions",
         "id",
+        "is_finishing",
         "keeps_state",
         "out",
         "turn_count",
@@ -348,6 +350,7 @@ class Host:
 
     def __init__(self, host_id: HostId, *, keeps_state: bool, window_max: int) -> None:
         self.id = host_id
+        self.is_finishing = False
         self.keeps_state = keeps_state
         self.window_max = window_max if keeps_state else 1
         self.definitions: dict[ActorAddress, ActorDefinition] = {}

@@ -15,6 +15,8 @@ from crdtmesh.sdk.transport.refs import ActorRef
 if TYPE_CHECKING:
     # With a default, `ctx: Context` is complete; `ctx: Context[ORSet[str]]` gives the state's type. The standard
     # library has this from Python 3.13 on.
+    from threading import Event
+
     from typing_extensions import TypeVar
 
     from crdtmesh.sdk.actors.applies import Journal
@@ -57,6 +59,7 @@ class Context(Generic[StateT]):
         response: the headers and trailers to send beside the answer, for the host; None for none.
         calls: by which `actor` calls others; None where the action can't wait for them.
         steps: takes the steps that `progress` reports; None unless the call is a job of a stateless actor.
+        shutdown: set when the host or its node begins to shut down; None outside of a host.
         journal: of the events that the turn emits; None for an actor without a history.
     """
 
@@ -70,6 +73,7 @@ class Context(Generic[StateT]):
         "metadata",
         "ref",
         "response",
+        "shutdown",
         "state",
         "steps",
         "tags",
@@ -98,6 +102,7 @@ class Context(Generic[StateT]):
         self.calls: Others | None = None
         self.journal: Journal | None = None
         self.steps: Progress | None = None
+        self.shutdown: Event | None = None
 
     @property
     def headers(self) -> Mapping[str, str]:
@@ -134,6 +139,15 @@ class Context(Generic[StateT]):
     def message_id(self) -> str:
         """In such an action, which message was answered: its `message_id`, as it was broadcast."""
         return self.metadata.get(MESSAGE_METADATA, "")
+
+    @property
+    def is_shutting_down(self) -> bool:
+        """Whether the host or its node has begun to shut down. Any thread may ask.
+
+        A job then has the drain timeout to finish. After that it is cancelled and starts again on another host, so a
+        long job should save its progress when this becomes true.
+        """
+        return self.shutdown is not None and self.shutdown.is_set()
 
     @property
     def system(self) -> str:

@@ -132,6 +132,14 @@ class Jobs:
         job = self._book.find(records.job_in(key))
         return job is not None and job.run.is_running
 
+    @property
+    def running_count(self) -> int:
+        """The number of jobs that the hosts of this node are running."""
+        return len(self._running)
+
+    def traced(self, host: HostId, tracebacks: Iterable[tuple[int, str]]) -> None:
+        """Takes the tracebacks of failed jobs by turn number, just before the failures themselves."""
+
     # --- callers
 
     def find(self, job: str) -> Job | None:
@@ -231,6 +239,7 @@ class Jobs:
         """The host of this node that has room for a job, if any; and below how many jobs another node is to have it."""
         actor, action = kind
         hosts = [host for host in self._hosts.equals(actor) if action in host.definition(actor).actions]
+        hosts = [host for host in hosts if not host.is_finishing]
         if not hosts:
             return sys.maxsize, None
         limit = hosts[0].definition(actor).beside_max(action)

@@ -484,7 +484,10 @@ type HostBatch struct {
 	Schemas []*ActionSchema `protobuf:"bytes,10,rep,name=schemas,proto3" json:"schemas,omitempty"`
 	// How far turns are that are jobs: those with the metadata `crdtmesh.job`, which run beside the others of their actor. The
 	// last one of a second is told to who asks.
-	Steps         []*JobStep `protobuf:"bytes,11,rep,name=steps,proto3" json:"steps,omitempty"`
+	Steps []*JobStep `protobuf:"bytes,11,rep,name=steps,proto3" json:"steps,omitempty"`
+	// The host is shutting down and wants no new jobs. It still gets other turns, because its running jobs may call its actors.
+	// It sends `leaving` after the answer of its last job, or when its drain timeout is over.
+	Finishing     bool `protobuf:"varint,12,opt,name=finishing,proto3" json:"finishing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -594,6 +597,13 @@ func (x *HostBatch) GetSteps() []*JobStep {
 		return x.Steps
 	}
 	return nil
+}
+
+func (x *HostBatch) GetFinishing() bool {
+	if x != nil {
+		return x.Finishing
+	}
+	return false
 }
 
 // What one action takes and gives as JSON, each as a JSON Schema of the draft 2020-12; empty for nothing, or not known.
@@ -899,7 +909,9 @@ type TurnFailure struct {
 	UnknownAction bool `protobuf:"varint,3,opt,name=unknown_action,json=unknownAction,proto3" json:"unknown_action,omitempty"`
 	// Set when the action refused the call by intent, for programs: {"reason": "sold_out", "values": {"left": 3}}. At most 1,024
 	// characters of ASCII; of a longer one the message alone is passed on.
-	Refusal       string `protobuf:"bytes,4,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	Refusal string `protobuf:"bytes,4,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	// Where the handler of a job raised the error, for operators. The node keeps the last 8,000 characters.
+	Traceback     string `protobuf:"bytes,5,opt,name=traceback,proto3" json:"traceback,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -962,6 +974,13 @@ func (x *TurnFailure) GetRefusal() string {
 	return ""
 }
 
+func (x *TurnFailure) GetTraceback() string {
+	if x != nil {
+		return x.Traceback
+	}
+	return ""
+}
+
 // From node to host. Within a batch releases come first, then states, then turns.
 type TurnBatch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -977,7 +996,7 @@ type TurnBatch struct {
 	Payload   [][]byte     `protobuf:"bytes,8,rep,name=payload,proto3" json:"payload,omitempty"`
 	TimeoutMs []uint32     `protobuf:"varint,9,rep,packed,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
 	Extras    []*TurnExtra `protobuf:"bytes,10,rep,name=extras,proto3" json:"extras,omitempty"`
-	// Turns whose caller no longer waits. They may still be answered.
+	// Turns whose caller no longer waits. Answer each when its handler has really ended: a job holds its slot until then.
 	Cancelled []uint64 `protobuf:"varint,11,rep,packed,name=cancelled,proto3" json:"cancelled,omitempty"`
 	// Actors whose state the host may forget: their next turn comes behind a whole state.
 	Released []uint32 `protobuf:"varint,12,rep,packed,name=released,proto3" json:"released,omitempty"`
@@ -989,7 +1008,9 @@ type TurnBatch struct {
 	// The answer to `leaving`: no turn comes behind this. The host may end the stream as soon as it has answered all.
 	Left bool `protobuf:"varint,15,opt,name=left,proto3" json:"left,omitempty"`
 	// With `registered`: this run of the node, for `crdtmesh.waiting` in the metadata of calls that turns make.
-	Node          string `protobuf:"bytes,16,opt,name=node,proto3" json:"node,omitempty"`
+	Node string `protobuf:"bytes,16,opt,name=node,proto3" json:"node,omitempty"`
+	// The node has begun to shut down. Running jobs have its drain timeout to finish, and are cancelled after that.
+	ShuttingDown  bool `protobuf:"varint,17,opt,name=shutting_down,json=shuttingDown,proto3" json:"shutting_down,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1134,6 +1155,13 @@ func (x *TurnBatch) GetNode() string {
 		return x.Node
 	}
 	return ""
+}
+
+func (x *TurnBatch) GetShuttingDown() bool {
+	if x != nil {
+		return x.ShuttingDown
+	}
+	return false
 }
 
 type TurnExtra struct {
@@ -3335,7 +3363,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x04code\x18\x02 \x01(\x0e2\x16.crdtmesh.v1.ErrorCodeR\x04code\x12.\n" +
 	"\aoutcome\x18\x03 \x01(\x0e2\x14.crdtmesh.v1.OutcomeR\aoutcome\x12\x18\n" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12\x18\n" +
-	"\arefusal\x18\x05 \x01(\tR\arefusal\"\xc1\x03\n" +
+	"\arefusal\x18\x05 \x01(\tR\arefusal\"\xdf\x03\n" +
 	"\tHostBatch\x126\n" +
 	"\bregister\x18\x01 \x01(\v2\x1a.spawn.RegistrationRequestR\bregister\x120\n" +
 	"\bbindings\x18\x02 \x03(\v2\x14.crdtmesh.v1.BindingR\bbindings\x12\x12\n" +
@@ -3348,7 +3376,8 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\aleaving\x18\t \x01(\bR\aleaving\x123\n" +
 	"\aschemas\x18\n" +
 	" \x03(\v2\x19.crdtmesh.v1.ActionSchemaR\aschemas\x12*\n" +
-	"\x05steps\x18\v \x03(\v2\x14.crdtmesh.v1.JobStepR\x05steps\"\xb1\x01\n" +
+	"\x05steps\x18\v \x03(\v2\x14.crdtmesh.v1.JobStepR\x05steps\x12\x1c\n" +
+	"\tfinishing\x18\f \x01(\bR\tfinishing\"\xb1\x01\n" +
 	"\fActionSchema\x12\x14\n" +
 	"\x05actor\x18\x01 \x01(\tR\x05actor\x12\x16\n" +
 	"\x06action\x18\x02 \x01(\tR\x06action\x12\x1a\n" +
@@ -3369,12 +3398,13 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x05value\"T\n" +
 	"\x10HistoryBeginning\x12\x14\n" +
 	"\x05place\x18\x01 \x01(\x04R\x05place\x12*\n" +
-	"\x05state\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x05state\"|\n" +
+	"\x05state\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x05state\"\x9a\x01\n" +
 	"\vTurnFailure\x12\x12\n" +
 	"\x04turn\x18\x01 \x01(\x04R\x04turn\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12%\n" +
 	"\x0eunknown_action\x18\x03 \x01(\bR\runknownAction\x12\x18\n" +
-	"\arefusal\x18\x04 \x01(\tR\arefusal\"\x8f\x04\n" +
+	"\arefusal\x18\x04 \x01(\tR\arefusal\x12\x1c\n" +
+	"\ttraceback\x18\x05 \x01(\tR\ttraceback\"\xb4\x04\n" +
 	"\tTurnBatch\x12;\n" +
 	"\n" +
 	"registered\x18\x01 \x01(\v2\x1b.spawn.RegistrationResponseR\n" +
@@ -3396,7 +3426,8 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"isConflict\x12\x18\n" +
 	"\anotices\x18\x0e \x03(\tR\anotices\x12\x12\n" +
 	"\x04left\x18\x0f \x01(\bR\x04left\x12\x12\n" +
-	"\x04node\x18\x10 \x01(\tR\x04node\"\xcd\x01\n" +
+	"\x04node\x18\x10 \x01(\tR\x04node\x12#\n" +
+	"\rshutting_down\x18\x11 \x01(\bR\fshuttingDown\"\xcd\x01\n" +
 	"\tTurnExtra\x12\x12\n" +
 	"\x04turn\x18\x01 \x01(\x04R\x04turn\x12@\n" +
 	"\bmetadata\x18\x02 \x03(\v2$.crdtmesh.v1.TurnExtra.MetadataEntryR\bmetadata\x12-\n" +

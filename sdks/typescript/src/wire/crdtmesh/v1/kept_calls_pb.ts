@@ -18,7 +18,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file crdtmesh/v1/kept_calls.proto.
  */
 export const file_crdtmesh_v1_kept_calls: GenFile = /*@__PURE__*/
-  fileDesc("ChxjcmR0bWVzaC92MS9rZXB0X2NhbGxzLnByb3RvEgtjcmR0bWVzaC52MSIlChRMaXN0S2VwdENhbGxzUmVxdWVzdBINCgVsaW1pdBgBIAEoDSJgChVMaXN0S2VwdENhbGxzUmVzcG9uc2USJAoFY2FsbHMYASADKAsyFS5jcmR0bWVzaC52MS5LZXB0Q2FsbBINCgVjb3VudBgCIAEoBBISCgptYXlfY2hhbmdlGAMgASgIIoMCCghLZXB0Q2FsbBIKCgJpZBgBIAEoCRIMCgRraW5kGAIgASgJEg0KBXBoYXNlGAMgASgJEiQKBWFjdG9yGAQgASgLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWQSDgoGYWN0aW9uGAUgASgJEg0KBWF0X21zGAYgASgDEg0KBXRpbWVzGAcgASgJEg4KBnJlYXNvbhgIIAEoCRIKCgJieRgJIAEoCRImCghhcmd1bWVudBgKIAEoCzIULmdvb2dsZS5wcm90b2J1Zi5BbnkSEAoIZnJhY3Rpb24YCyABKAESDAoEdGV4dBgMIAEoCRIWCg5hcmd1bWVudF9ieXRlcxgNIAEoBCIaCgtLZXB0Q2FsbElkcxILCgNpZHMYASADKAkiIQoQS2VwdENhbGxzQ2hhbmdlZBINCgVmb3VuZBgBIAMoCCJVCg9TY2hlZHVsZVJlcXVlc3QSJgoEY2FsbBgBIAEoCzIYLnNwYXduLkludm9jYXRpb25SZXF1ZXN0EgwKBGNyb24YAiABKAkSDAoEem9uZRgDIAEoCSIjChBTY2hlZHVsZVJlc3BvbnNlEg8KB25leHRfbXMYASABKANiBnByb3RvMw", [file_google_protobuf_any, file_spawn_actors_actor, file_spawn_actors_protocol]);
+  fileDesc("ChxjcmR0bWVzaC92MS9rZXB0X2NhbGxzLnByb3RvEgtjcmR0bWVzaC52MSIlChRMaXN0S2VwdENhbGxzUmVxdWVzdBINCgVsaW1pdBgBIAEoDSJgChVMaXN0S2VwdENhbGxzUmVzcG9uc2USJAoFY2FsbHMYASADKAsyFS5jcmR0bWVzaC52MS5LZXB0Q2FsbBINCgVjb3VudBgCIAEoBBISCgptYXlfY2hhbmdlGAMgASgIIqQCCghLZXB0Q2FsbBIKCgJpZBgBIAEoCRIMCgRraW5kGAIgASgJEg0KBXBoYXNlGAMgASgJEiQKBWFjdG9yGAQgASgLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWQSDgoGYWN0aW9uGAUgASgJEg0KBWF0X21zGAYgASgDEg0KBXRpbWVzGAcgASgJEg4KBnJlYXNvbhgIIAEoCRIKCgJieRgJIAEoCRImCghhcmd1bWVudBgKIAEoCzIULmdvb2dsZS5wcm90b2J1Zi5BbnkSEAoIZnJhY3Rpb24YCyABKAESDAoEdGV4dBgMIAEoCRIWCg5hcmd1bWVudF9ieXRlcxgNIAEoBBIMCgRub2RlGBQgASgJEhEKCXRyYWNlYmFjaxgVIAEoCSIaCgtLZXB0Q2FsbElkcxILCgNpZHMYASADKAkiIQoQS2VwdENhbGxzQ2hhbmdlZBINCgVmb3VuZBgBIAMoCCJVCg9TY2hlZHVsZVJlcXVlc3QSJgoEY2FsbBgBIAEoCzIYLnNwYXduLkludm9jYXRpb25SZXF1ZXN0EgwKBGNyb24YAiABKAkSDAoEem9uZRgDIAEoCSIjChBTY2hlZHVsZVJlc3BvbnNlEg8KB25leHRfbXMYASABKANiBnByb3RvMw", [file_google_protobuf_any, file_spawn_actors_actor, file_spawn_actors_protocol]);
 
 /**
  * @generated from message crdtmesh.v1.ListKeptCallsRequest
@@ -158,6 +158,20 @@ export type KeptCall = Message<"crdtmesh.v1.KeptCall"> & {
    * @generated from field: uint64 argument_bytes = 13;
    */
   argumentBytes: bigint;
+
+  /**
+   * Of a job: the node that runs it, or on which it failed.
+   *
+   * @generated from field: string node = 20;
+   */
+  node: string;
+
+  /**
+   * Of a failed job: where its handler raised the error. Sent to operators only.
+   *
+   * @generated from field: string traceback = 21;
+   */
+  traceback: string;
 };
 
 /**
