@@ -224,8 +224,9 @@ actor.definition_conflict
   > Bring all of them to one version.
 
 actor.given_up
-    An actor could not be kept here, with the reason.
-  > As the detail says.
+    A handler hung: it did not end long after its deadline. Its turn was abandoned and the actor starts again. This is
+    not about dead letters.
+  > Let handlers end when they are cancelled, and run blocking code in threads.
 
 actor.state_conflict
     Several nodes wrote one opaque state at once; one of them has won.
@@ -250,6 +251,14 @@ watch.on_cancel_failed
 host.ended host.killed host.not_started
     The process of `--actors` ended, did not end in time, or could not be started. It is started again.
   > The lines before it say why.
+
+host.finishing_jobs
+    A host is shutting down and waits for its running jobs, at most for the drain timeout.
+  > Nothing. A second signal ends the jobs at once.
+
+host.children_unguarded
+    The process that ends the children of a host could not be started, so they may outlive the host.
+  > Check the limits on processes and memory.
 
 host.not_reloaded
     Changed actors can't be used; those before the change go on.

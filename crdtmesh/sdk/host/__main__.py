@@ -4,4 +4,4 @@ import sys
 
 from crdtmesh.sdk.host.host import main
 
-sys.exit(main())
+sys.exit(main(owns_process=True))

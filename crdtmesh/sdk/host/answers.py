@@ -17,6 +17,8 @@ STEP_CHARS_MAX: Final = 256
 
 _MESSAGE_CHARS_MAX: Final = 2_000  # of a failure: a traceback's last line fits; a dumped state doesn't
 
+_FAILURES_PER_BATCH: Final = 128  # with a traceback, a failure takes up to 40 KiB
+
 
 class Answers:
     """Answers that are finished and not yet sent, and the numbers of their type URLs on this stream."""
@@ -48,11 +50,15 @@ class Answers:
         self._payloads.append(payload)
         self._mutations.append(mutations)
 
-    def fail(self, turn: int, message: str, *, unknown_action: bool = False, refusal: str = "") -> None:
+    def fail(
+        self, turn: int, message: str, *, unknown_action: bool = False, refusal: str = "", traceback: str = ""
+    ) -> None:
         """Queues the failure of a turn that left nothing; one that the action means has a refusal for programs."""
         text = message if len(message) <= _MESSAGE_CHARS_MAX else message[: _MESSAGE_CHARS_MAX - 1] + "…"
         text = text.encode(errors="replace").decode()  # a message with a lone surrogate must not cost the stream
-        self._failures.append(pb.TurnFailure(turn=turn, message=text, unknown_action=unknown_action, refusal=refusal))
+        self._failures.append(
+            pb.TurnFailure(turn=turn, message=text, unknown_action=unknown_action, refusal=refusal, traceback=traceback)
+        )
 
     def tell(self, turn: int, fraction: float, text: str) -> None:
         """Queues how far a job is, in the place of its earlier report."""
@@ -84,8 +90,10 @@ class Answers:
                 type_url=column if any(column) else None,
                 payload=column_b if any(column_b := payloads[cut]) else None,
                 mutations=column_c if any(column_c := mutations[cut]) else None,
-                failures=failures or None,
+                failures=failures[:_FAILURES_PER_BATCH] or None,
                 effects=[effects[turn] for turn in turns[cut] if turn in effects] if effects else None,
                 steps=steps.values() or None,
             )
-            failures, steps = [], {}
+            failures, steps = failures[_FAILURES_PER_BATCH:], {}
+        for start in range(0, len(failures), _FAILURES_PER_BATCH):
+            yield pb.HostBatch(failures=failures[start : start + _FAILURES_PER_BATCH])

@@ -1,7 +1,8 @@
 """The actor host: connects to a node, offers a system's actors, runs their turns, and comes back when the node does.
 
 `python -m crdtmesh.sdk.host MODULE:SYSTEM --endpoint ADDRESS` runs one; `crdtmesh up --actors` starts that as a child.
-SIGTERM and SIGINT let running turns finish, and it exits 0. Exit codes: 1 when a handler blocked it for too long, 2
+SIGTERM and SIGINT let running jobs and turns finish within the drain timeout, a second signal ends them at once, and it
+exits 0. Processes that handlers started end with it. Exit codes: 1 when a handler blocked it for too long, 2
 when the system can't be loaded, the node refuses the actors, or an argument is wrong.
 """
 
@@ -10,13 +11,13 @@ from __future__ import annotations
 import argparse
 import asyncio
 import contextlib
-import faulthandler
 import logging
 import os
 import signal
 import socket
 import sys
 import threading
+import time
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
@@ -26,8 +27,11 @@ from crdtmesh.errors import ConfigError
 from crdtmesh.observability import logs, tracing
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.sdk.errors import DefinitionError, NotConnected, RegistrationRefused
+from crdtmesh.sdk.host.blocking import BlockingWatch
 from crdtmesh.sdk.host.calls import HostCalls
-from crdtmesh.sdk.host.host_session import Contradicted, HostSession
+from crdtmesh.sdk.host.child_processes import STOP_SIGNALS, ChildProcesses
+from crdtmesh.sdk.host.host_session import LEAVE_TIMEOUT_S, Contradicted, HostSession
+from crdtmesh.sdk.host.job_turns import JobHandlers
 from crdtmesh.sdk.host.reports import Reports
 from crdtmesh.sdk.host.turns import StreamError
 from crdtmesh.sdk.transport.connection import Backoff, open_channel, target_of
@@ -37,6 +41,12 @@ log = logging.getLogger("crdtmesh.sdk.host")
 _CONNECT_TIMEOUT_S: Final = 2.0
 _PARENT_PERIOD_S: Final = 0.5
 _WARN_PERIOD_S: Final = 10.0
+# A launcher such as `uv run` forwards a signal that the terminal has sent already.
+_SAME_SIGNAL_S: Final = 0.5
+# After a second signal: enough to tell the node that the jobs are not to blame for the end of this host.
+_HURRIED_S: Final = 0.25
+# For exit handlers. Python waits for the threads of executors, and a cancelled job may keep one busy for hours.
+_EXIT_TIMEOUT_S: Final = 5.0
 
 
 class Host:
@@ -45,7 +55,8 @@ class Host:
     Args:
         system: the actors to offer.
         endpoint: `HOST:PORT` or `unix:PATH` of a node.
-        drain_timeout_s: how long `stop` lets running turns go on, in seconds.
+        drain_timeout_s: how long `stop` lets running jobs and turns go on, in seconds.
+        on_jobs: called with the number of running job handlers whenever it changes.
 
     Attributes:
         registered: set as soon as the node has taken the actors.
@@ -55,7 +66,14 @@ class Host:
         ValueError: the endpoint has another form.
     """
 
-    def __init__(self, system: System, endpoint: str, *, drain_timeout_s: float = 5.0) -> None:
+    def __init__(
+        self,
+        system: System,
+        endpoint: str,
+        *,
+        drain_timeout_s: float = 5.0,
+        on_jobs: Callable[[int], None] = lambda _: None,
+    ) -> None:
         target_of(endpoint)
         self.system = system
         self.endpoint = endpoint
@@ -65,6 +83,7 @@ class Host:
         self.contradicted = asyncio.Event()
         self._stopping = asyncio.Event()
         self._calls = HostCalls(endpoint)
+        self._handlers = JobHandlers(on_jobs)
         self._users: dict[str, object] = {}
         self._backoff = Backoff()
         self._warned_at = -_WARN_PERIOD_S
@@ -99,14 +118,23 @@ class Host:
         self._users = self._users or {name: _user(spec.actor_class) for name, spec in self.system.actors.items()}
 
     def stop(self) -> None:
-        """Lets running turns finish, for at most the drain timeout; then `run` returns."""
+        """Takes no new jobs, and lets running jobs and turns finish within the drain timeout; then `run` returns.
+
+        A job that is still running then is cancelled, and starts again on another host.
+        """
         if self._stopping.is_set():
             return
         self._stopping.set()
         session = self._session
         if session is not None:
             session.drain()
-            asyncio.get_running_loop().call_later(self._drain_timeout_s, session.abort)
+            asyncio.get_running_loop().call_later(self._drain_timeout_s, _end_session, session, LEAVE_TIMEOUT_S)
+
+    def stop_now(self) -> None:
+        """Stops without waiting for jobs and turns."""
+        self.stop()
+        if self._session is not None:
+            _end_session(self._session, _HURRIED_S)
 
     async def _serve(self) -> None:
         channel = await open_channel(self.endpoint, timeout_s=_CONNECT_TIMEOUT_S)
@@ -114,7 +142,12 @@ class Host:
             if self._stopping.is_set():
                 return
             session = self._session = HostSession(
-                channel, self.system, self._users, calls=self._calls, on_registered=self.registered.set
+                channel,
+                self.system,
+                self._users,
+                calls=self._calls,
+                handlers=self._handlers,
+                on_registered=self.registered.set,
             )
             try:
                 await session.run()
@@ -141,6 +174,11 @@ class Host:
         logs.event(log, logging.WARNING, "host.disconnected", endpoint=self.endpoint, reason=reason)
 
 
+def _end_session(session: HostSession, leave_s: float) -> None:
+    """Ends a session whose time is up. If it was waiting for jobs, it first gets `leave_s` to return them."""
+    asyncio.get_running_loop().call_later(leave_s if session.abandon_jobs() else 0, session.abort)
+
+
 def _user(actor_class: type) -> object:
     try:
         return actor_class()
@@ -150,19 +188,39 @@ def _user(actor_class: type) -> object:
         ) from error
 
 
-def main(arguments: Sequence[str] | None = None) -> int:
-    """Runs a host from the command line; returns the exit code."""
+def main(arguments: Sequence[str] | None = None, *, owns_process: bool = False) -> int:
+    """Runs a host from the command line; returns the exit code.
+
+    Args:
+        arguments: those of the process by default.
+        owns_process: the process runs nothing else, so the host may end its children and the process itself.
+    """
     options = parser().parse_args(arguments)
     stop_logs = logs.configure(options.log_level, as_json=options.log_format == "json")
     stop_traces = tracing.set_up(f"{options.system}/{os.getpid()}")
+    children = ChildProcesses(is_supervised=options.parent_pid is not None) if owns_process else None
+
+    def stopped() -> None:
+        if children is not None:
+            children.end()
+            _exit_after(_EXIT_TIMEOUT_S)
+
     try:
-        return _serve(options)
+        return _serve(options, stopped)
     finally:
+        if children is not None:
+            children.end()
         stop_traces()
         stop_logs()
 
 
-def _serve(options: argparse.Namespace) -> int:
+def _exit_after(delay_s: float) -> None:
+    timer = threading.Timer(delay_s, os._exit, (0,))
+    timer.daemon = True
+    timer.start()
+
+
+def _serve(options: argparse.Namespace, on_stopped: Callable[[], None]) -> int:
     """Loads the system and runs it until it is stopped; the exit code."""
     output = None if options.node_fd is None else _lend_output()
     reports = None if options.reports_fd is None else Reports(options.reports_fd)
@@ -187,6 +245,7 @@ def _serve(options: argparse.Namespace) -> int:
     try:
         with asyncio.Runner(loop_factory=_loop_factory()) as runner:
             runner.run(_run(system, options, output, reports))
+            on_stopped()
     except (DefinitionError, RegistrationRefused) as error:
         print(f"error: {error}", file=sys.stderr)
         return 2
@@ -217,15 +276,14 @@ def _load(text: str, parent: int | None) -> System:
 
 
 async def _run(system: System, options: argparse.Namespace, output: int | None, reports: Reports | None) -> None:
-    host = Host(system, options.endpoint, drain_timeout_s=options.drain_timeout)
-    loop = asyncio.get_running_loop()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, host.stop)
+    blocking = BlockingWatch(options.blocked_timeout)
+    host = Host(system, options.endpoint, drain_timeout_s=options.drain_timeout, on_jobs=blocking.jobs_changed)
+    _stop_on_signals(host)
     watches = []
     if options.parent_pid:
         watches.append(asyncio.create_task(_watch_parent(options.parent_pid, host)))
     if options.blocked_timeout > 0:
-        watches.append(asyncio.create_task(_watch_blocking(options.blocked_timeout)))
+        watches.append(asyncio.create_task(blocking.run()))
     if reports is not None:
         watches.append(asyncio.create_task(reports.follow(host)))
     try:
@@ -238,6 +296,26 @@ async def _run(system: System, options: argparse.Namespace, output: int | None, 
     finally:
         for watch in watches:
             watch.cancel()
+
+
+def _stop_on_signals(host: Host) -> None:
+    """Installs plain signal handlers, because those of the event loop would not run while a handler blocks it."""
+    loop = asyncio.get_running_loop()
+    first_s: float | None = None
+
+    def stop(*_: object) -> None:
+        nonlocal first_s
+        first_s = first_s or time.monotonic()
+        is_second = time.monotonic() > first_s + _SAME_SIGNAL_S
+        if is_second:
+            _exit_after(4 * _HURRIED_S)
+        with contextlib.suppress(RuntimeError):  # the loop is closed
+            loop.call_soon_threadsafe(host.stop_now if is_second else host.stop)
+
+    for number in STOP_SIGNALS:
+        # The loop's handler is replaced, but its wakeup descriptor stays: a signal may reach any thread.
+        loop.add_signal_handler(number, lambda: None)
+        signal.signal(number, stop)
 
 
 async def _wait_for_node(node: socket.socket, host: Host) -> None:
@@ -286,19 +364,6 @@ async def _watch_parent(parent: int, host: Host) -> None:
     host.stop()
 
 
-async def _watch_blocking(limit_s: float) -> None:
-    """Ends the process when its event loop stands still, and shows where: the actors are better off in a new one.
-
-    A thread of the interpreter does it, which needs no lock that a blocking handler may hold.
-    """
-    try:
-        while True:
-            faulthandler.dump_traceback_later(limit_s, exit=True)
-            await asyncio.sleep(limit_s / 4)
-    finally:
-        faulthandler.cancel_dump_traceback_later()
-
-
 def _loop_factory() -> Callable[[], Any] | None:
     try:
         import uvloop
@@ -317,7 +382,11 @@ def parser() -> argparse.ArgumentParser:
     found.add_argument("--log-level", default="info", choices=["debug", "info", "warning", "error"])
     found.add_argument("--log-format", default="text", choices=["text", "json"])
     found.add_argument(
-        "--drain-timeout", type=float, default=5.0, metavar="SECONDS", help="for running turns at a stop (%(default)s)"
+        "--drain-timeout",
+        type=float,
+        default=5.0,
+        metavar="SECONDS",
+        help="for running jobs and turns at a stop (%(default)s)",
     )
     found.add_argument(
         "--blocked-timeout",

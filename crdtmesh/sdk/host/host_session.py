@@ -21,6 +21,7 @@ from crdtmesh.sdk.actors.opaque import OpaqueType
 from crdtmesh.sdk.actors.system import ActorSpec, System
 from crdtmesh.sdk.errors import RegistrationRefused
 from crdtmesh.sdk.host.calls import HostCalls
+from crdtmesh.sdk.host.job_turns import JobHandlers
 from crdtmesh.sdk.host.turns import StreamError, Turns
 from crdtmesh.sdk.live.base import LiveState
 from crdtmesh.sdk.transport.shortcut import ShortCall, open_stream
@@ -53,6 +54,7 @@ class HostSession:
         system: the actors to offer.
         users: the objects of the actor classes, by actor name.
         calls: of its turns.
+        handlers: runs the handlers of jobs.
         on_registered: called when the node has taken the actors.
     """
 
@@ -63,17 +65,21 @@ class HostSession:
         users: dict[str, object],
         *,
         calls: HostCalls,
+        handlers: JobHandlers | None = None,
         on_registered: Callable[[], None] = lambda: None,
     ) -> None:
         self._channel = channel
         self._system = system
         self._calls = calls
-        self._turns = Turns(system, users, calls, answered=self._wake)
+        self._turns = Turns(system, users, calls, answered=self._wake, handlers=handlers)
         self._call: Any = None
         self._has_work = asyncio.Event()
         self._has_room = asyncio.Event()
         # Whether `_write` has answers in hand: newer ones come behind them, since a node takes them in their order.
         self._is_writing = False
+        self._is_draining = False
+        self._awaits_jobs = True
+        self._is_finishing = False
         self._is_leaving = False
         self._has_left = False
         self._end: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -104,10 +110,19 @@ class HostSession:
             await self._turns.close()
 
     def drain(self) -> None:
-        """Asks for no more turns, finishes and answers those that are on their way, then ends the stream."""
-        self._is_leaving = True
-        asyncio.get_running_loop().call_later(LEAVE_TIMEOUT_S, self._leave)
+        """Lets running jobs finish, then asks for no more turns, answers those in flight, and ends the stream.
+
+        While jobs run, the host takes no new jobs but serves other turns, because a job may call its actors.
+        """
+        self._is_draining = True
+        self._turns.shutdown.set()
         self._wake()
+
+    def abandon_jobs(self) -> bool:
+        """Stops waiting for jobs, so that the node starts them elsewhere. Returns False if it was not waiting."""
+        self._awaits_jobs = False
+        self._wake()
+        return not self._is_leaving
 
     def _leave(self) -> None:
         self._has_left = True
@@ -170,29 +185,40 @@ class HostSession:
     async def _write(self) -> None:
         """Sends the answers that have gathered, as often as there are any."""
         turns = self._turns
-        is_told = False
         try:
             while True:
                 await self._has_work.wait()
                 self._has_work.clear()
-                if self._is_leaving and not is_told:
-                    is_told = True
-                    await self._call.write(pb.HostBatch(leaving=True))
+                # Decided before the answers are taken: on `leaving` the node restarts jobs whose answer it lacks.
+                may_leave = not (self._awaits_jobs and turns.jobs)
                 if len(turns.answers):
                     self._is_writing = True
                     for message in turns.answers.take_batches():
                         await self._call.write(message)
                     self._is_writing = False
                 self._has_room.set()
-                if self._has_left and not turns.open_count and not turns.has_more:
+                if self._is_draining and not self._is_leaving:
+                    await self._announce(may_leave=may_leave)
+                if self._has_left and turns.is_finished:
                     await self._call.done_writing()
                     return
         except Exception as error:
             self._finish(error)
 
+    async def _announce(self, *, may_leave: bool) -> None:
+        """Tells the node which stage of its shutdown this host has reached."""
+        if may_leave:
+            self._is_leaving = True
+            asyncio.get_running_loop().call_later(LEAVE_TIMEOUT_S, self._leave)
+            await self._call.write(pb.HostBatch(leaving=True))
+        elif not self._is_finishing:
+            self._is_finishing = True
+            logs.event(log, logging.INFO, "host.finishing_jobs", count=len(self._turns.jobs))
+            await self._call.write(pb.HostBatch(finishing=True))
+
     def _answer(self) -> None:
         """Sends the answers of a part of a batch: at once if that needs no waiting, else as `_write` does."""
-        if isinstance(self._call, ShortCall) and self._call.has_room and not (self._is_writing or self._is_leaving):
+        if isinstance(self._call, ShortCall) and self._call.has_room and not (self._is_writing or self._is_draining):
             if len(self._turns.answers):
                 for message in self._turns.answers.take_batches():
                     self._call.send(message)

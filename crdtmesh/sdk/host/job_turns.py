@@ -1,6 +1,7 @@
-"""Turns that are jobs: a plain handler gets a thread of its own, since it may block for hours.
+"""Turns that are jobs. A synchronous handler gets a thread of its own, because it may block for hours.
 
-It can't be cancelled from outside: its next `ctx.progress` raises.
+A thread cannot be cancelled from outside; its next `ctx.progress` raises. The turn of a cancelled job is answered only
+when the thread has ended, because the node gives the job's slot to the next job on that answer.
 """
 
 from __future__ import annotations
@@ -8,33 +9,131 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
+import os
 import threading
+import traceback
+from collections import Counter
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Final
 
 from crdtmesh.sdk.actors.context import Context
+from crdtmesh.sdk.transport.refs import ActorRef
+
+STREAM_CLOSED: Final = "the stream to the node has ended"
+"""The message of a cancellation after which nobody can receive the answer, so the thread is not waited for."""
+
+TRACEBACK_CHARS_MAX: Final = 8_000
+"""The node keeps no more."""
+
+_OWN_FOLDER: Final = os.path.dirname(__file__)
 
 
-def in_thread(call: Callable[..., Any]) -> Callable[..., Any]:
-    """The same handler, which is awaited while it runs in a thread of its own."""
+class JobHandlers:
+    """The job handlers that run in one host. Threads outlive the stream on which their job came.
 
-    async def run(user: object, context: Context[Any], *arguments: Any) -> Any:
+    Args:
+        on_count: called with the number of running handlers, before one starts and after one has ended.
+    """
+
+    def __init__(self, on_count: Callable[[int], None] = lambda _: None) -> None:
+        self._on_count = on_count
+        self._count = 0
+        self._threads: Counter[tuple[ActorRef, str]] = Counter()
+        self._thread_ended = asyncio.Event()
+
+    def on_loop(self, call: Callable[..., Any]) -> Callable[..., Any]:
+        """Wraps an asynchronous handler, so that it is counted while it runs."""
+
+        async def run(*arguments: Any) -> Any:
+            self._add(1)
+            try:
+                return await call(*arguments)
+            finally:
+                self._add(-1)
+
+        return run
+
+    def in_thread(self, call: Callable[..., Any], limit: int | None) -> Callable[..., Any]:
+        """Wraps a synchronous handler, so that it is awaited while it runs in a thread of its own."""
+
+        async def run(user: object, context: Context[Any], *arguments: Any) -> Any:
+            kind = context.ref, context.action
+            # A node that has restarted does not know of the threads that are left from its previous run.
+            while limit is not None and self._threads[kind] >= limit:
+                self._thread_ended.clear()
+                await self._thread_ended.wait()
+            return await _outcome(self._start(kind, lambda: call(user, context, *arguments)), context)
+
+        return run
+
+    def _start(
+        self, kind: tuple[ActorRef, str], call: Callable[[], Any]
+    ) -> asyncio.Future[tuple[Any, Exception | None]]:
         loop = asyncio.get_running_loop()
-        done: asyncio.Future[Any] = loop.create_future()
+        done: asyncio.Future[tuple[Any, Exception | None]] = loop.create_future()
+
+        def release() -> None:
+            self._threads[kind] -= 1
+            if not self._threads[kind]:
+                del self._threads[kind]
+            self._add(-1)
+            self._thread_ended.set()
 
         def work(variables: contextvars.Context) -> None:
+            outcome: tuple[Any, Exception | None]
             try:
-                finish, outcome = done.set_result, variables.run(call, user, context, *arguments)
+                outcome = variables.run(call), None
             except BaseException as error:
-                # A future takes no StopIteration, and a handler's end is never its host's.
-                finish, outcome = (
-                    done.set_exception,
-                    error if isinstance(error, Exception) else RuntimeError(repr(error)),
-                )
+                outcome = None, _as_exception(error)
             with contextlib.suppress(RuntimeError):  # the host has ended
-                loop.call_soon_threadsafe(lambda: done.done() or finish(outcome))
+                loop.call_soon_threadsafe(release)
+                loop.call_soon_threadsafe(done.set_result, outcome)
 
-        threading.Thread(target=work, args=(contextvars.copy_context(),), name="crdtmesh job", daemon=True).start()
-        return await done
+        self._threads[kind] += 1
+        self._add(1)
+        try:
+            threading.Thread(target=work, args=(contextvars.copy_context(),), name="crdtmesh job", daemon=True).start()
+        except RuntimeError:  # the process may have no more threads
+            release()
+            raise
+        return done
 
-    return run
+    def _add(self, change: int) -> None:
+        self._count += change
+        self._on_count(self._count)
+
+
+def _as_exception(error: BaseException) -> Exception:
+    """A handler's `sys.exit` ends only its job, and a coroutine cannot raise StopIteration."""
+    if isinstance(error, Exception) and not isinstance(error, StopIteration):
+        return error
+    return RuntimeError(repr(error)).with_traceback(error.__traceback__)
+
+
+async def _outcome(done: asyncio.Future[tuple[Any, Exception | None]], context: Context[Any]) -> Any:
+    """Waits for a thread. A cancellation is passed to the handler, and raised here after the thread has ended."""
+    cancellation: asyncio.CancelledError | None = None
+    while not done.done():
+        try:
+            await asyncio.shield(done)
+        except asyncio.CancelledError as error:
+            if context.steps is not None:
+                context.steps.is_over = True
+            if error.args == (STREAM_CLOSED,):
+                raise
+            cancellation = error
+    result, failure = done.result()
+    if cancellation is not None:
+        raise cancellation
+    if failure is not None:
+        raise failure
+    return result
+
+
+def traceback_of(error: BaseException) -> str:
+    """Returns the end of a handler's traceback, without the host's own frames."""
+    frames = error.__traceback__
+    while frames is not None and os.path.dirname(frames.tb_frame.f_code.co_filename) == _OWN_FOLDER:
+        frames = frames.tb_next
+    text = "".join(traceback.format_exception(type(error), error, frames))
+    return text[-TRACEBACK_CHARS_MAX:].encode(errors="replace").decode()

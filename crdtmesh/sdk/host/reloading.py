@@ -2,8 +2,8 @@
 
 `python -m crdtmesh.sdk.host.reloading` takes the arguments of a host and runs one in a child process. The child tells
 which files it has imported below the current folder. When one of them changes, a second host starts beside the first.
-As soon as the node has taken its actors, the first one is asked to leave; it ends its turns, so no call fails. A host
-that can't load its actors says why, and the one before it goes on.
+As soon as the node has taken its actors, the first one is asked to leave; it ends its turns, so no call fails, and its
+jobs have the drain timeout to finish. A host that can't load its actors says why, and the one before it goes on.
 
 A node refuses an actor that two hosts declare as different things. Then the first host has to leave before the second
 one is taken.
@@ -42,6 +42,7 @@ class _Worker:
     def __init__(self, process: asyncio.subprocess.Process, reports: asyncio.StreamReader) -> None:
         self.process = process
         self.files: set[str] = set()
+        self._is_leaving = False
         self.verdict: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         self.ending = asyncio.create_task(self._end(reports))
         """Gives the exit code, once the process has ended and all that it told is read."""
@@ -57,11 +58,12 @@ class _Worker:
             self.verdict.set_result("")
         return await self.process.wait()
 
-    async def leave(self) -> None:
-        """Ends its turns, then the process."""
-        with contextlib.suppress(ProcessLookupError):
-            self.process.terminate()
-        await self.ending
+    def leave(self, *, is_hurried: bool = False) -> None:
+        """Asks the host to finish its jobs and turns and exit. Only a hurried request sends a second signal."""
+        if is_hurried or not self._is_leaving:
+            self._is_leaving = True
+            with contextlib.suppress(ProcessLookupError):
+                self.process.terminate()
 
 
 class _Reloader:
@@ -81,7 +83,7 @@ class _Reloader:
         """
         loop = asyncio.get_running_loop()
         for number in (signal.SIGTERM, signal.SIGINT):
-            loop.add_signal_handler(number, self._stop)
+            loop.add_signal_handler(number, self._signalled)
         current = await self._start(node)
         seen: dict[str, Stamp] = {}
         # Of the latest host that failed: it may have done so in a file that the one before has never seen.
@@ -89,7 +91,10 @@ class _Reloader:
         while True:
             await asyncio.wait((current.ending,), timeout=PERIOD_S)
             if current.ending.done():
-                return 0 if self._is_stopping else current.ending.result()
+                if not self._is_stopping:
+                    return current.ending.result()
+                await asyncio.wait([worker.ending for worker in self._workers])
+                return 0
             if self._parent is not None and os.getppid() != self._parent:
                 self._stop()
             files = current.files | broken
@@ -123,24 +128,26 @@ class _Reloader:
         worker = _Worker(process, reports)
         self._workers = [*(each for each in self._workers if each.process.returncode is None), worker]
         if self._is_stopping:
-            process.terminate()
+            worker.leave()
         return worker
 
     async def _is_taken(self, new: _Worker, current: _Worker) -> bool:
         """Has the new host take over, or leaves the current one in its place."""
         verdict = await new.verdict
         if verdict:
-            await current.leave()
+            current.leave()
             return True
         if not self._is_stopping:
             logs.event(log, logging.WARNING, "host.not_reloaded", code=await new.ending)
         return False
 
-    def _stop(self) -> None:
+    def _signalled(self) -> None:
+        self._stop(is_hurried=self._is_stopping)
+
+    def _stop(self, *, is_hurried: bool = False) -> None:
         self._is_stopping = True
         for worker in self._workers:
-            with contextlib.suppress(ProcessLookupError):
-                worker.process.terminate()
+            worker.leave(is_hurried=is_hurried)
 
 
 def _stamps(files: Iterable[str]) -> dict[str, Stamp]:

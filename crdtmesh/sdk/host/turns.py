@@ -22,6 +22,7 @@ import contextvars
 import itertools
 import logging
 import math
+import threading
 import types
 from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
 from functools import partial
@@ -40,7 +41,7 @@ from crdtmesh.sdk.errors import Refused
 from crdtmesh.sdk.host.actor_records import ActorRecord, OpaqueChange, Route, StateChange, Turn, Waiting, resume
 from crdtmesh.sdk.host.answers import ANSWER_SIZE_BYTES_MAX, Answers
 from crdtmesh.sdk.host.calls import HostCalls, TurnCalls
-from crdtmesh.sdk.host.job_turns import in_thread
+from crdtmesh.sdk.host.job_turns import STREAM_CLOSED, JobHandlers, traceback_of
 from crdtmesh.sdk.host.streams import Streams
 from crdtmesh.sdk.live.base import LiveState
 from crdtmesh.sdk.names import nearest
@@ -78,11 +79,26 @@ class Turns:
         users: the objects of the actor classes, by actor name; kept from one stream to the next.
         calls: of the turns.
         answered: called after answers were added to `answers`.
+        handlers: runs the handlers of jobs; kept from one stream to the next.
+
+    Attributes:
+        shutdown: set when the host or its node begins to shut down; handlers can read it.
+        jobs: the turns of jobs that are running and not cancelled.
     """
 
     def __init__(
-        self, system: System, users: Mapping[str, object], calls: HostCalls, *, answered: Callable[[], None]
+        self,
+        system: System,
+        users: Mapping[str, object],
+        calls: HostCalls,
+        *,
+        answered: Callable[[], None],
+        handlers: JobHandlers | None = None,
     ) -> None:
+        self.shutdown = threading.Event()
+        self.jobs: set[int] = set()
+        self._handlers = handlers or JobHandlers()
+        self._threaded: set[int] = set()
         self.answers = Answers()
         self._now_s = asyncio.get_running_loop().time
         self._system = system
@@ -111,6 +127,11 @@ class Turns:
         return len(self._running) + len(self.answers)
 
     @property
+    def is_finished(self) -> bool:
+        """Whether a host that is leaving may end the stream. The thread of a cancelled job may never end."""
+        return not self.has_more and self.open_count == len(self._threaded - self.jobs)
+
+    @property
     def has_more(self) -> bool:
         """Whether the batch has another part to be started."""
         return self._unstarted > 0
@@ -121,6 +142,8 @@ class Turns:
         Raises:
             StreamError: the batch is malformed, or a state is none of its type.
         """
+        if batch.shutting_down:
+            self.shutdown.set()
         if batch.bindings:
             self._bind(batch.bindings)
         for handle in batch.released:
@@ -197,6 +220,8 @@ class Turns:
             self._running.pop(turn, None)
             if waiting.context.steps is not None:
                 waiting.context.steps.is_over = True
+                self.jobs.discard(turn)
+                self._threaded.discard(turn)
             self._answered()
         if cell.queue:
             # A new task: this one may still carry a cancellation that was meant for the turn.
@@ -218,7 +243,7 @@ class Turns:
         own = asyncio.current_task()
         tasks = {task for task in (*self._tasks, *self._running.values()) if task is not None and task is not own}
         for task in tasks:
-            task.cancel()
+            task.cancel(STREAM_CLOSED)
         if tasks:
             _, late = await asyncio.wait(tasks, timeout=_CLOSE_TIMEOUT_S)
             if late:
@@ -277,6 +302,7 @@ class Turns:
                 )
                 state.roll_back()
             context = Context(state, ref=cell.ref, action=route.action.name)
+            context.shutdown = self.shutdown
             if cell.opaque is not None:
                 context.state, context.tags = cell.opaque.begin()
                 context.journal = cell.journal()
@@ -285,8 +311,7 @@ class Turns:
                 waiting = _fill(context, extra)
                 if JOB_METADATA in extra.metadata and state is None:
                     context.steps = Progress(partial(self._tell, turn))
-                    if not (route.action.is_async or route.takes_steps):
-                        call = in_thread(call)
+                    call = self._as_job(route, call)
                 if tracing.is_on():
                     call = tracing.traced(call, cell.spec.name, route.action.name, context.metadata)
             if route.action.is_async or route.takes_steps:
@@ -300,6 +325,8 @@ class Turns:
                     result = stop.value
                 else:
                     cell.is_busy = True
+                    if context.steps is not None:
+                        self._job_waits(route, turn)
                     return Waiting(cell, turn, context, result, waits_for, variables)
             self._answer(cell, turn, context, result)
         except KeyboardInterrupt:
@@ -309,6 +336,17 @@ class Turns:
             # does it, or the panic of an extension module.
             self._fail(cell, turn, error, context)
         return None
+
+    def _as_job(self, route: Route, call: Callable[..., Any]) -> Callable[..., Any]:
+        if route.takes_steps:
+            return call
+        action = route.action
+        return self._handlers.on_loop(call) if action.is_async else self._handlers.in_thread(call, action.limit)
+
+    def _job_waits(self, route: Route, turn: int) -> None:
+        self.jobs.add(turn)
+        if not (route.action.is_async or route.takes_steps):
+            self._threaded.add(turn)
 
     def _tell(self, turn: int, fraction: float, text: str) -> None:
         """Reports the progress of a job, as a fraction and in words."""
@@ -352,13 +390,12 @@ class Turns:
         item = None if context is None else refused(context.response, error)
         refusal = _refusal(error)
         if item is None:
-            self.answers.fail(turn, _describe(error), refusal=refusal)
+            is_job = context is not None and context.steps is not None
+            self.answers.fail(turn, _describe(error), refusal=refusal, traceback=traceback_of(error) if is_job else "")
         else:
             self.answers.add(turn, *payloads.encode(item), b"")
         now = self._now_s()
-        is_ended = isinstance(error, asyncio.CancelledError) and error.args == (
-            _LEFT,
-        )  # as every page that closes does
+        is_ended = isinstance(error, asyncio.CancelledError) and error.args in ((_LEFT,), (STREAM_CLOSED,))
         is_told = is_ended or refusal or isinstance(error, BindingError | payloads.PayloadError | StatusError)
         if not is_told and now - self._logged_at >= _LOG_PERIOD_S:
             # The caller gets the words; where it was raised stands here only.
@@ -373,6 +410,7 @@ class Turns:
             return
         if turn in self._cancelled:
             self._cancelled.discard(turn)
+            self.jobs.discard(turn)
             task.cancel(_LEFT)
         elif timeout_s is not None:
             timer = asyncio.get_running_loop().call_later(timeout_s + _DEADLINE_GRACE_S, self._expire, turn)
@@ -380,6 +418,8 @@ class Turns:
 
     def _expire(self, turn: int) -> None:
         if task := self._running.get(turn):
+            self.jobs.discard(turn)
+            self._answered()
             task.cancel("the deadline passed")
 
     def _cancel(self, turns: Sequence[int]) -> None:
@@ -390,7 +430,9 @@ class Turns:
             if task is None:
                 self._cancelled.add(turn)
             else:
+                self.jobs.discard(turn)
                 task.cancel(_LEFT)
+        self._answered()
 
     def _bind(self, bindings: Sequence[pb.Binding]) -> None:
         for binding in bindings:

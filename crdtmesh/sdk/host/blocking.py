@@ -1,0 +1,62 @@
+"""The watchdog that ends a host whose event loop is blocked, and prints the stack of every thread.
+
+While no job runs, `faulthandler` keeps the time, because it works even if the blocking handler holds the GIL. A job may
+hold the GIL for as long as it likes, in one call of a C library. While a job runs, a Python thread therefore keeps the
+time instead, and counts only the time in which it could run itself.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import faulthandler
+import os
+import sys
+import threading
+from typing import Final
+
+_CHECKS: Final = 20
+"""Checks within the limit. A call that holds the GIL counts as one check, however long it takes."""
+
+
+class BlockingWatch:
+    """Watches the event loop of this process.
+
+    Args:
+        limit_s: how long the loop may be blocked, in seconds.
+    """
+
+    def __init__(self, limit_s: float) -> None:
+        self._limit_s = limit_s
+        self._missed = 0
+        self._is_armed = False
+        self._has_jobs = False
+
+    async def run(self) -> None:
+        """Watches until it is cancelled."""
+        stopped = threading.Event()
+        threading.Thread(target=self._count, args=(stopped,), name="crdtmesh-watchdog", daemon=True).start()
+        try:
+            while True:
+                self._missed = 0
+                if not self._has_jobs:
+                    self._is_armed = True
+                    faulthandler.dump_traceback_later(self._limit_s, exit=True)
+                await asyncio.sleep(self._limit_s / _CHECKS)
+        finally:
+            stopped.set()
+            faulthandler.cancel_dump_traceback_later()
+
+    def jobs_changed(self, count: int) -> None:
+        """Takes the number of job handlers that run. Call it before a handler starts."""
+        self._has_jobs = count > 0
+        if self._has_jobs and self._is_armed:
+            self._is_armed = False
+            faulthandler.cancel_dump_traceback_later()
+
+    def _count(self, stopped: threading.Event) -> None:
+        while not stopped.wait(self._limit_s / _CHECKS):
+            self._missed += 1
+            if self._missed > _CHECKS and not self._is_armed:
+                os.write(2, f"Timeout ({self._limit_s:g} s)! The event loop is blocked.\n".encode())
+                faulthandler.dump_traceback(sys.__stderr__ or 2)
+                os._exit(1)

@@ -1,0 +1,84 @@
+"""Child processes of handlers: forks get default signal handling, and all children end with their host."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import os
+import signal
+import subprocess
+import sys
+import threading
+from typing import Final
+
+from crdtmesh.observability import logs
+from crdtmesh.sdk.host import child_guard
+
+log = logging.getLogger("crdtmesh.sdk.host")
+
+STOP_SIGNALS: Final = (signal.SIGTERM, signal.SIGINT)
+
+
+class ChildProcesses:
+    """The children of a process that is a host and nothing else. Create one for the process.
+
+    Args:
+        is_supervised: a node started this process, so its session, if it leads one, holds nothing else.
+    """
+
+    def __init__(self, *, is_supervised: bool) -> None:
+        self._forking = threading.local()
+        self._pipe: int | None = None
+        self._guard: subprocess.Popen[bytes] | None = None
+        try:
+            self._start_guard(os.getpid() if is_supervised and os.getsid(0) == os.getpid() else -1)
+        except OSError as error:
+            logs.event(log, logging.WARNING, "host.children_unguarded", reason=str(error))
+        os.register_at_fork(before=self._before_fork, after_in_parent=self._unblock, after_in_child=self._in_fork)
+
+    def end(self) -> None:
+        """Sends SIGTERM to all children and their descendants, then SIGKILL after a second. May be called twice."""
+        self._close_pipe()
+        if self._guard is not None:
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                self._guard.wait(2 * child_guard.GRACE_S)
+
+    def _start_guard(self, session: int) -> None:
+        # The id is in the name, so that nested hosts carry both variables. Unknown `CRDTMESH_*` names are errors.
+        marker = f"ACTOR_HOST_{os.urandom(8).hex().upper()}"
+        reader, self._pipe = os.pipe()
+        os.set_blocking(self._pipe, False)
+        try:
+            self._guard = subprocess.Popen(  # noqa: S603 - our own program
+                [sys.executable, "-I", "-S", child_guard.__file__, str(os.getpid()), marker, str(session)],
+                stdin=reader,
+                stdout=subprocess.DEVNULL,
+                stderr=subprocess.DEVNULL,
+                cwd="/",
+                start_new_session=True,
+            )
+        finally:
+            os.close(reader)
+        os.environ[marker] = "1"
+
+    def _before_fork(self) -> None:
+        # A signal that reaches the fork before `_in_fork` would go to the host through the shared wakeup descriptor.
+        self._forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
+
+    def _unblock(self) -> None:
+        signal.pthread_sigmask(signal.SIG_SETMASK, self._forking.mask)
+
+    def _in_fork(self) -> None:
+        if self._pipe is not None:  # a fork of a fork keeps the signal handlers that its parent chose
+            signal.set_wakeup_fd(-1)
+            signal.signal(signal.SIGTERM, signal.SIG_DFL)
+            signal.signal(signal.SIGINT, signal.default_int_handler)
+            with contextlib.suppress(OSError):  # the guard was killed
+                os.write(self._pipe, b"%d\n" % os.getpid())
+            self._close_pipe()
+        self._unblock()
+
+    def _close_pipe(self) -> None:
+        pipe, self._pipe = self._pipe, None
+        if pipe is not None:
+            os.close(pipe)
