@@ -23,6 +23,12 @@ JOB_METADATA: Final = "crdtmesh.job"
 FOLD_METADATA: Final = "crdtmesh.fold"
 """The key of the place up to which a host is to fold the events of an actor, which are then cut."""
 
+FORCE_METADATA: Final = "crdtmesh.force"
+"""Makes a rebuild proceed although it loses changes that no event accounts for."""
+
+INEXACT_BASE: Final = "inexact:"
+"""Prefix of the type URL of a base snapshot that lacks changes. It stands alone if no snapshot could be stored."""
+
 FAILURE_METADATA: Final = "crdtmesh.failure"
 """The key of how a listener failed to take a kept message, for the publisher's action that is told of answers."""
 

@@ -145,6 +145,7 @@ class Parts:
                 Need.RIGHTS: (self.router.await_rights,),
                 Need.CONFIRM: (self.workflows.confirm,),
                 Need.UNROUTE: (self.workflows.unroute,),
+                Need.EVENTS_LOST: (),
                 Need.ACTIVATED: (self.scheduler.activated, self.channels.activated),
             }
         )

@@ -10,7 +10,7 @@ from crdtmesh.runtime.state.history.archiving import ArchiveProgress
 from crdtmesh.runtime.state.history.recording import recorded
 from crdtmesh.runtime.state.history.tail import Tail
 from crdtmesh.runtime.state.state_lineage import Lineage
-from crdtmesh.runtime.turns import results
+from crdtmesh.runtime.turns import history_writes
 from simulations.blackbox.bare_events import ledger_history
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
@@ -27,7 +27,7 @@ def write_events_behind_their_state(patch: Patch) -> None:
         return after if late is None else original(history, *late, ballot=ballot, **rest)
 
     original = recorded
-    patch.setattr(results, "recorded", late_recorded)
+    patch.setattr(history_writes, "recorded", late_recorded)
 
 
 def copy_events_before_they_count(patch: Patch) -> None:

@@ -12,6 +12,7 @@ import click
 
 from crdtmesh.cli.support.client import client_command, fail, split_name
 from crdtmesh.cli.support.tables import echo, echo_table
+from crdtmesh.common.call_metadata import FORCE_METADATA
 from crdtmesh.common.terminal_text import json_text, visible
 from crdtmesh.sdk.entries.json_values import payload_json
 from crdtmesh.sdk.errors import UnknownAction
@@ -99,8 +100,9 @@ async def stop(client: Client, *, output: str, actor: str, parent: str) -> None:
 @command.command(name="rebuild")
 @click.argument("actor", metavar="[SYSTEM/]ACTOR")
 @click.option("--parent", default="", metavar="TEMPLATE", help="Of an instance that was not spawned.")
+@click.option("--force", is_flag=True, help="Rebuild even if that loses changes which no stored event accounts for.")
 @client_command
-async def rebuild(client: Client, *, output: str, actor: str, parent: str) -> None:
+async def rebuild(client: Client, *, output: str, actor: str, parent: str, force: bool) -> None:
     """Make an actor's state of its events again, after a mended @applies; of a template those of all instances."""
     from crdtmesh.sdk.actors.folding import REBUILD_ACTION
 
@@ -110,7 +112,11 @@ async def rebuild(client: Client, *, output: str, actor: str, parent: str) -> No
     try:
         for ref in instances or [ActorRef(system, name, parent)]:
             events += await client.invoke(
-                system, ref.name, REBUILD_ACTION, parent=ref.parent, operation_id=secrets.token_hex(16), returns=int
+                *(system, ref.name, REBUILD_ACTION),
+                parent=ref.parent,
+                operation_id=secrets.token_hex(16),
+                metadata={FORCE_METADATA: "1"} if force else None,
+                returns=int,
             )
     except UnknownAction:
         fail(f"{visible(actor)} has no @applies, so its state is not made of events", output=output)

@@ -67,8 +67,9 @@ def _response(
             told.value.type_url, told.value.value = event.type_url, event.payload
     if page.begin:
         response.beginning.place = page.begin
-        if request.after < page.begin and (state := beginning_of(engine.replica, key, page)) is not None:
-            response.beginning.state.type_url, response.beginning.state.value = state
+    # The snapshot at sequence number 0 is the state that the actor had before its history began.
+    if request.after < max(page.begin, 1) and (state := beginning_of(engine.replica, key, page)) is not None:
+        response.beginning.state.type_url, response.beginning.state.value = state
     return response
 
 

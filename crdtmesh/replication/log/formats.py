@@ -19,6 +19,7 @@ from crdtmesh.replication.state.shard import Shard
 
 KEY_MARKS: Final[Mapping[str, int]] = {
     f"{SEPARATOR}cron{SEPARATOR}": 5,
+    f"{SEPARATOR}part{SEPARATOR}": 6,
 }
 """Formats by a part of an entry's key. Each part contains `SEPARATOR`, which users' keys cannot contain."""
 

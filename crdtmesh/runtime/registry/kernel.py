@@ -41,6 +41,8 @@ class Need(enum.Enum):
     """Nobody waits for the reply to the turn any more, which another actor was to give."""
     RIGHTS = enum.auto()
     """The turn is an update that lacks rights of a bounded counter which this node is about to take back."""
+    EVENTS_LOST = enum.auto()
+    """Events are about to be truncated or deleted, and projections may not have applied them."""
     ACTIVATED = enum.auto()
     """An actor of this definition came into memory."""
 

@@ -264,6 +264,8 @@ class Turns:
         view = activation.view
         if view is None:  # `is_fresh`, which is asked for each call
             return activation.claim.fresh_until_ns > now_ns and not activation.claim.has_news
+        if activation.moving is not None and activation.moving.is_large and activation.in_flight:
+            return False
         return not view.is_detached and activation.copy_version != STALE
 
     def _prepare(self, activation: Activation, turn: Turn) -> bool:

@@ -23,18 +23,17 @@ from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.state.expiry import cell_of, expires_ms
 from crdtmesh.replication.update import Update
-from crdtmesh.runtime.definition import FOLD_ACTION, OPAQUE_TYPE
+from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.errors import Outcome
 from crdtmesh.runtime.messages import STATE_CHANGED, STATE_REPEATED, STATE_UNCHANGED
-from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.records import Activation, Turn
 from crdtmesh.runtime.state import opaque_state as opaque
-from crdtmesh.runtime.state.history.archiving import ArchiveProgress
-from crdtmesh.runtime.state.history.reading import has_events_before
-from crdtmesh.runtime.state.history.recording import UPDATED, recorded
+from crdtmesh.runtime.state.history.reading import EventsLost
 from crdtmesh.runtime.state.linearizable_registers import RegisterValue, found_in, state_of, version_of
 from crdtmesh.runtime.state.state_lineage import Lineage, stamp
 from crdtmesh.runtime.turns.ballot_writes import write_state
+from crdtmesh.runtime.turns.history_writes import end_generation, needs_truncation, record_update
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import refusal
 from crdtmesh.runtime.turns.superseded_states import put_aside
@@ -87,19 +86,20 @@ class RegisterUpdates:
                 if turn.left:
                     history = standing.history
                     standing = standing._replace(history=history._replace(calls=(*history.calls, *turn.left)))
-                if standing.history.events.last:  # an actor's: nobody changes it without a word in its history
-                    call, caller = (UPDATED, "", b""), self._kernel.name_of(turn)
-                    history = recorded(
-                        standing.history, call, (), caller=caller, ballot=activation.claim.ballot, wall_ms=wall_ms
-                    )
+                if last := standing.history.events.last:  # every change of an actor's state is in its history
+                    if value is None:
+                        self._kernel.pass_on(Need.EVENTS_LOST, EventsLost(activation.key, last, True), now_ns)
+                    history = record_update(self._kernel, activation, turn, standing.history)
                     standing = standing._replace(history=history)
                 turn.run = self._write(
                     activation, after, standing, update.operation_id, until_ms=until_ms, wall_ms=wall_ms
                 )
                 turn.has_written = True
+                if value is None and (standing.history.events.last or standing.history.places):
+                    end_generation(activation)
             else:
                 after = found
-                if self._cuts(activation, standing.history, wall_ms):
+                if needs_truncation(self._kernel, activation, standing.history):
                     turn.run = self._write(activation, found, standing, wall_ms=wall_ms)
                     turn.has_written = True
                 elif not activation.claim.stamp:  # a found value is confirmed under its own ballot only
@@ -113,18 +113,6 @@ class RegisterUpdates:
         if is_swap:
             payload = after.version.to_bytes(VERSION_BYTES, "big") + payload
         self._hold(activation, turn, kind, payload, now_ns=now_ns)
-
-    def _cuts(self, activation: Activation, history: Lineage, wall_ms: int) -> bool:
-        """Whether a state is written for the sake of its actor's history alone, which has events that are over."""
-        history_ms, key, life = activation.definition.history_ms, activation.key, history.events.life
-        assert key is not None
-        if not history_ms or not has_events_before(self._replica, key, wall_ms - history_ms):
-            return False
-        if activation.moving is None or activation.moving.life != life:
-            activation.moving = ArchiveProgress(life)
-        is_folded = FOLD_ACTION in activation.definition.actions
-        activation.moving.look(self._replica, key, history_ms, is_folded=is_folded, wall_ms=wall_ms)
-        return True
 
     def _make_again(self, activation: Activation, wall_ms: int) -> None:
         """Writes a plain value again that was acknowledged where nobody had heard of the agreement yet."""

@@ -12,7 +12,7 @@ from crdtmesh.crdts.errors import CrdtError, InsufficientRights, InvalidOperatio
 from crdtmesh.replication.errors import ReplicaIdLost, ReplicationError, StorageFailed
 from crdtmesh.replication.state.entry import Snapshot
 from crdtmesh.replication.update import Update
-from crdtmesh.runtime.definition import FOLD_ACTION, RESOLVE_ACTION, StateKind
+from crdtmesh.runtime.definition import RESOLVE_ACTION, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import StateConflict
 from crdtmesh.runtime.messages import CallExtra, Operations, TurnEffects
@@ -22,11 +22,12 @@ from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Caller, Turn
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.durable_calls import parts_beside
-from crdtmesh.runtime.state.history.recording import UPGRADE_NEEDED, plain_event, recorded
+from crdtmesh.runtime.state.history.recording import UPGRADE_NEEDED, plain_event
 from crdtmesh.runtime.state.linearizable_registers import is_nothing
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.turns import revisions
 from crdtmesh.runtime.turns.ballot_writes import write_found, write_state
+from crdtmesh.runtime.turns.history_writes import TailFull, check_retention, record_turn, storable
 from crdtmesh.runtime.turns.host_copies import is_foreseen
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.turns.replies import Replies
@@ -173,13 +174,11 @@ class Results:
             self.refuse(activation, turn, ErrorCode.NO_HOST, f"actor {definition.address} {UPGRADE_NEEDED}")
             return False
         if activation.moving is not None:
-            activation.moving.beginning = beginning
+            value_bytes = len(after.data) + history.events.size_bytes
+            activation.moving.beginning = None if beginning is None else storable(beginning, value_bytes)
         try:
             if has_events:
-                caller = self._kernel.name_of(turn)
-                history = recorded(
-                    history, turn.call[2:5], emitted, caller=caller, ballot=activation.claim.ballot, wall_ms=wall_ms
-                )
+                history = record_turn(self._kernel, activation, turn, history, emitted, (before, after))
             if losers:
                 aside = key._replace(type_name=opaque.LOSERS_TYPE)
                 put = [opaque.set_aside(*loser) for loser in reversed(losers)]
@@ -196,14 +195,20 @@ class Results:
                 answer=turn.answer,
                 wall_ms=wall_ms,
             )
+        except TailFull as full:
+            # This waits for a majority to confirm the state, so the earlier events can be archived by the next call.
+            self.show_failure(
+                activation, turn, ErrorCode.MAILBOX_FULL, str(full), now_ns=self._kernel.now_ns, wall_ms=wall_ms
+            )
+            self._void_later(activation)
+            return False
         except (CrdtError, ReplicationError) as error:
             code, words = refusal(error)
             self.refuse(activation, turn, code, words)
             return False
         turn.has_written = True
-        if definition.history_ms and (moving := activation.moving) is not None and wall_ms >= moving.look_ms:
-            is_folded = FOLD_ACTION in definition.actions
-            moving.look(self._replica, key, definition.history_ms, is_folded=is_folded, wall_ms=wall_ms)
+        if definition.history_ms:
+            check_retention(self._kernel, activation)
         return True
 
     def _revise(self, activation: Activation, is_written: bool, before: OpaqueState, wall_ms: int) -> None:
@@ -296,6 +301,11 @@ class Results:
         replies = self._replies
         is_unsure = bool(turn.operation_id) and code in {ErrorCode.PEER_LOST, ErrorCode.TIMEOUT}
         replies.fail(turn, code, Outcome.UNKNOWN if is_unsure else Outcome.NOT_APPLIED, words)
+        self._void_later(activation)
+
+    def _void_later(self, activation: Activation) -> None:
+        """Voids the turns in flight, which ran on the state that a refused turn left in its host."""
+        replies = self._replies
         activation.forget_copy()
         for later in activation.in_flight:
             if later.phase is TurnPhase.DISPATCHED and not later.is_void:

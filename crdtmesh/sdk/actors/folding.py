@@ -1,7 +1,11 @@
-"""Folding: an actor's own actions that make its state of its events again.
+"""Built-in actions that compute an actor's state from its events.
 
-`crdtmesh.rebuild` does so when `@applies` was mended, and leaves the result as the state. `crdtmesh.fold` is called by
-the node before old events are cut: a later rebuild begins with the state that they had led to.
+`crdtmesh.rebuild` replaces the state with the result, for example after an `@applies` method was fixed. The node calls
+`crdtmesh.fold` before it truncates a history, and stores the result as the base snapshot for later rebuilds.
+
+The events do not always account for the whole state: the actor may have had a history before it had `@applies`, or an
+operator may have changed the state directly. A rebuild is then refused unless it is forced, and a base snapshot is
+marked as inexact so that the refusal outlasts the truncation.
 """
 
 from __future__ import annotations
@@ -10,56 +14,104 @@ from collections.abc import Callable, Mapping
 from contextlib import aclosing
 from typing import Any, Final
 
-from crdtmesh.common.call_metadata import FOLD_METADATA
+from crdtmesh.common.call_metadata import FOLD_METADATA, FORCE_METADATA, INEXACT_BASE
 from crdtmesh.sdk.actors.applies import Appliers, Emitted, fold
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.opaque import OpaqueType
+from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
 FOLD_ACTION: Final = "crdtmesh.fold"
 REBUILD_ACTION: Final = "crdtmesh.rebuild"
 
 
-def folding_methods(
-    kind: OpaqueType, initial: tuple[str, bytes], appliers: Appliers
-) -> Mapping[str, Callable[..., Any]]:
-    """The two actions of a class.
+class RebuildRefused(Exception):
+    """A rebuild would lose a change. The state is unchanged."""
 
-    Args:
-        kind: of the state.
-        initial: the state that an actor begins with, encoded.
-        appliers: the method that applies each kind of event.
+
+class _Replay:
+    """One pass over a history.
+
+    Attributes:
+        state: the result so far.
+        count: the number of events applied.
+        loss: describes a change that `state` lacks; empty if it lacks none.
+        has_history: False if the actor has never had an event.
     """
 
-    async def folded(user: object, ctx: Context[Any], up_to: int) -> tuple[Any, int]:
-        """The state after the events up to a place, or after all; and the number of those events."""
-        state, count = kind.decode(*initial), 0
+    def __init__(self, user: object, kind: OpaqueType, initial: tuple[str, bytes], appliers: Appliers) -> None:
+        self._user = user
+        self._kind = kind
+        self._appliers = appliers
+        self.state = kind.decode(*initial)
+        self.count = 0
+        self.loss = ""
+        self.has_history = False
+
+    async def run(self, ctx: Context[Any], up_to: int) -> None:
+        """Applies the events up to a sequence number, or all events if it is 0."""
         assert ctx.calls is not None
         async with aclosing(ctx.calls.history()) as pages:
             async for page in pages:
-                if page.beginning.HasField("state") and not count:
-                    state = kind.decode(page.beginning.state.type_url, page.beginning.state.value)
-                told = [event for event in page.events if event.name and (not up_to or event.place <= up_to)]
-                events = [Emitted(event.name, event.value.type_url, event.value.value) for event in told]
-                state, count = fold(user, appliers, state, events), count + len(events)
-                if up_to and page.events and page.events[-1].place >= up_to:
-                    break
-        return state, count
+                if page.last and not self.has_history:
+                    self.has_history = True
+                    self._start_from(page.beginning)
+                for event in page.events:
+                    self._apply(event)
+                    if event.place == up_to:
+                        return
+
+    def _start_from(self, base: actors_pb2.HistoryBeginning) -> None:
+        type_url = base.state.type_url
+        if type_url.startswith(INEXACT_BASE) or (base.place and not type_url):
+            self.loss = f"the state before event {base.place + 1} is not known exactly"
+        if type_url := type_url.removeprefix(INEXACT_BASE):
+            self.state = self._kind.decode(type_url, base.state.value)
+
+    def _apply(self, event: actors_pb2.HistoryEvent) -> None:
+        if event.name:
+            stored = Emitted(event.name, event.value.type_url, event.value.value)
+            self.state = fold(self._user, self._appliers, self.state, (stored,))
+            self.count += 1
+        elif event.action == REBUILD_ACTION:
+            self.loss = ""  # that rebuild has already discarded the change
+        else:
+            self.loss = f"event {event.place} ({event.action}) changed the state without @applies"
+
+
+def folding_methods(
+    kind: OpaqueType, initial: tuple[str, bytes], appliers: Appliers
+) -> Mapping[str, Callable[..., Any]]:
+    """Returns the two actions for a class, by name.
+
+    Args:
+        kind: the type of the state.
+        initial: the encoded initial state.
+        appliers: the class's `@applies` methods.
+    """
 
     async def rebuild(self: object, ctx: Context[Any]) -> int:
-        """Makes the state of all events that are kept; tells how many there are."""
+        """Rebuilds the state from the stored events, and returns their number."""
         if not ctx.operation_id:
             raise ValueError("a rebuild needs an operation id, so that no other turn comes between; see actors rebuild")
         assert ctx.journal is not None
-        ctx.state, count = await folded(self, ctx, 0)
+        replay = _Replay(self, kind, initial, appliers)
+        await replay.run(ctx, 0)
+        if not replay.has_history or kind.encode(replay.state) == kind.encode(ctx.state):
+            return replay.count
+        if replay.loss and FORCE_METADATA not in ctx.metadata:
+            raise RebuildRefused(f"{replay.loss}, so a rebuild may lose data; --force rebuilds from the events anyway")
+        ctx.state = replay.state
         ctx.journal.is_rebuilt = True
-        return count
+        return replay.count
 
     async def fold_old(self: object, ctx: Context[Any]) -> None:
-        """Tells the node the state that the oldest events had led to."""
+        """Gives the node the base snapshot for the events that it is about to truncate."""
         assert ctx.journal is not None
         place = int(ctx.metadata.get(FOLD_METADATA, "0"))
         if place:
-            state, _ = await folded(self, ctx, place)
-            ctx.journal.beginning = place, *kind.encode(state)
+            replay = _Replay(self, kind, initial, appliers)
+            await replay.run(ctx, place)
+            type_url, data = kind.encode(replay.state)
+            ctx.journal.beginning = place, f"{INEXACT_BASE if replay.loss else ''}{type_url}", data
 
     return {FOLD_ACTION: fold_old, REBUILD_ACTION: rebuild}

@@ -1,17 +1,17 @@
-"""Moving: takes events out of the value that brought them, into the entries beside it (`blocks`).
+"""Archiving: moves events from the tail in an actor's state to companion entries (`blocks`).
 
-1. An event is written with the value that its turn leaves (`inside`).
-2. Only events that a majority has confirmed are moved out (`confirmed`):
+1. An event is written in the same value as the state that its turn produced.
+2. Only events that a majority has confirmed are archived. Otherwise:
 
-       A writes event 7 behind a cut, and puts it beside its state. B goes on without A, and has another event 7.
+       A writes event 7 during a partition and archives it. B continues without A and has a different event 7.
 
-3. It leaves the value in the same event that puts it beside (`together`). So no node has one without the other.
+3. An event leaves the value in the replication event that archives it, so every node has it in one of the two places.
 
-No write is made for this alone: some later one takes full parts along. A part that is moved out twice is the same,
-since parts have fixed places.
+Archiving needs no write of its own, because a later write takes the full parts along. Archiving a part twice is
+harmless, because parts have fixed sequence numbers.
 
-A history is cut likewise: the write that begins it later puts the state beside that the oldest events had led to. They
-are removed once a majority has that write, as another activation may go on without it.
+Retention works in the same way. The write that truncates a history also stores the base snapshot. The truncated events
+are removed only after a majority has confirmed that write, because another activation might not build on it.
 """
 
 from typing import Final, NamedTuple
@@ -25,42 +25,67 @@ from crdtmesh.runtime.state.history.reading import place_before, tail_in
 from crdtmesh.runtime.state.history.recording import BaseSnapshot
 from crdtmesh.runtime.state.history.tail import PART, Tail
 
-# How often an activation looks for events that are over: a part of the time for which they are kept, within bounds.
+# How often expired events are looked for: a fraction of the retention time, within bounds.
 CHECKS_PER_RETENTION: Final = 64
 CHECK_MS_MIN: Final = 1_000
 CHECK_MS_MAX: Final = 3_600_000
 
-# Events that are folded at once, while the actor's other calls wait: some 50 ms.
+# Events that are folded in one turn. The actor's other calls wait for about 50 ms.
 FOLDED_MAX: Final = 4_096
+
+# Above this tail size an actor runs one turn at a time. A full window of the largest events is 2 MiB, and must still
+# fit into the 3 MiB of the value while a majority confirms the earlier events.
+LARGE_TAIL_BYTES: Final = 128 * 1024
+
+
+def check_interval_ms(history_ms: int) -> int:
+    """Returns the time between two checks for expired events."""
+    return min(max(history_ms // CHECKS_PER_RETENTION, CHECK_MS_MIN), CHECK_MS_MAX)
 
 
 class ArchiveProgress:
-    """How far the events of one activation, in one history, have got.
+    """Archiving and retention of one history by one activation.
 
     Attributes:
-        confirmed: events up to this place are in a value that a majority has confirmed.
-        latest: the places that the latest write of the state shows.
-        beginning: that the next write puts beside the state.
-        cut: the history is to begin behind this place.
-        begun: it does so at a majority.
-        look_ms: wall-clock time at which events may be over.
-        unfolded: a host is to fold the events up to this place; 0 for none.
+        life: the history's generation.
+        confirmed: events up to this sequence number are in a value that a majority has confirmed.
+        latest: what the activation's latest write contains.
+        beginning: the base snapshot that the next write stores.
+        cut: the next write truncates the history up to this sequence number.
+        begun: a majority has confirmed the truncation up to this sequence number.
+        check_ns: the monotonic time of the next check for expired events.
+        unfolded: the host is to fold the events up to this sequence number; 0 for none.
+        is_large: the tail of the latest write exceeds LARGE_TAIL_BYTES.
+        may_split: all nodes can read parts that have an entry of their own.
     """
 
-    __slots__ = ("_cleared", "beginning", "begun", "confirmed", "cut", "latest", "life", "look_ms", "unfolded")
+    __slots__ = (
+        "_cleared",
+        "beginning",
+        "begun",
+        "check_ns",
+        "confirmed",
+        "cut",
+        "is_large",
+        "latest",
+        "life",
+        "may_split",
+        "unfolded",
+    )
 
     def __init__(self, life: int) -> None:
         self.life = life
         self.latest = UnconfirmedEvents(self, 0, 0)
         self.beginning: BaseSnapshot | None = None
-        self.confirmed = self.cut = self.begun = self.unfolded = self.look_ms = 0
-        # Nothing is left before this place.
+        self.confirmed = self.cut = self.begun = self.unfolded = self.check_ns = 0
+        self.is_large = self.may_split = False
+        # All data before this sequence number has been removed.
         self._cleared = 0
 
     def step(self, replica: Replica, state: EntryKey, tail: Tail) -> tuple[Tail, list[Part]]:
-        """The tail of events that the next write of a state holds, and that write's changes beside the state.
+        """Returns the tail for the next write of a state, and that write's changes to companion entries.
 
-        Complexity: O(1) for most writes; one in PART moves a part, and one in BLOCK packs a block, in a millisecond.
+        Complexity: O(1) for most writes. One in PART archives a part, and one in BLOCK packs a block.
         """
         beside: list[Part] = []
         if self.beginning is not None:
@@ -69,49 +94,47 @@ class ArchiveProgress:
             beside.append((beginnings_key(state, tail.life), [Operation("put", (str(place), [type_url, data]))]))
         if self.cut > tail.begin:
             tail = tail.beginning_at(self.cut)
-        if len(tail.parts) > 1 or not tail.last % PART:
+        if not beside and (len(tail.parts) > 1 or not tail.last % PART):
             parts = tail.full_parts(self.confirmed)
             if parts:
-                beside += keeping(state, tail, replica.read(open_key(state, tail.life)), parts)
+                entry = replica.read(open_key(state, tail.life))
+                beside += keeping(state, tail, entry, parts, may_split=self.may_split)
                 tail = tail.without(self.confirmed)
         if not beside and self.begun > self._cleared:
             beside = clearing(replica, state, tail.life, self.begun)
             self._cleared = self._cleared if beside else self.begun
         self.latest = UnconfirmedEvents(self, tail.last, tail.begin)
+        self.is_large = tail.size_bytes > LARGE_TAIL_BYTES
         return tail, beside
 
-    def look(self, replica: Replica, state: EntryKey, history_ms: int, *, is_folded: bool, wall_ms: int) -> None:
-        """Notes which events are over, if it is time to look.
+    def expire(self, replica: Replica, state: EntryKey, before_ms: int, *, is_folded: bool) -> int:
+        """Schedules the truncation of the events before a time. Returns the last of them, or 0 if there are none.
 
         Args:
-            state: whose events they are.
-            history_ms: for how long they are kept.
-            is_folded: a host folds them first, since the state is made of them.
+            is_folded: the state is built from the events, so the host computes a base snapshot first.
 
-        Complexity: O(1) but for a few times while events are kept, then O(log(events)) blocks.
+        Complexity: O(log(events)) blocks.
         """
-        if wall_ms < self.look_ms:
-            return
-        self.look_ms = wall_ms + min(max(history_ms // CHECKS_PER_RETENTION, CHECK_MS_MIN), CHECK_MS_MAX)
         begin = tail_in(replica, state).begin
-        place = place_before(replica, state, wall_ms - history_ms)
+        place = place_before(replica, state, before_ms)
         if place > begin + FOLDED_MAX:
-            place, self.look_ms = begin + FOLDED_MAX, 0
+            place, self.check_ns = begin + FOLDED_MAX, 0
         if place <= begin:
-            return
+            return 0
         if is_folded:
             self.unfolded = place
         else:
             self.cut = place
+        return place
 
 
 class UnconfirmedEvents(NamedTuple):
-    """The places of events that are known once a majority has confirmed a write.
+    """The extent of a history in one write, which takes effect when a majority confirms the write.
 
     Attributes:
-        moving: of the activation that wrote.
-        last: the place of the last event that the write knows of.
-        begin: behind which the history begins.
+        moving: the progress of the activation that wrote.
+        last: the sequence number of the write's last event.
+        begin: the write's truncation point.
     """
 
     moving: ArchiveProgress
@@ -119,6 +142,6 @@ class UnconfirmedEvents(NamedTuple):
     begin: int
 
     def confirm(self) -> None:
-        """A majority has confirmed the write."""
+        """Records that a majority has confirmed the write."""
         self.moving.confirmed = max(self.moving.confirmed, self.last)
         self.moving.begun = max(self.moving.begun, self.begin)

@@ -1,14 +1,15 @@
-"""Blocks: the events of a history that all nodes keep, beside the state that they led to.
+"""Blocks: the archived events of a history, in companion entries of the actor's state.
 
-    LIFE          the parts of the block that is not full yet: {number of the part: events, compressed}
-    LIFE.NUMBER   a full block, compressed
-    LIFE@         the state that the cut events up to a place had led to: {place: the parts of an Any}
+    LIFE               the parts of the block that is not full yet: {part number: compressed events}
+    LIFE.NUMBER        a full block, compressed
+    LIFE part NUMBER   one part of a block that is too large for one entry
+    LIFE@              base snapshots: {sequence number: type URL and bytes of the state after that event}
 
-A part, and a block, has fixed places, and holds only events that a majority has confirmed. So a node that writes one
-writes the same as any other node, and needs no ballot for it.
+Parts and blocks have fixed sequence numbers and hold only events that a majority has confirmed. Every node therefore
+writes the same content, and needs no ballot for it.
 
-Full blocks take 12 bytes for an event of 138 characters of JSON: their columns are compressed one after the other.
-Events that are rewritten for each further one, or kept in a block for each part, would cost ten times as much.
+A full block takes 12 bytes for an event of 138 characters of JSON, because it is compressed column by column. One block
+for each part would take ten times as much.
 """
 
 import zlib
@@ -39,6 +40,12 @@ CLEARED_MAX: Final = 32
 EVENTS_MARK: Final = f"{SEPARATOR}events{SEPARATOR}"
 """Between the key of a state and the name of an entry that keeps its events."""
 
+PART_MARK: Final = f"{SEPARATOR}part{SEPARATOR}"
+"""In the key of a part that has an entry of its own."""
+
+# The compressed size up to which parts share an entry. A write has 4 MiB, of which the state's value may take three.
+SHARED_BYTES_MAX: Final = 384 * 1024
+
 OPEN_TYPE: Final = "LWWMap"
 BLOCK_TYPE: Final = "FWWRegister"
 
@@ -61,6 +68,17 @@ def open_key(state: EntryKey, life: int) -> EntryKey:
 def block_key(state: EntryKey, life: int, number: int) -> EntryKey:
     """Where a full block is; the first one has number 0."""
     return EntryKey(state.system, f"{state.key}{EVENTS_MARK}{life:x}.{number:x}", BLOCK_TYPE)
+
+
+def part_key(state: EntryKey, life: int, number: int) -> EntryKey:
+    """Returns the entry of a part whose block is too large for one entry."""
+    return EntryKey(state.system, f"{state.key}{EVENTS_MARK}{life:x}{PART_MARK}{number:x}", BLOCK_TYPE)
+
+
+def entries_of_block(replica: Replica, state: EntryKey, life: int, number: int) -> list[EntryKey]:
+    """Returns the existing entries of a block, not including the open block."""
+    parts = [part_key(state, life, part) for part in range(number * PARTS, (number + 1) * PARTS)]
+    return [key for key in (block_key(state, life, number), *parts) if replica.peek(key) is not None]
 
 
 def beginnings_key(state: EntryKey, life: int) -> EntryKey:
@@ -120,39 +138,61 @@ def part_of(kept: object) -> bytes:
         return b""
 
 
-def keeping(state: EntryKey, tail: Tail, entry: EntryView | None, parts: Sequence[tuple[int, bytes]]) -> list[Part]:
-    """The changes that keep further parts beside a state: in the open block, or in full ones where they fill these.
+def keeping(
+    state: EntryKey, tail: Tail, entry: EntryView | None, parts: Sequence[tuple[int, bytes]], *, may_split: bool = True
+) -> list[Part]:
+    """Returns the changes that archive parts.
 
-    Where a part has not arrived at this node yet, the others wait for it in the open block.
+    Parts wait in the open block until their block is complete on this node. If they outgrow SHARED_BYTES_MAX, they get
+    entries of their own instead.
+
+    Args:
+        entry: the open block.
+        may_split: False while some node cannot read such entries.
     """
-    changes: list[Operation] = []
-    full: list[Part] = []
-    filled = {number // PARTS for number, _ in parts if (number + 1) % PARTS == 0}
-    held = open_parts(entry) if filled else {}
-    after = {**held, **dict(parts)}
-    gone: set[int] = set()
-    for block in sorted({number // PARTS for number in held} | filled) if filled else ():
+    held = {number: kept for number, kept in numbered(entry).items() if isinstance(kept, bytes)}
+    new = {number: _compressed(part) for number, part in parts}
+    waiting = {**held, **new}
+    own: list[Part] = []
+    for block in sorted({number // PARTS for number in waiting}):
         numbers = range(max(block * PARTS, tail.begin // PART), (block + 1) * PARTS)
-        if all(number in after for number in numbers):
-            events = b"".join([after[number] for number in numbers])
-            full.append((block_key(state, tail.life, block), [Operation("set", (packed(events),))]))
-            gone.update(numbers)
-    changes += [Operation("remove", (str(number),)) for number in sorted(gone) if number in held]
-    changes += [Operation("put", (str(number), _compressed(part))) for number, part in parts if number not in gone]
-    return [(open_key(state, tail.life), changes), *full] if changes else full
+        found = [waiting[number] for number in numbers if number in waiting]
+        if found and len(found) == len(numbers) and not (may_split and sum(map(len, found)) > SHARED_BYTES_MAX):
+            events = b"".join([part_of(waiting.pop(number)) for number in numbers])
+            own.append((block_key(state, tail.life, block), [Operation("set", (packed(events),))]))
+    if may_split and sum(map(len, waiting.values())) > SHARED_BYTES_MAX:
+        # The open block of an earlier version may hold 4 MiB. It is emptied over several writes.
+        copied_bytes = 0
+        for number in sorted(waiting):
+            if number in new or copied_bytes < SHARED_BYTES_MAX:
+                copied_bytes += 0 if number in new else len(held[number])
+                own.append((part_key(state, tail.life, number), [Operation("set", (waiting.pop(number),))]))
+    changes = [Operation("remove", (str(number),)) for number in sorted(held) if number not in waiting]
+    changes += [Operation("put", (str(number), kept)) for number, kept in new.items() if number in waiting]
+    return [(open_key(state, tail.life), changes), *own] if changes else own
 
 
 def clearing(replica: Replica, state: EntryKey, life: int, begin: int) -> list[Part]:
-    """The changes that remove the data before a history's beginning, some at a time; none when all is gone."""
+    """Returns changes that remove some of the data before a truncation point, or none if all of it is gone."""
     changes: list[Part] = []
     over = [place for place in numbered(replica.read(beginnings_key(state, life))) if place < begin]
     cut = [number for number in numbered(replica.read(open_key(state, life))) if (number + 1) * PART <= begin]
     for key, numbers in ((beginnings_key(state, life), over), (open_key(state, life), cut)):
         if numbers:
             changes.append((key, [Operation("remove", (str(number),)) for number in sorted(numbers)]))
+    expired = truncated_entries(replica, state, life, begin)
+    return changes + [(key, [Operation("clear")]) for key in expired[:CLEARED_MAX]]
+
+
+def truncated_entries(replica: Replica, state: EntryKey, life: int, begin: int) -> list[EntryKey]:
+    """Returns the remaining entries of the blocks before a truncation point, oldest first.
+
+    They must be removed in this order, because the search goes backward and ends at the first missing block.
+    """
+    found: list[EntryKey] = []
     for number in range(begin // BLOCK - 1, -1, -1):
-        key = block_key(state, life, number)
-        if replica.read(key) is None or len(changes) > CLEARED_MAX:
+        keys = entries_of_block(replica, state, life, number)
+        if not keys:
             break
-        changes.append((key, [Operation("clear")]))
-    return changes
+        found += keys
+    return found[::-1]

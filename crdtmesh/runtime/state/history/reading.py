@@ -14,7 +14,7 @@ A part that another node has moved may arrive behind the value that lacks it. Th
 `is_behind` says so: the rest can be read after the next change of the state, or of the entries kept beside it.
 """
 
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from crdtmesh.crdts.registers.register_lww import RegisterStore
 from crdtmesh.replication.outputs import EntryKey
@@ -26,13 +26,33 @@ from crdtmesh.runtime.state.history.blocks import (
     beginnings_key,
     block_key,
     clearing,
+    entries_of_block,
     numbered,
     open_key,
+    part_key,
     part_of,
+    truncated_entries,
     unpacked,
 )
 from crdtmesh.runtime.state.history.events import Event, decoded
 from crdtmesh.runtime.state.history.tail import NO_EVENTS, PART, Tail
+
+# A page ends once its payloads exceed this size, so that reading large events holds up the node only briefly.
+PAGE_BYTES_MAX: Final = 2 * 1024 * 1024
+
+
+class EventsLost(NamedTuple):
+    """Notice that events are about to be truncated or deleted.
+
+    Attributes:
+        state: the entry of their actor's state.
+        last: the sequence number of the last of them.
+        is_deleted: the actor is being deleted.
+    """
+
+    state: EntryKey
+    last: int
+    is_deleted: bool = False
 
 
 class Page(NamedTuple):
@@ -75,15 +95,14 @@ def events_after(replica: Replica, state: EntryKey, after: int, *, most: int = B
     tail = tail_in(replica, state)
     place = max(after, tail.begin)
     found: list[tuple[int, Event]] = []
-    while place < tail.last and len(found) < most:
+    size_bytes, is_behind = 0, False
+    while place < tail.last and len(found) < most and size_bytes < PAGE_BYTES_MAX and not is_behind:
         events = _behind(replica, state, tail, place, most - len(found))
-        if not events:
-            break
+        is_behind = not events
         found += list(enumerate(events, place + 1))
         place += len(events)
-    settled = tail.first - 1
-    is_behind = place < tail.last and len(found) < most
-    return Page(found, tail.life, tail.begin, tail.last, settled, is_behind)
+        size_bytes += sum([len(event.payload) for event in events])
+    return Page(found, tail.life, tail.begin, tail.last, tail.first - 1, is_behind)
 
 
 def beginning_of(replica: Replica, state: EntryKey, page: Page) -> tuple[str, bytes] | None:
@@ -97,8 +116,10 @@ def beginning_of(replica: Replica, state: EntryKey, page: Page) -> tuple[str, by
 def entries_of(replica: Replica, state: EntryKey) -> list[EntryKey]:
     """All that is kept of an actor's events beside its state."""
     tail = tail_in(replica, state)
-    blocks = [block_key(state, tail.life, number) for number in range(tail.begin // BLOCK, tail.last // BLOCK + 1)]
-    keys = [*blocks, open_key(state, tail.life), beginnings_key(state, tail.life)]
+    keys = truncated_entries(replica, state, tail.life, tail.begin)
+    for number in range(tail.begin // BLOCK, tail.last // BLOCK + 1):
+        keys += entries_of_block(replica, state, tail.life, number)
+    keys += open_key(state, tail.life), beginnings_key(state, tail.life)
     return [key for key in keys if tail.last and replica.read(key) is not None]
 
 
@@ -123,7 +144,8 @@ def place_before(replica: Replica, state: EntryKey, at_ms: int) -> int:
     while first < last:
         middle = next(ends, (first + last) // 2)
         found = _behind(replica, state, tail, middle, 1)
-        if found and found[0].at_ms >= at_ms:
+        # An event that has not arrived at this node may be recent, so it must not count as expired.
+        if not found or found[0].at_ms >= at_ms:
             last = middle
         else:
             first = middle + 1
@@ -140,9 +162,12 @@ def _behind(replica: Replica, state: EntryKey, tail: Tail, place: int, most: int
     parts = numbered(replica.read(open_key(state, tail.life)))
     found: list[Event] = []
     for number in range(place // PART, (place // BLOCK + 1) * PARTS):
-        if number not in parts or len(found) >= most:
+        if len(found) >= most or (found and number not in parts):
             break
-        events = decoded(part_of(parts[number]))
+        own = None if number in parts else replica.peek(part_key(state, tail.life, number))
+        events = decoded(part_of(parts.get(number) if own is None else own.value()))
+        if not events:
+            break
         # A part, or a block, from which some were cut before has its last ones.
         found += events if found else events[place - (number + 1) * PART + len(events) :]
     return found

@@ -44,6 +44,11 @@ class Tail(NamedTuple):
         aligned = (-(-self.last // PART) - len(self.parts)) * PART
         return max(aligned, self.begin) + 1 if self.parts else self.last + 1
 
+    @property
+    def size_bytes(self) -> int:
+        """The size of the encoded events."""
+        return sum(map(len, self.parts))
+
     def followed_by(self, events: Sequence[Event]) -> "Tail":
         """It with further events."""
         life, begin, last, parts, latest = self

@@ -30,7 +30,7 @@ from crdtmesh.runtime.state.history.recording import EVENT_BYTES_MAX, UPDATED, B
 from crdtmesh.runtime.state.history.tail import PART, Tail
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.wire import payloads
-from tests.unit.crdtmesh.runtime.mesh import SYSTEM, TYPE_URL, Host, Node, definition
+from tests.unit.crdtmesh.runtime.mesh import MS_NS, SYSTEM, TYPE_URL, Host, Node, definition
 from tests.unit.crdtmesh.runtime.messaging.test_workflow_runner import one
 
 CART = ActorAddress(SYSTEM, "cart")
@@ -154,6 +154,7 @@ def test_a_host_folds_the_events_of_its_state_before_they_are_cut() -> None:
     for number in range(3):
         put(node, host, number, "old")
     node.wall_ms += CHECK_MS_MIN + 1
+    node.now_ns += (CHECK_MS_MIN + 1) * MS_NS
     put(node, host, 7, "new")
     turn = one(host)
     assert FOLD_ACTION == turn.action

@@ -1,0 +1,124 @@
+"""Large events, base snapshots and generations of an actor's history."""
+
+import random
+
+from crdtmesh.common.call_metadata import INEXACT_BASE
+from crdtmesh.runtime.definition import FOLD_ACTION
+from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.messages import CallFailure, TurnEffects
+from crdtmesh.runtime.state.history.archiving import CHECK_MS_MIN
+from crdtmesh.runtime.state.history.blocks import BLOCK, BLOCK_TYPE, PART_MARK
+from crdtmesh.runtime.state.history.reading import beginning_of, entries_of, events_after, tail_in
+from crdtmesh.runtime.state.history.recording import EVENT_BYTES_MAX, Emitted
+from crdtmesh.runtime.state.history.tail import PART
+from crdtmesh.runtime.state.opaque_state import OpaqueState
+from crdtmesh.runtime.turns import history_writes
+from tests.unit.crdtmesh.runtime.mesh import TYPE_URL, definition
+from tests.unit.crdtmesh.runtime.messaging.test_workflow_runner import one
+from tests.unit.crdtmesh.runtime.state.history.test_history import CART, CART_KEY, keeping, put
+
+DAY_MS = 86_400_000
+
+
+def pictures(count, size=EVENT_BYTES_MAX):
+    rng = random.Random(count)
+    return [rng.randbytes(size) for _ in range(count)]
+
+
+def emitting(payloads):
+    return TurnEffects(state=OpaqueState("t", b"x"), events=[Emitted("Picture", TYPE_URL, each) for each in payloads])
+
+
+def emit(node, host, *payloads):
+    call = node.call(CART, "add")
+    host.answer([(one(host).number, TYPE_URL, b"", emitting(payloads))], [])
+    return node.outcome(call)
+
+
+def stored(node):
+    found = []
+    while page := events_after(node.replica, CART_KEY, len(found)).events:
+        found += [event.payload for _, event in page]
+    return found
+
+
+def test_largest_events_fill_a_block_and_are_truncated_without_leftovers():
+    node, host = keeping()
+    payloads = pictures(BLOCK + PART + 2)
+    for start in range(0, len(payloads), 8):
+        assert not isinstance(emit(node, host, *payloads[start : start + 8]), CallFailure)
+    assert payloads == stored(node)
+    assert 6 == node.format
+    assert set(node.replica.marked(BLOCK_TYPE, PART_MARK)) <= set(entries_of(node.replica, CART_KEY))
+    for _ in range(4):
+        node.advance(2 * CHECK_MS_MIN)
+    left = [key for key in node.replica.marked(BLOCK_TYPE, PART_MARK) if node.replica.read(key) is not None]
+    assert ([], 1) == (stored(node), len(left)), "only the part in the block of the truncation point remains"
+
+
+def test_small_events_keep_the_format_of_the_previous_release():
+    node, host = keeping()
+    for _ in range(3):
+        emit(node, host, *pictures(BLOCK, 100))
+    assert 5 == node.format
+
+
+def test_actor_that_the_previous_layout_blocked_works_once_all_nodes_are_upgraded(monkeypatch):
+    node, host = keeping(history_ms=DAY_MS)
+    written = []
+    with monkeypatch.context() as patch:
+        patch.setattr(history_writes, "has_new_format", lambda _: False)
+        payloads = pictures(BLOCK)
+        while not isinstance(emit(node, host, *payloads[len(written) : len(written) + PART]), CallFailure):
+            written = payloads[: len(written) + PART]
+        assert isinstance(emit(node, host, b"x"), CallFailure)
+    for payload in pictures(2 * BLOCK, 10):
+        assert not isinstance(emit(node, host, payload), CallFailure)
+        written.append(payload)
+    assert written == stored(node)
+
+
+def test_turns_with_megabytes_of_events_succeed_after_at_most_one_retry():
+    node, host = keeping(history_ms=DAY_MS)
+    payloads = pictures(70)
+    assert not isinstance(emit(node, host, *payloads), CallFailure)
+    assert not isinstance(emit(node, host, *payloads), CallFailure)
+    node.advance(60_000)  # the actor is passivated, and its next activation has confirmed nothing
+    assert ErrorCode.MAILBOX_FULL == emit(node, host, *payloads).code
+    assert not isinstance(emit(node, host, *payloads), CallFailure)
+    assert 3 * payloads == stored(node)
+
+
+def test_actor_with_a_large_tail_runs_one_turn_at_a_time():
+    node, host = keeping()
+    emit(node, host, *pictures(8))
+    for _ in range(3):
+        node.call(CART, "add")
+    assert 1 == len(host.take())
+
+
+def with_applies_after(state):
+    node, host = keeping(history_ms=0)
+    node.call(CART, "add")
+    host.answer([(one(host).number, TYPE_URL, b"", TurnEffects(state=OpaqueState("t", state)))], [])
+    node.lose(host)
+    host = node.connect(definition(CART, is_stateful=True, history_ms=DAY_MS, actions=frozenset({"add", FOLD_ACTION})))
+    node.reply(put(node, host, 1, "ItemPut"))
+    return beginning_of(node.replica, CART_KEY, events_after(node.replica, CART_KEY, 0))
+
+
+def test_state_from_before_the_first_event_becomes_the_base_snapshot():
+    assert ("t", b"1000") == with_applies_after(b"1000")
+
+
+def test_state_too_large_for_a_base_snapshot_is_marked_as_unknown():
+    assert (INEXACT_BASE, b"") == with_applies_after(b"x" * 2_500_000)
+
+
+def test_actor_that_is_deleted_and_called_at_once_has_a_new_generation():
+    node, host = keeping()
+    put(node, host, 1, "ItemPut")
+    life = tail_in(node.replica, CART_KEY).life
+    node.update(CART_KEY, "clear")
+    put(node, host, 2, "ItemPut")
+    assert life < tail_in(node.replica, CART_KEY).life
