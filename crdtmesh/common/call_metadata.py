@@ -17,6 +17,12 @@ EVENT_METADATA: Final = "crdtmesh.event"
 """So begin the keys of the facts that a follower gets beside an event's content: `.place`, `.at` in Unix milliseconds,
 `.name`, `.action` and `.caller`."""
 
+SKIP_METADATA: Final = f"{EVENT_METADATA}.skip"
+"""Makes a node advance a projection's offset past the event of this call without running the handler."""
+
+OMITTED_METADATA: Final = f"{EVENT_METADATA}.omitted"
+"""Marks the event of a sourceable actor whose state or metadata was too large to be stored."""
+
 JOB_METADATA: Final = "crdtmesh.job"
 """The key of the id of a job: the call is kept, and so is its answer (`crdtmesh.runtime.durable.jobs`)."""
 

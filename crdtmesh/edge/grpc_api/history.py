@@ -61,7 +61,7 @@ def _response(
         if response.events and size > EVENTS_BYTES_MAX:
             break
         told = response.events.add(
-            place=place, at_ms=event.at_ms, caller=event.caller, action=event.action, name=event.name
+            place=place, at_ms=event.at_ms, caller=event.caller_name, action=event.action, name=event.name
         )
         if event.type_url:
             told.value.type_url, told.value.value = event.type_url, event.payload

@@ -32,7 +32,8 @@ OPERATIONS_TAG: Final = "crdtmesh.operations"
 CALLS_TAG: Final = "crdtmesh.calls"
 EVENTS_TAG: Final = "crdtmesh.events"
 PLACES_TAG: Final = "crdtmesh.places"
-OWN_TAGS: Final = frozenset({STAMPS_TAG, UNTIL_TAG, OPERATIONS_TAG, CALLS_TAG, EVENTS_TAG, PLACES_TAG})
+ROWS_TAG: Final = "crdtmesh.rows"
+OWN_TAGS: Final = frozenset({STAMPS_TAG, UNTIL_TAG, OPERATIONS_TAG, CALLS_TAG, EVENTS_TAG, PLACES_TAG, ROWS_TAG})
 
 STAMP_BYTES: Final = BALLOT_BYTES + 8
 

@@ -12,7 +12,14 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 from crdtmesh.persistence.base import FORMAT_FIRST, Record, RequireFormat
-from crdtmesh.replication.agreement.registers import AGREED_URL, EVENTS_TAG, PLACES_TAG, REGISTER_TYPE, decoded
+from crdtmesh.replication.agreement.registers import (
+    AGREED_URL,
+    EVENTS_TAG,
+    PLACES_TAG,
+    REGISTER_TYPE,
+    ROWS_TAG,
+    decoded,
+)
 from crdtmesh.replication.state.events import EntryName
 from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.replication.state.shard import Shard
@@ -26,6 +33,7 @@ KEY_MARKS: Final[Mapping[str, int]] = {
 STATE_TAGS: Final[Mapping[str, int]] = {
     EVENTS_TAG: 5,
     PLACES_TAG: 5,
+    ROWS_TAG: 6,
 }
 """Formats by the name of a tag in an opaque state."""
 

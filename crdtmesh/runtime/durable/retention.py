@@ -19,8 +19,9 @@ from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.registry.kernel import Kernel
-from crdtmesh.runtime.state.history.archiving import CHECK_MS_MAX, CHECK_MS_MIN, CHECKS_PER_RETENTION
+from crdtmesh.runtime.state.history.archiving import check_interval_ms
 from crdtmesh.runtime.state.history.reading import entries_of, has_events_before
+from crdtmesh.runtime.turns.history_writes import history_time_ms, may_truncate
 
 AGEING_MARK: Final = f"{SEPARATOR}ageing"
 """Behind the name of a template or actor, in the place of an entry: its histories are looked at."""
@@ -88,7 +89,7 @@ class RetentionSweep:
 
     def _rest(self, key: EntryKey) -> None:
         """Looks again after a part of the time for which events are kept."""
-        rest_ms = min(max(self._history_ms[key] // CHECKS_PER_RETENTION, CHECK_MS_MIN), CHECK_MS_MAX)
+        rest_ms = check_interval_ms(self._history_ms[key])
         self._schedules.again(key, now_ns=self._kernel.now_ns, after_ns=rest_ms * _MS_NS)
 
     def _states(self, system: str, name: str) -> Iterator[EntryKey]:
@@ -98,7 +99,9 @@ class RetentionSweep:
     def _look(self, state: EntryKey, history_ms: int, writes: int) -> None:
         """Has a state written again while it has events that are over."""
         kernel = self._kernel
-        if not writes or not has_events_before(kernel.replica, state, kernel.wall_ms - history_ms):
+        if not (writes and may_truncate(kernel)):
+            return
+        if not has_events_before(kernel.replica, state, history_time_ms(kernel) - history_ms):
             return
 
         def go_on(answer: CallFailure | str) -> None:

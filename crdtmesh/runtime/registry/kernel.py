@@ -19,6 +19,7 @@ from crdtmesh.runtime.registry.lease_view import LeaseView
 from crdtmesh.runtime.registry.phases import TimedTask
 from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.registry.records import Turn
+from crdtmesh.runtime.state.history.rows import ViewTable
 from gossip.timers import Timers
 
 
@@ -43,6 +44,8 @@ class Need(enum.Enum):
     """The turn is an update that lacks rights of a bounded counter which this node is about to take back."""
     EVENTS_LOST = enum.auto()
     """Events are about to be truncated or deleted, and projections may not have applied them."""
+    VIEW = enum.auto()
+    """The turn is a call of a projection's view, which this node answers from its own copy of the rows."""
     ACTIVATED = enum.auto()
     """An actor of this definition came into memory."""
 
@@ -61,6 +64,7 @@ class Kernel:
         events: the events for the driver, in order.
         takers: by need, the functions that see to it, in this order.
         awaited_rights: bounded counters of which this node is about to take back the rights of its earlier runs.
+        view_tables: the projections for which this node's contracts declare views.
         name_of: gives the name of a turn's caller, for people.
         lease: says which durable work this node may start.
         records_owners: all nodes have `Ability.OWNERSHIP`. Until then, owners are computed from the members.
@@ -79,6 +83,7 @@ class Kernel:
         self.takers: Final[dict[Need, tuple[Callable[[Any, int], None], ...]]] = {}
         self.awaited_rights: frozenset[EntryKey] = frozenset()
         self.keeps_work = False
+        self.view_tables: dict[ActorAddress, ViewTable] = {}
         self.records_owners = False
         self.lease: Final = LeaseView(replica.lease, placement.node, lambda: self.now_ns)
         self.name_of: Callable[[Turn], str] = _name_of

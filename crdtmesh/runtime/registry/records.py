@@ -27,6 +27,7 @@ from crdtmesh.runtime.registry.phases import TRANSITIONS, LifecycleEvent, Phase,
 from crdtmesh.runtime.state.durable_calls import DurableCall
 from crdtmesh.runtime.state.history.archiving import ArchiveProgress, UnconfirmedEvents
 from crdtmesh.runtime.state.history.offsets import OffsetProgress, UnconfirmedOffsets
+from crdtmesh.runtime.state.history.rows import RowProgress, UnconfirmedRows
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.state.state_lineage import NO_STAMP, Lineage
 from crdtmesh.runtime.workflow import Workflow
@@ -120,7 +121,7 @@ class Turn:
     carried: "tuple[DurableCall, ...]" = ()
     answer = NO_ANSWER
     long: "Update | None" = None
-    shown: "tuple[UnconfirmedEvents | UnconfirmedOffsets, ...]" = ()
+    shown: "tuple[UnconfirmedEvents | UnconfirmedOffsets | UnconfirmedRows, ...]" = ()
 
     def __init__(self, number: int, caller: Caller | None, call: CallTuple, deadline_ns: int) -> None:
         self.number = number
@@ -177,6 +178,7 @@ class Activation:
         inside: calls that its state has inside since its latest write.
         moving: how far its events have got; None while it wrote none.
         places: the same of the places that it notes as a follower.
+        rows: the same of the rows of its views.
         latest: version, opaque state and history that the last turn left: the next turn needs them at once.
         late_answers: answers of its host that wait for word of a majority.
         revised_ms: wall-clock time before which no further revision is due.
@@ -204,6 +206,7 @@ class Activation:
         "resolved_version",
         "resolves",
         "revised_ms",
+        "rows",
         "runs_apart",
         "seen_version",
         "state",
@@ -238,6 +241,7 @@ class Activation:
         self.inside: tuple[DurableCall, ...] = ()
         self.moving: ArchiveProgress | None = None
         self.places: OffsetProgress | None = None
+        self.rows: RowProgress | None = None
         self.latest: tuple[int, OpaqueState, Lineage] | None = None
         self.late_answers: tuple[tuple[int, str, bytes, Operations], ...] = ()
         self.resolves = definition.resolves
@@ -292,11 +296,11 @@ class Activation:
             self.unconfirmed = None
 
     @property
-    def shown(self) -> "tuple[UnconfirmedEvents | UnconfirmedOffsets, ...]":
+    def shown(self) -> "tuple[UnconfirmedEvents | UnconfirmedOffsets | UnconfirmedRows, ...]":
         """How far its own events, and those that it follows, are as of its latest write."""
-        if self.places is None:
+        if self.places is None and self.rows is None:
             return () if self.moving is None else (self.moving.latest,)
-        return (self.places.latest,) if self.moving is None else (self.moving.latest, self.places.latest)
+        return tuple([each.latest for each in (self.moving, self.places, self.rows) if each is not None])
 
     @property
     def is_overtaken(self) -> bool:

@@ -270,11 +270,22 @@ class Router:
                     self._lifecycle.settle_drained(now_ns=now_ns)
 
     def _holds_or_refuses(self, turn: Turn, address: ActorAddress, now_ns: int) -> bool:
-        """Returns True if the turn waits for the node's own host to start, or was refused by `refuses_unknown`."""
+        """Returns True if the turn is for a view, waits for the node's own host, or was refused as unknown."""
+        if self._kernel.view_tables and self._is_view(turn, address):
+            self._kernel.pass_on(Need.VIEW, turn, now_ns)
+            return True
         is_ours = turn.caller is not None and turn.caller.peer is None
         if self.awaits_host and is_ours and not self._is_known(address) and self._unplaced.wait(turn, now_ns):
             return True
         return self.refuses_unknown(turn, address)
+
+    def _is_view(self, turn: Turn, address: ActorAddress) -> bool:
+        """Returns True if a turn calls a view. As in Spawn, an action of the same name takes precedence."""
+        table, extra = self._kernel.view_tables.get(address), turn.call[6]
+        if table is None or turn.call[2] not in table.views or (extra is not None and extra.scheduled_ms):
+            return False
+        offer = self._hosts.definition(address) or self._remote_offers.offer(address)
+        return offer is None or turn.call[2] not in offer.actions
 
     def _is_known(self, address: ActorAddress) -> bool:
         """Whether a host here or another node offers an actor, or did."""

@@ -8,7 +8,7 @@ hybrid time to their values, for people to look at.
 
     register    [type_url, data, {tag: text, "crdtmesh.stamps": bytes, "crdtmesh.operations": bytes,
                  "crdtmesh.calls": [[due, name, call]], "crdtmesh.events": bytes,
-                 "crdtmesh.places": bytes}]
+                 "crdtmesh.places": bytes, "crdtmesh.rows": list}]
 """
 
 from collections.abc import Mapping
@@ -25,6 +25,7 @@ from crdtmesh.replication.agreement.registers import (
     OPERATIONS_TAG,
     OWN_TAGS,
     PLACES_TAG,
+    ROWS_TAG,
     STAMPS_TAG,
     UNTIL_TAG,
     by_rank,
@@ -33,6 +34,7 @@ from crdtmesh.replication.agreement.registers import (
     decoded,
 )
 from crdtmesh.runtime.state.durable_calls import DurableCall
+from crdtmesh.runtime.state.history.rows import row_log_of
 from crdtmesh.runtime.state.history.tail import tail_of
 from crdtmesh.runtime.state.state_lineage import NO_LINEAGE, Lineage
 
@@ -94,6 +96,8 @@ def to_plain(state: OpaqueState, history: Lineage = NO_LINEAGE) -> PlainValue:
         tags[EVENTS_TAG] = history.events.encoded()
     if history.places:
         tags[PLACES_TAG] = history.places
+    if history.rows is not None:
+        tags[ROWS_TAG] = history.rows.to_plain()
     return [state.type_url, state.data, tags]
 
 
@@ -122,7 +126,8 @@ def lineage_of(value: Any) -> Lineage:
             until_ms, places = tags.get(UNTIL_TAG, 0), tags.get(PLACES_TAG, b"")
             if {*map(type, (stamps, operations, places))} == {bytes} and isinstance(until_ms, int):
                 calls = _calls(tags.get(CALLS_TAG, ()))
-                return Lineage(stamps, operations, until_ms, calls, tail_of(tags.get(EVENTS_TAG)), places)
+                rows = row_log_of(tags[ROWS_TAG]) if ROWS_TAG in tags else None
+                return Lineage(stamps, operations, until_ms, calls, tail_of(tags.get(EVENTS_TAG)), places, rows)
     return NO_LINEAGE
 
 

@@ -17,6 +17,7 @@ from crdtmesh.replication.agreement.ballots import BALLOT_BYTES, NO_BALLOT, Ball
 from crdtmesh.replication.state.operation_ids import OPERATION_IDS_PER_KEY_MAX
 from crdtmesh.runtime.state.durable_calls import DurableCall
 from crdtmesh.runtime.state.history.offsets import noting, told_in
+from crdtmesh.runtime.state.history.rows import RowLog
 from crdtmesh.runtime.state.history.tail import NO_EVENTS, Tail
 
 _COUNT_BYTES: Final = 8
@@ -58,6 +59,7 @@ class Lineage(NamedTuple):
         calls: that its turns have left, and that were not moved out yet.
         events: of the actor, the latest ones.
         places: up to where it has the events of those that it follows.
+        rows: the latest rows of its views; None if it has no table.
     """
 
     stamps: bytes = b""
@@ -66,6 +68,7 @@ class Lineage(NamedTuple):
     calls: tuple[DurableCall, ...] = ()
     events: Tail = NO_EVENTS
     places: bytes = b""
+    rows: RowLog | None = None
 
     @property
     def stamp(self) -> bytes:
@@ -86,11 +89,11 @@ class Lineage(NamedTuple):
         """The history of the next value, which has this stamp."""
         is_same = self.stamps[:BALLOT_BYTES] == new[:BALLOT_BYTES]
         earlier = self.stamps[_STAMP_BYTES:] if is_same else self.stamps[: _STAMP_BYTES * (_STAMPS_MAX - 1)]
-        return Lineage(new + earlier, self.operations, self.until_ms, self.calls, self.events, self.places)
+        return Lineage(new + earlier, self.operations, self.until_ms, self.calls, self.events, self.places, self.rows)
 
     def with_events(self, events: Tail) -> "Lineage":
         """It with these events."""
-        return Lineage(self.stamps, self.operations, self.until_ms, self.calls, events, self.places)
+        return Lineage(self.stamps, self.operations, self.until_ms, self.calls, events, self.places, self.rows)
 
     def following(self) -> "Lineage":
         """The history of a value that is written without a ballot, and must not fall behind this one."""
@@ -118,7 +121,7 @@ class Lineage(NamedTuple):
 
     def beginning_anew(self) -> "Lineage":
         """The history of a state that takes the place of one which was removed."""
-        return self._replace(until_ms=0, events=NO_EVENTS, places=b"")
+        return self._replace(until_ms=0, events=NO_EVENTS, places=b"", rows=None)
 
     def noting(self, operation_id: str, *, wall_ms: int, until_ms: int) -> "Lineage":
         """The history with one more operation, without those whose time is over, and without the oldest ones."""

@@ -14,6 +14,7 @@ from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.durable_calls import DurableCall, parts_beside
 from crdtmesh.runtime.state.history.archiving import ArchiveProgress
 from crdtmesh.runtime.state.history.offsets import OffsetProgress
+from crdtmesh.runtime.state.history.rows import RowProgress
 from crdtmesh.runtime.state.linearizable_registers import is_nothing
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.state.state_lineage import Lineage, stamp
@@ -82,6 +83,12 @@ def write_state(  # noqa: PLR0913 - options by name
         places, copied_places = activation.places.step(activation.key, history.places)
         history = history._replace(places=places)
         beside += copied_places
+    if history.rows is not None and activation.claim.is_agreed:
+        if activation.rows is None or activation.rows.epoch != history.rows.epoch:
+            activation.rows = RowProgress(history.rows.epoch)
+        rows, moved_rows = activation.rows.step(replica, activation.key, history.rows)
+        history = history._replace(rows=rows)
+        beside += moved_rows
     update = Update(
         activation.key,
         [Operation("set", (opaque.to_plain(state, history),))],

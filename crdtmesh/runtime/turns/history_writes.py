@@ -1,16 +1,29 @@
-"""What a write of an opaque state does for the actor's event history: recording, base snapshots and retention."""
+"""What a write of an opaque state does for the actor's event history and, in a projection, for its offsets and rows."""
 
+import json
 from collections.abc import Sequence
 from typing import Final
 
-from crdtmesh.common.call_metadata import INEXACT_BASE
+from crdtmesh.common.call_metadata import INEXACT_BASE, OMITTED_METADATA
 from crdtmesh.crdts.core.values import VALUE_SIZE_BYTES_MAX
 from crdtmesh.runtime.definition import FOLD_ACTION
 from crdtmesh.runtime.registry.kernel import Kernel, Need
+from crdtmesh.runtime.registry.phases import TurnKind
 from crdtmesh.runtime.registry.records import Activation, Turn
+from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.history.archiving import ArchiveProgress, check_interval_ms
+from crdtmesh.runtime.state.history.events import METADATA_SEPARATOR
 from crdtmesh.runtime.state.history.reading import EventsLost, has_events_before
-from crdtmesh.runtime.state.history.recording import UPDATED, BaseSnapshot, Emitted, recorded
+from crdtmesh.runtime.state.history.recording import (
+    EVENT_BYTES_MAX,
+    UPDATED,
+    BaseSnapshot,
+    Emitted,
+    plain_event,
+    recorded,
+)
+from crdtmesh.runtime.state.history.rows import RowLog, upserted
+from crdtmesh.runtime.state.linearizable_registers import is_nothing
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.state.state_lineage import WRITES_MAX, Lineage
 from crdtmesh.runtime.turns.ballot_writes import write_state
@@ -21,6 +34,12 @@ BASE_BYTES_MAX: Final = 1_900_000
 # Room in a state's value for everything but the state and the events.
 _RESERVED_BYTES: Final = 32 * 1024
 
+# Of the metadata stored with one event, as JSON. gRPC allows a call about as much.
+METADATA_BYTES_MAX: Final = 12 * 1024
+
+# Metadata that controls the source's call, and must not reach the call of a projection.
+_CONTROL_METADATA: Final = ("crdtmesh.", "request-timeout")
+
 _MS_NS: Final = 1_000_000
 
 
@@ -30,12 +49,21 @@ class TailFull(Exception):
 
 def has_new_format(kernel: Kernel) -> bool:
     """Returns True if all nodes understand split blocks, event metadata and view rows."""
-    return kernel.keeps_work
+    return kernel.records_owners
 
 
 def history_time_ms(kernel: Kernel) -> int:
-    """Returns the time for event timestamps and retention."""
-    return kernel.wall_ms
+    """Returns the time for event timestamps and retention: the voters' median clock.
+
+    Truncation is irreversible and reaches all nodes, so one node's wrong clock must neither expire events nor make new
+    events look old.
+    """
+    return kernel.agreed_ms
+
+
+def may_truncate(kernel: Kernel) -> bool:
+    """Returns True if this node is current. Otherwise it may lack the voters' clock readings, or a base snapshot."""
+    return kernel.lease.is_current
 
 
 def progress_of(kernel: Kernel, activation: Activation, life: int) -> ArchiveProgress:
@@ -72,14 +100,12 @@ def record_turn(
     moving = activation.moving
     if tail.last and (moving is None or moving.is_large):
         lineage = _make_room(kernel, activation, lineage, before)
-    result = recorded(
-        lineage,
-        turn.call[2:5],
-        emitted,
-        caller=kernel.name_of(turn),
-        ballot=activation.claim.ballot,
-        wall_ms=history_time_ms(kernel),
-    )
+    caller = kernel.name_of(turn)
+    if definition.tells_states and has_new_format(kernel) and (metadata := _metadata_json(turn, after)):
+        caller += METADATA_SEPARATOR + metadata
+        kernel.replica.require_format(6)
+    ballot, now_ms = activation.claim.ballot, history_time_ms(kernel)
+    result = recorded(lineage, turn.call[2:5], emitted, caller=caller, ballot=ballot, wall_ms=now_ms)
     size_bytes = len(after.data) + result.events.size_bytes + _RESERVED_BYTES
     if size_bytes > VALUE_SIZE_BYTES_MAX and lineage.events.full_parts(tail.last):
         raise TailFull(f"the earlier events of actor {definition.address} are still being stored; call again")
@@ -87,6 +113,77 @@ def record_turn(
     if not tail.last and FOLD_ACTION in definition.actions and before[:2] != definition.initial[:2]:
         moving.beginning = storable(BaseSnapshot(0, before.type_url, before.data), size_bytes)
     return result
+
+
+def state_events(
+    kernel: Kernel, activation: Activation, turn: Turn, states: tuple[OpaqueState, OpaqueState]
+) -> Sequence[Emitted]:
+    """Returns the event of a turn of Spawn's sourceable actors: the whole state, whether it changed or not.
+
+    Such an actor knows nothing about histories, so it runs without events while they cannot be stored.
+    """
+    before, after = states
+    is_stored = activation.claim.is_agreed and kernel.keeps_work
+    if is_stored and (after != before or turn.kind is TurnKind.HANDLER):
+        return (plain_event(after.type_url, after.data),)
+    return ()
+
+
+def _metadata_json(turn: Turn, state: OpaqueState) -> str:
+    extra = turn.call[6]
+    given = {} if extra is None else extra.metadata
+    metadata = {name: given[name] for name in sorted(given) if not name.startswith(_CONTROL_METADATA)}
+    text = json.dumps(metadata, separators=(",", ":")) if metadata else ""
+    if len(text) > METADATA_BYTES_MAX or len(state.data) > EVENT_BYTES_MAX:
+        return json.dumps({OMITTED_METADATA: "1"})
+    return text
+
+
+def record_row(
+    kernel: Kernel, activation: Activation, lineage: Lineage, states: tuple[OpaqueState, OpaqueState]
+) -> Lineage:
+    """Returns the lineage with the row for a state that a projection has returned.
+
+    If this node cannot store the row, or earlier states have none, the table is marked as partial.
+
+    Raises:
+        TailFull: the caller may try again.
+    """
+    before, after = states
+    key, definition, log = activation.key, activation.definition, lineage.rows
+    assert key is not None
+    table = kernel.view_tables.get(definition.address)
+    if table is None or not (activation.claim.is_agreed and has_new_format(kernel)):
+        return lineage if log is None else lineage._replace(rows=log._replace(is_partial=True))
+    if log is None:
+        log = RowLog(activation.claim.ballot.counter, table.key_field, 0, before[:2] != definition.initial[:2])
+    elif log.key_field != table.key_field:
+        log = log._replace(is_partial=True)
+    log = upserted(kernel.replica, key, log, table, (after.type_url, after.data), history_time_ms(kernel))
+    confirmed = 0 if activation.rows is None else activation.rows.confirmed
+    waiting = [len(row.data) for row in log.pending if row.revision > confirmed]
+    if len(waiting) > 1 and sum(waiting) + len(after.data) + _RESERVED_BYTES > VALUE_SIZE_BYTES_MAX:
+        raise TailFull(f"the earlier rows of actor {definition.address} are still being stored; call again")
+    return lineage._replace(rows=log)
+
+
+def skip_event(kernel: Kernel, activation: Activation, turn: Turn) -> None:
+    """Writes a projection's unchanged state with the offset of the event that a turn delivers.
+
+    Raises:
+        CrdtError, ReplicationError: nothing was changed.
+    """
+    assert activation.key is not None
+    entry = kernel.replica.written(activation.key)
+    kept = None if entry is None else opaque.current(entry.store)
+    state, lineage = opaque.from_plain(kept), opaque.lineage_of(kept)
+    if entry is None or entry.is_hidden or is_nothing(kept):
+        state, lineage = activation.definition.initial, lineage.beginning_anew()
+    turn.run = write_state(
+        kernel.replica, activation, state, lineage, operation_id=turn.operation_id, wall_ms=kernel.wall_ms
+    )
+    turn.has_written = True
+    activation.forget_copy()
 
 
 def _make_room(kernel: Kernel, activation: Activation, lineage: Lineage, state: OpaqueState) -> Lineage:
@@ -118,11 +215,13 @@ def record_update(kernel: Kernel, activation: Activation, turn: Turn, lineage: L
 def check_retention(kernel: Kernel, activation: Activation) -> None:
     """Schedules the truncation of expired events, if a check is due."""
     moving, key, definition = activation.moving, activation.key, activation.definition
-    if moving is None or key is None or kernel.now_ns < moving.check_ns:
+    if moving is None or key is None or not definition.history_ms or kernel.now_ns < moving.check_ns:
+        return
+    if not may_truncate(kernel):
         return
     moving.check_ns = kernel.now_ns + check_interval_ms(definition.history_ms) * _MS_NS
-    before_ms = history_time_ms(kernel) - definition.history_ms
-    last = moving.expire(kernel.replica, key, before_ms, is_folded=FOLD_ACTION in definition.actions)
+    is_folded, now_ms = FOLD_ACTION in definition.actions, history_time_ms(kernel)
+    last = moving.expire(kernel.replica, key, definition.history_ms, is_folded=is_folded, now_ms=now_ms)
     if last:
         kernel.pass_on(Need.EVENTS_LOST, EventsLost(key, last), kernel.now_ns)
 
@@ -138,11 +237,13 @@ def needs_truncation(kernel: Kernel, activation: Activation, lineage: Lineage) -
     return True
 
 
-def end_generation(activation: Activation) -> None:
+def end_generation(activation: Activation, deleted: Lineage) -> None:
     """Makes an activation take a new ballot after its state was deleted.
 
     The ballot names the generation of a history and of a projection's offsets. Under the same ballot, projections
     would mistake the events of the recreated actor for events that they have already applied.
     """
-    activation.claim.write_count = max(activation.claim.write_count, WRITES_MAX)
-    activation.claim.has_news = True
+    if deleted.events.last or deleted.places or deleted.rows is not None:
+        activation.claim.write_count = max(activation.claim.write_count, WRITES_MAX)
+        activation.claim.has_news = True
+        activation.places = None

@@ -95,8 +95,8 @@ class RegisterUpdates:
                     activation, after, standing, update.operation_id, until_ms=until_ms, wall_ms=wall_ms
                 )
                 turn.has_written = True
-                if value is None and (standing.history.events.last or standing.history.places):
-                    end_generation(activation)
+                if value is None:
+                    end_generation(activation, standing.history)
             else:
                 after = found
                 if needs_truncation(self._kernel, activation, standing.history):

@@ -22,12 +22,20 @@ from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Caller, Turn
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.durable_calls import parts_beside
-from crdtmesh.runtime.state.history.recording import UPGRADE_NEEDED, plain_event
+from crdtmesh.runtime.state.history.recording import UPGRADE_NEEDED
 from crdtmesh.runtime.state.linearizable_registers import is_nothing
 from crdtmesh.runtime.state.opaque_state import OpaqueState
+from crdtmesh.runtime.state.state_lineage import Lineage
 from crdtmesh.runtime.turns import revisions
 from crdtmesh.runtime.turns.ballot_writes import write_found, write_state
-from crdtmesh.runtime.turns.history_writes import TailFull, check_retention, record_turn, storable
+from crdtmesh.runtime.turns.history_writes import (
+    TailFull,
+    check_retention,
+    record_row,
+    record_turn,
+    state_events,
+    storable,
+)
 from crdtmesh.runtime.turns.host_copies import is_foreseen
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.turns.replies import Replies
@@ -144,18 +152,11 @@ class Results:
             self.refuse(activation, turn, ErrorCode.INVALID_OPERATION, _unreadable(did) or words)
             return False
         latest = activation.latest
-        if latest is not None and latest[0] == view.version:
-            _, before, history = latest
-        else:
-            kept = opaque.current(view.store)
-            is_first = view.is_hidden or is_nothing(kept)
-            before = definition.initial if is_first else opaque.from_plain(kept)
-            history = opaque.lineage_of(kept)
-            if is_first:
-                history = history.beginning_anew()
-            activation.latest = view.version, before, history
+        _, before, history = latest if latest is not None and latest[0] == view.version else _decode(activation, view)
         after = before if effects is None or effects.state is None else before.followed_by(effects.state)
         emitted = () if effects is None else effects.events
+        if definition.tells_states:
+            emitted = state_events(self._kernel, activation, turn, (before, after))
         beginning = None if effects is None or turn.kind is not TurnKind.OWN else effects.beginning
         losers = opaque.losers(view.store)
         # A turn that was shown what lost has decided, even if it leaves things as they are.
@@ -167,8 +168,6 @@ class Results:
             self.refuse_overtaken(activation, turn)
             return False
         is_kept = activation.claim.is_agreed and self._kernel.keeps_work
-        if definition.tells_states:  # such an actor may know nothing of histories: its turns go on without them
-            emitted = (plain_event(after.type_url, after.data),) if is_kept and after != before else ()
         has_events = bool(emitted) or (definition.keeps_calls and after != before)
         if has_events and not is_kept:
             self.refuse(activation, turn, ErrorCode.NO_HOST, f"actor {definition.address} {UPGRADE_NEEDED}")
@@ -179,6 +178,9 @@ class Results:
         try:
             if has_events:
                 history = record_turn(self._kernel, activation, turn, history, emitted, (before, after))
+            has_table = history.rows is not None or definition.address in self._kernel.view_tables
+            if has_table and effects is not None and effects.state is not None and effects.state.type_url:
+                history = record_row(self._kernel, activation, history, (before, after))
             if losers:
                 aside = key._replace(type_name=opaque.LOSERS_TYPE)
                 put = [opaque.set_aside(*loser) for loser in reversed(losers)]
@@ -207,7 +209,7 @@ class Results:
             self.refuse(activation, turn, code, words)
             return False
         turn.has_written = True
-        if definition.history_ms:
+        if activation.moving is not None:
             check_retention(self._kernel, activation)
         return True
 
@@ -311,6 +313,16 @@ class Results:
             if later.phase is TurnPhase.DISPATCHED and not later.is_void:
                 later.is_void = True
                 replies.tell_failure(later, ErrorCode.UNDONE, Outcome.NOT_APPLIED, _UNDONE)
+
+
+def _decode(activation: Activation, view: Snapshot) -> tuple[int, OpaqueState, Lineage]:
+    """Returns the version, opaque state and lineage in a view, and caches them in the activation."""
+    kept = opaque.current(view.store)
+    state, lineage = opaque.from_plain(kept), opaque.lineage_of(kept)
+    if view.is_hidden or is_nothing(kept):
+        state, lineage = activation.definition.initial, lineage.beginning_anew()
+    latest = activation.latest = view.version, state, lineage
+    return latest
 
 
 def _update_of(view: Snapshot, turn: Turn, operations: Sequence[Operation]) -> Update:

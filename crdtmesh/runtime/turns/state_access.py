@@ -4,6 +4,7 @@ from collections.abc import Callable, Hashable, Mapping, Sequence
 from functools import partial
 from typing import Final
 
+from crdtmesh.common.call_metadata import SKIP_METADATA
 from crdtmesh.common.levels import READ_LEVEL_METADATA, level_in
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError, InsufficientRights
@@ -27,6 +28,7 @@ from crdtmesh.runtime.state.state_lineage import WRITES_MAX, Lineage, stamp
 from crdtmesh.runtime.turns import revisions
 from crdtmesh.runtime.turns.ballot_backoff import BallotBackoff
 from crdtmesh.runtime.turns.ballot_writes import write_state
+from crdtmesh.runtime.turns.history_writes import skip_event
 from crdtmesh.runtime.turns.host_copies import opaque_state
 from crdtmesh.runtime.turns.register_updates import RegisterUpdates, StateEncoder, has_swap
 from crdtmesh.runtime.turns.replies import Replies
@@ -252,7 +254,17 @@ class StateAccess:
             self._results.show(activation, turn, NO_PAYLOAD, b"", now_ns=now_ns, wall_ms=wall_ms)
             return True
         if told.before == place and (is_sure or told.ballot == activation.claim.ballot.counter):
-            return False
+            extra = turn.call[6]
+            if extra is None or SKIP_METADATA not in extra.metadata or turn.is_clients_own:
+                return False
+            try:
+                skip_event(self._kernel, activation, turn)
+            except (CrdtError, ReplicationError) as error:
+                code, words = refusal(error)
+                self._replies.fail(turn, code, Outcome.NOT_APPLIED, words)
+            else:
+                self._replies.hold_seen(activation, turn, NO_PAYLOAD, b"", now_ns=now_ns)
+            return True
         self._replies.fail(turn, ErrorCode.UNDONE, Outcome.NOT_APPLIED, "an event before it was not taken yet")
         return True
 

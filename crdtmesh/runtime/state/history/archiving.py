@@ -21,7 +21,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.update import Part
 from crdtmesh.runtime.state.history.blocks import beginnings_key, clearing, keeping, open_key
-from crdtmesh.runtime.state.history.reading import place_before, tail_in
+from crdtmesh.runtime.state.history.reading import events_after, place_before, tail_in
 from crdtmesh.runtime.state.history.recording import BaseSnapshot
 from crdtmesh.runtime.state.history.tail import PART, Tail
 
@@ -107,20 +107,28 @@ class ArchiveProgress:
         self.is_large = tail.size_bytes > LARGE_TAIL_BYTES
         return tail, beside
 
-    def expire(self, replica: Replica, state: EntryKey, before_ms: int, *, is_folded: bool) -> int:
-        """Schedules the truncation of the events before a time. Returns the last of them, or 0 if there are none.
+    def expire(self, replica: Replica, state: EntryKey, history_ms: int, *, is_folded: bool, now_ms: int) -> int:
+        """Schedules the truncation of expired events. Returns the last of them, or 0 if there are none.
 
         Args:
+            history_ms: the retention time.
             is_folded: the state is built from the events, so the host computes a base snapshot first.
 
-        Complexity: O(log(events)) blocks.
+        Complexity: O(log(events)) blocks, and one page of expired events.
         """
-        begin = tail_in(replica, state).begin
-        place = place_before(replica, state, before_ms)
-        if place > begin + FOLDED_MAX:
-            place, self.check_ns = begin + FOLDED_MAX, 0
-        if place <= begin:
+        begin, before_ms, place = tail_in(replica, state).begin, now_ms - history_ms, 0
+        last = place_before(replica, state, before_ms)
+        # The search assumes ascending timestamps. One event with a wrong, early timestamp must not expire the recent
+        # events before it, so each event is checked.
+        for number, event in events_after(replica, state, begin, most=min(last - begin, FOLDED_MAX)).events:
+            if before_ms <= event.at_ms <= now_ms + history_ms:
+                last = place
+                break
+            place = number
+        if not place:
             return 0
+        if place < last:
+            self.check_ns = 0
         if is_folded:
             self.unfolded = place
         else:

@@ -1,9 +1,13 @@
 """Events: the records of turns, as they are kept, and as readers get them."""
 
+import json
 from typing import Final, NamedTuple, cast
 
 from crdtmesh.crdts.core.scalars import Scalar, pack_flat, unpack_scalars
 from crdtmesh.crdts.errors import CodecError
+
+METADATA_SEPARATOR: Final = "\0"
+"""Separates the caller from the call's metadata, a JSON object, in the `caller` field of a sourceable actor's event."""
 
 
 class Event(NamedTuple):
@@ -23,6 +27,21 @@ class Event(NamedTuple):
     name: str
     type_url: str
     payload: bytes
+
+    @property
+    def caller_name(self) -> str:
+        """The caller without the metadata."""
+        return self.caller.partition(METADATA_SEPARATOR)[0]
+
+    @property
+    def metadata(self) -> dict[str, str]:
+        """The metadata of the call, if it was stored."""
+        text = self.caller.partition(METADATA_SEPARATOR)[2]
+        try:
+            found = json.loads(text) if text else {}
+        except (ValueError, RecursionError):
+            return {}
+        return {str(name): str(value) for name, value in found.items()} if isinstance(found, dict) else {}
 
     def encoded(self, before: "Event | None" = None) -> bytes:
         """Its fields, one after the other; so may those of several events stand.

@@ -122,3 +122,16 @@ def test_actor_that_is_deleted_and_called_at_once_has_a_new_generation():
     node.update(CART_KEY, "clear")
     put(node, host, 2, "ItemPut")
     assert life < tail_in(node.replica, CART_KEY).life
+
+
+def test_event_with_an_early_timestamp_does_not_expire_the_recent_events_before_it():
+    node, host = keeping(history_ms=60_000)
+    put(node, host, 1, "old")
+    node.wall_ms += 120_000
+    put(node, host, 2, "recent")
+    node.wall_ms -= DAY_MS
+    put(node, host, 3, "stamped by a wrong clock")
+    node.wall_ms += DAY_MS
+    for _ in range(4):
+        node.advance(CHECK_MS_MIN)
+    assert [2, 3] == [place for place, _ in events_after(node.replica, CART_KEY, 0).events]

@@ -41,6 +41,7 @@ def keeping(**changes: Any) -> tuple[Node, Host]:
     """A node that agrees with itself, and its host with a cart."""
     node = Node()
     node.runtime.keep_calls(are_kept=True, is_work_kept=True)
+    node.runtime.record_owners(is_enabled=True)
     host = node.connect(definition(CART, is_stateful=True, **{"history_ms": 1_000, **changes}))
     node.enlist("a")
     node.runtime.use_ballots(has_ballots=True)

@@ -1,0 +1,177 @@
+"""Rows of a projection's views: each state that the projection returns, under the id that the state contains.
+
+Rows are stored like events (`archiving`). A new row is embedded in the value of the projection's state, so it takes
+effect exactly if that write does. After a majority has confirmed the write, a later write moves the row to a companion
+entry:
+
+    EPOCH.ID   [id, revision, serial number, created, updated, type URL, state]
+
+A row's revision counts the projection's writes, so no clock decides which of two versions is later. The table is the
+companion entries of the current epoch, overlaid with the embedded rows. Deleting the state starts a new epoch, which
+empties the table at once.
+"""
+
+from collections.abc import Callable
+from hashlib import blake2b
+from typing import Any, Final, NamedTuple
+
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
+from crdtmesh.replication.agreement.registers import REGISTER_TYPE, decoded
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.replica import Replica
+from crdtmesh.replication.state.operation_ids import SEPARATOR
+from crdtmesh.replication.update import Part
+
+ROWS_MARK: Final = f"{SEPARATOR}rows{SEPARATOR}"
+
+# Rows that one write moves. With the moved offsets they stay below COMPANIONS_PER_EVENT_MAX, so the write is atomic.
+MOVED_MAX: Final = 16
+
+_ID_BYTES: Final = 16
+
+
+class ViewTable(NamedTuple):
+    """What a contract declares about a projection's table.
+
+    Attributes:
+        views: the names of the actions that are answered from the table.
+        key_field: the name of the field that identifies a row; empty if every state is a new row.
+        key_of: returns that field of a state (type URL and bytes) in a canonical encoding.
+    """
+
+    views: frozenset[str]
+    key_field: str
+    key_of: Callable[[str, bytes], bytes]
+
+
+class Row(NamedTuple):
+    """One row. `serial` and `created_ms` are those of its first version."""
+
+    id: str
+    revision: int
+    serial: int
+    created_ms: int
+    updated_ms: int
+    type_url: str
+    data: bytes
+
+
+class RowLog(NamedTuple):
+    """The part of a table that is embedded in the projection's state.
+
+    Attributes:
+        epoch: the counter of the ballot under which the table was started.
+        key_field: as in `ViewTable`.
+        revision: of the latest row.
+        is_partial: the projection has returned states that are not in the table.
+        pending: the rows that have not been moved yet, oldest first.
+    """
+
+    epoch: int
+    key_field: str
+    revision: int = 0
+    is_partial: bool = False
+    pending: tuple[Row, ...] = ()
+
+    def to_plain(self) -> PlainValue:
+        """Returns the stored form."""
+        return [self.epoch, self.key_field, self.revision, self.is_partial, [list(row) for row in self.pending]]
+
+
+def row_log_of(kept: Any) -> RowLog | None:
+    """Parses the stored form. Returns None for anything else."""
+    match kept:
+        case [int(epoch), str(key_field), int(revision), bool(is_partial), list() | tuple() as pending]:
+            rows = [row for each in pending if (row := _row_of(each)) is not None]
+            return RowLog(epoch, key_field, revision, is_partial, tuple(rows))
+    return None
+
+
+def _row_of(kept: Any) -> Row | None:
+    match kept:
+        case [str(name), int(revision), int(serial), int(created_ms), int(updated_ms), str(type_url), bytes(data)]:
+            return Row(name, revision, serial, created_ms, updated_ms, type_url, data)
+    return None
+
+
+def row_prefix(state: EntryKey, epoch: int) -> str:
+    """Returns the common beginning of the keys of an epoch's rows."""
+    return f"{state.key}{ROWS_MARK}{epoch:x}."
+
+
+def row_key(state: EntryKey, epoch: int, row_id: str) -> EntryKey:
+    """Returns the companion entry of a row."""
+    return EntryKey(state.system, f"{row_prefix(state, epoch)}{row_id}", REGISTER_TYPE)
+
+
+def find_row(replica: Replica, state: EntryKey, log: RowLog, row_id: str) -> Row | None:
+    """Returns the latest version of a row that this node has."""
+    for row in log.pending:
+        if row.id == row_id:
+            return row
+    return _moved_row(replica, row_key(state, log.epoch, row_id))
+
+
+def _moved_row(replica: Replica, key: EntryKey) -> Row | None:
+    entry = replica.peek(key)
+    latest: Row | None = None
+    # Two activations may have moved different versions concurrently. The register keeps both.
+    for cell in () if entry is None else entry.store.values():
+        row = _row_of(decoded(cell))
+        if row is not None and (latest is None or row.revision > latest.revision):
+            latest = row
+    return latest
+
+
+def upserted(
+    replica: Replica, state: EntryKey, log: RowLog, table: ViewTable, value: tuple[str, bytes], now_ms: int
+) -> RowLog:
+    """Returns the log with a new version of the row that a state (type URL and bytes) belongs to."""
+    revision = log.revision + 1
+    key = table.key_of(*value) if table.key_field else revision.to_bytes(8, "big")
+    row_id = blake2b(key, digest_size=_ID_BYTES).hexdigest()
+    old = find_row(replica, state, log, row_id)
+    serial, created_ms = (revision, now_ms) if old is None else (old.serial, old.created_ms)
+    others = [row for row in log.pending if row.id != row_id]
+    new = Row(row_id, revision, serial, created_ms, now_ms, value[0], value[1])
+    return RowLog(log.epoch, table.key_field, revision, log.is_partial, (*others, new))
+
+
+class RowProgress:
+    """The moving of rows by one activation.
+
+    Attributes:
+        confirmed: rows up to this revision are in a value that a majority has confirmed.
+        latest: what the activation's latest write contains.
+    """
+
+    __slots__ = ("confirmed", "epoch", "latest")
+
+    def __init__(self, epoch: int) -> None:
+        self.epoch = epoch
+        self.confirmed = 0
+        self.latest = UnconfirmedRows(self, 0)
+
+    def step(self, replica: Replica, state: EntryKey, log: RowLog) -> tuple[RowLog, list[Part]]:
+        """Returns the log for the next write of the state, and that write's changes to companion entries."""
+        self.latest = UnconfirmedRows(self, log.revision)
+        moved = [row for row in log.pending[:MOVED_MAX] if row.revision <= self.confirmed]
+        parts: list[Part] = []
+        for row in moved:
+            key = row_key(state, log.epoch, row.id)
+            # A preempted activation must not overwrite a later version that it has already received.
+            if (old := _moved_row(replica, key)) is None or old.revision < row.revision:
+                parts.append((key, [Operation("set", (list(row),))]))
+        return log._replace(pending=log.pending[len(moved) :]), parts
+
+
+class UnconfirmedRows(NamedTuple):
+    """The latest revision in one write, which takes effect when a majority confirms the write."""
+
+    progress: RowProgress
+    revision: int
+
+    def confirm(self) -> None:
+        """Records that a majority has confirmed the write."""
+        self.progress.confirmed = max(self.progress.confirmed, self.revision)
