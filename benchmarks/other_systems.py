@@ -7,7 +7,7 @@ the longest pause that any of them saw, and how many acknowledged increments wer
 
 Each system is called as its users do in Python, and configured to sync before it answers; see `benchmarks.systems`. A
 system whose programs or packages are not installed is left out, with a message. Ours runs a handler for each increment,
-but in the case `redis_state`.
+but in the case `redis_state`. The cases for jobs and durable messages are described in `benchmarks.queues`.
 """
 
 from __future__ import annotations
@@ -29,6 +29,7 @@ from benchmarks.harness import Options, Side, alternate, compare_sides, progress
 from benchmarks.load import Job, drive, run_client, run_loop, verify
 from benchmarks.measures import Line, Sample, compare, percentile
 from benchmarks.processes import Children
+from benchmarks.queues import cases as queues
 from benchmarks.systems.base import NODES, Cluster, Counters, kill
 
 LEVELS: Final = ("local", "majority")
@@ -37,7 +38,8 @@ STATE: Final = "state"
 SYSTEMS: Final = {"redis": (*LEVELS, STATE), "nats": ("majority",), "pekko": LEVELS}
 """The other systems, with the levels of writes that they have."""
 
-CASES: Final = tuple(f"{name}_{kind}" for name, levels in SYSTEMS.items() for kind in (*levels, "seen", "outage"))
+COUNTER_CASES: Final = [f"{name}_{kind}" for name, levels in SYSTEMS.items() for kind in (*levels, "seen", "outage")]
+CASES: Final = (*COUNTER_CASES, *queues.CASES)
 OURS: Final = "crdtmesh"
 
 CONCURRENCY: Final = 64
@@ -55,7 +57,7 @@ def run(children: Children, options: Options) -> Iterator[Line]:
     """All cases against each system that is installed, whose nodes run beside ours and nobody else's."""
     ours = _module(OURS)
     for name, levels in SYSTEMS.items():
-        cases = [case for case in CASES if case.startswith(name) and options.wants(case)]
+        cases = [case for case in COUNTER_CASES if case.startswith(name) and options.wants(case)]
         other = _installed(name) if cases else None
         if other is None:
             continue
@@ -68,6 +70,7 @@ def run(children: Children, options: Options) -> Iterator[Line]:
                 yield _compared(clusters, case, _times_seen(clusters, options))
             if (case := f"{name}_outage") in cases:
                 yield from _outages(clusters, case)
+    yield from queues.run(options)
 
 
 def _module(name: str) -> ModuleType:
