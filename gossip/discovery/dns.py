@@ -9,15 +9,16 @@ An attacker who can forge answers can only cause a bounded number of contacts: c
 
 import asyncio
 import contextlib
+import importlib
+import ipaddress
 import logging
 import random
 import secrets
 from collections.abc import Sequence
 
 from gossip.discovery.base import OnCandidate, Rounds
-from gossip.discovery.name_servers import is_address, look_up_service
 from gossip.discovery.static import RESOLVE_INTERVAL_S, addresses_of, resolve
-from gossip.errors import ConfigError, GossipError
+from gossip.errors import ConfigError
 from gossip.identity import Endpoint
 
 _LOG = logging.getLogger("gossip.discovery")
@@ -66,9 +67,11 @@ class DnsDiscovery(Rounds):
     async def _look_up(self, name: Endpoint) -> list[Endpoint]:
         if not name.host.startswith("_"):
             return await resolve(name)
+        # Importing dnspython takes about 100 ms, so only agents with a service name pay for it, and not on the loop.
+        service_records = await asyncio.to_thread(importlib.import_module, "gossip.discovery.service_records")
         try:
-            records = await look_up_service(name.host, server=self._server)
-        except (OSError, TimeoutError, GossipError) as error:
+            records = await service_records.look_up_service(name.host, server=self._server)
+        except OSError as error:
             _LOG.warning("discovery.unresolved host=%.64r error=%.128r", name.host, error)
             return []
         targets = await asyncio.gather(*(_resolve_target(Endpoint(record.target, record.port)) for record in records))
@@ -82,7 +85,15 @@ async def _resolve_target(target: Endpoint) -> list[Endpoint]:
     each domain of the search list, and a wildcard record there answers with a stranger's address. A hosts file has
     names without the dot.
     """
-    if not is_address(target.host):
+    if not _is_address(target.host):
         with contextlib.suppress(OSError):
             return await addresses_of(Endpoint(f"{target.host}.", target.port))
     return await resolve(target)
+
+
+def _is_address(text: str) -> bool:
+    try:
+        ipaddress.ip_address(text)
+    except ValueError:
+        return False
+    return True

@@ -2,20 +2,21 @@
 
 import asyncio
 import errno
+import io
 import socket
 import struct
 from collections.abc import AsyncIterator
-from random import Random
 from typing import Any
 
+import dns.asyncresolver
+import dns.nameserver
 import pytest
 
-from gossip.discovery import name_servers
+from gossip.discovery import service_records
 from gossip.discovery.base import Announcement
 from gossip.discovery.dns import ADDRESSES_MAX, DnsDiscovery
-from gossip.discovery.dns_packets import RECORDS_MAX, ServerError, ServiceRecord, decode_answer, encode_question
-from gossip.discovery.name_servers import ResolverConfig, look_up_service
-from gossip.errors import ConfigError, DecodeError
+from gossip.discovery.service_records import RECORDS_MAX, ServiceRecord, look_up_service
+from gossip.errors import ConfigError
 from gossip.identity import Endpoint
 
 SERVICE = "_mesh._udp.example"
@@ -101,6 +102,14 @@ async def server() -> AsyncIterator[NameServer]:
     by_tcp.close()
 
 
+def configure(monkeypatch, text, *servers):
+    """Replaces the system's resolv.conf with this text and these servers."""
+    resolver = dns.asyncresolver.Resolver(configure=False)
+    resolver.read_resolv_conf(io.StringIO(f"nameserver 127.0.0.1\n{text}"))
+    resolver.nameservers = [dns.nameserver.Do53Nameserver(*server) for server in servers]
+    monkeypatch.setattr(service_records, "system_resolver", lambda: resolver)
+
+
 async def find(discovery: DnsDiscovery, count: int) -> list[Endpoint]:
     """The first candidates."""
     found: asyncio.Queue[Endpoint] = asyncio.Queue()
@@ -176,40 +185,19 @@ async def test_the_next_server_is_asked_when_one_is_silent_or_closed(
     silent = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     silent.bind(("127.0.0.1", 0))
     servers = (Endpoint(*silent.getsockname()), Endpoint("127.0.0.1", 1), server.endpoint)
-    monkeypatch.setattr(name_servers, "_system_config", lambda: ResolverConfig(servers))
+    configure(monkeypatch, "", *servers)
 
     assert server.services == await look_up_service(SERVICE, timeout_s=1.2)
     silent.close()
 
 
 async def test_a_short_name_is_found_by_the_search_list(server: NameServer, monkeypatch: pytest.MonkeyPatch) -> None:
-    config = ResolverConfig((server.endpoint,), ("svc.cluster.local", "home.svc.cluster.local"), 5)
-    monkeypatch.setattr(name_servers, "_system_config", lambda: config)
+    configure(monkeypatch, "search svc.cluster.local home.svc.cluster.local\r\noptions ndots:5\r\n", server.endpoint)
     server.only_name = "_gossip._udp.mesh.home.svc.cluster.local"
 
     assert server.services == await look_up_service("_gossip._udp.mesh")
-    with pytest.raises(ServerError, match="error 3"):
+    with pytest.raises(OSError, match="does not exist"):
         await look_up_service("_gossip._udp.mesh.")
-
-
-def test_the_resolvers_file_is_read_as_the_system_reads_it() -> None:
-    text = """# made by something
-nameserver 10.96.0.10 ; the cluster's
-nameserver fd00::a
-nameserver not-an-address
-domain old.example
-search home.svc.cluster.local svc.cluster.local.
-options timeout:2 ndots:5 edns0
-"""
-    config = ResolverConfig.parse(text.replace("\n", "\r\n"), hostname="pod-1.of.example")
-
-    assert (Endpoint("10.96.0.10", 53), Endpoint("fd00::a", 53)) == config.servers
-    assert ["a.home.svc.cluster.local", "a.svc.cluster.local", "a"] == config.full_names("a")
-    assert ["a."] == config.full_names("a.")
-    assert "a.b.c.d.e.f" == config.full_names("a.b.c.d.e.f")[0]
-    assert ResolverConfig((Endpoint("127.0.0.1", 53),), ("of.example",)) == ResolverConfig.parse(
-        "", hostname="pod-1.of.example"
-    )
 
 
 async def test_a_silent_server_is_given_up(server: NameServer) -> None:
@@ -218,30 +206,21 @@ async def test_a_silent_server_is_given_up(server: NameServer) -> None:
         await look_up_service(SERVICE, server=server.endpoint, timeout_s=0.1)
 
 
-def test_broken_answers_are_refused() -> None:
-    good = answer(encode_question(SERVICE, number=7), [ServiceRecord("a.example", 7)] * 3)
-    assert [ServiceRecord("a.example", 7)] * 3 == decode_answer(good, name=SERVICE, number=7)
-    loop = good[:12] + b"\xc0\x0c" + good[12:]
-    for packet in (b"", good[:40], loop, good[:2] + b"\x81\x83" + good[4:]):
-        with pytest.raises(DecodeError):
-            decode_answer(packet, name=SERVICE, number=7)
-    with pytest.raises(DecodeError):
-        decode_answer(good, name=SERVICE, number=8)
-    with pytest.raises(DecodeError):
-        decode_answer(good, name="_other._udp.example", number=7)
+@pytest.mark.parametrize(
+    "damage",
+    [
+        lambda good: good[:40],
+        lambda good: good[:12] + b"\xc0\x0c" + good[12:],
+        lambda good: bytes((good[0] ^ 1,)) + good[1:],
+        lambda good: good.replace(b"_mesh", b"_else"),
+    ],
+    ids=["truncated", "pointer loop", "other id", "other name"],
+)
+async def test_broken_or_unrelated_response_gives_no_records(server, damage):
+    server.answer = lambda question: damage(answer(question, server.services))
 
-
-def test_mutated_answers_never_raise_anything_else() -> None:
-    rng = Random(3)
-    good = answer(encode_question(SERVICE, number=7), [ServiceRecord("a.example", 7)] * 3)
-    for _ in range(5_000):
-        packet = bytearray(good)
-        for _ in range(rng.randrange(1, 4)):
-            packet[rng.randrange(len(packet))] = rng.randrange(256)
-        try:
-            decode_answer(bytes(packet), name=SERVICE, number=7)
-        except DecodeError:
-            continue
+    with pytest.raises(OSError, match=r"DNS|nameservers|lifetime"):
+        await look_up_service(SERVICE, server=server.endpoint, timeout_s=0.2)
 
 
 @pytest.mark.parametrize("names", [[], [Endpoint("x", 1)] * 33])

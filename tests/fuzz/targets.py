@@ -59,9 +59,6 @@ from crdtmesh.wire.gen.crdtmesh.v1 import values_pb2
 from crdtmesh.wire.gen.spawn.actors import protocol_pb2
 from gossip.codec import encode
 from gossip.config import LAN
-from gossip.discovery.dns_packets import decode_answer as decode_dns
-from gossip.discovery.dns_packets import encode_question
-from gossip.errors import DecodeError, GossipError
 from gossip.identity import Endpoint, NodeName, address_of
 from gossip.messages import Ack, Alive, Dead, IndirectPing, Nack, Ping, Suspect, User
 from gossip.packets import compound, wrap_compressed
@@ -158,11 +155,6 @@ def _gossip_streams() -> list[bytes]:
         encode_for_stream(Ping(7, NodeName("self"), address_of(AWAY.host), 7946, NodeName("peer"))),
         encode_for_stream(User(b"payload")),
     ]
-
-
-def _dns(data: bytes) -> None:
-    with suppress(DecodeError, GossipError):
-        decode_dns(data, name="_mesh._udp.example", number=7)
 
 
 def _session(data: bytes) -> None:
@@ -419,7 +411,6 @@ def _policy(data: bytes) -> None:
 TARGETS: Final = (
     Target("gossip_packet", ("gossip.",), _gossip_packets, _gossip_packet),
     Target("gossip_stream", ("gossip.",), _gossip_streams, _gossip_stream),
-    Target("dns", ("gossip.discovery.",), lambda: [encode_question("_mesh._udp.example", number=7)], _dns),
     Target("link_session", ("crdtmesh.links.",), _sessions, _session),
     Target("replication", ("crdtmesh.replication.", "crdtmesh.crdts."), _replications, _replication),
     Target("delta", ("crdtmesh.crdts.",), _deltas, _delta),
