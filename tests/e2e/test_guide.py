@@ -62,12 +62,18 @@ async def check(machine: Machine, line: str, expected: list[str]) -> None:
         machine = Machine(machine.folder, kept)
     is_read = line.startswith(READS) or line == "crdtmesh calls"
     deadline = time.monotonic() + (30 if is_read else 0)
+    is_error = bool(expected) and expected[0].startswith("error: ")
+    log = machine.folder / "log"
+    log.touch()
     while True:
+        logged = log.stat().st_size
         process = await machine.start(runnable(line))
         printed = (await asyncio.wait_for(process.communicate(), 90))[0].decode().splitlines()
-        if process.returncode == 0 and agree(expected, printed):
+        if is_error:
+            printed = [each for each in log.read_bytes()[logged:].decode().splitlines() if each.startswith("error: ")]
+        if process.returncode == int(is_error) and agree(expected, printed):
             return
-        assert time.monotonic() < deadline, (line, expected, printed, (machine.folder / "log").read_text()[-2000:])
+        assert time.monotonic() < deadline, (line, expected, printed, log.read_text()[-2000:])
         await asyncio.sleep(0.2)
 
 

@@ -1,4 +1,4 @@
-"""What the README shows runs as it stands there; only addresses, ports and names are this machine's."""
+"""The README's example runs as written, on one machine and on two; only addresses, ports and names differ."""
 
 import asyncio
 import re
@@ -10,7 +10,11 @@ import pytest
 from tests.e2e.cli import eventually
 from tests.e2e.machine import Machine
 
-README = Path(__file__).parents[2] / "README.md"
+ROOT = Path(__file__).parents[2]
+README = ROOT / "README.md"
+TWO_MACHINES = (
+    (ROOT / "docs/getting-started/installation.md").read_text().split("\n## Two machines")[1].split("\n## ")[0]
+)
 BLOCK = re.compile(r"^```(?P<language>\w*)\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL)
 
 
@@ -95,7 +99,8 @@ def test_the_users_code_is_at_most_fifteen_lines() -> None:
 
 
 def _blocks(language: str) -> list[str]:
-    return [match["text"] for match in BLOCK.finditer(README.read_text()) if match["language"] == language]
+    text = README.read_text() + TWO_MACHINES
+    return [match["text"] for match in BLOCK.finditer(text) if match["language"] == language]
 
 
 def _commands(name: str) -> list[str]:
