@@ -1,7 +1,8 @@
 """Payloads: the two parts of an Any, and the plain Python values they stand for.
 
 Decides how a plain value travels: as JSON text in Spawn's `JSONType`, in which a dataclass is the object of its
-fields, and a live state its plain value; `bytes` as `google.protobuf.BytesValue`; a protobuf message as itself; None
+fields, a live state its plain value, an enum member its value, and a date, time, UUID or decimal a string;
+`bytes` as `google.protobuf.BytesValue`; a protobuf message as itself; None
 as no payload at all (an empty type URL), and `NULL` as JSON's null. Leaves out the meaning of a payload to an
 action (`crdtmesh.sdk.actors.binding`). Nodes pass payloads on unread; only the two ends, hosts and clients, come here.
 
@@ -12,8 +13,11 @@ call on both ends. A test holds the bytes against protobuf's own.
 from __future__ import annotations
 
 import dataclasses
+import datetime as dt
+import enum
 import functools
 import json
+import sys
 from json.decoder import scanstring  # type: ignore[attr-defined]  # documented in its source only; a test holds it
 from json.encoder import c_make_encoder, encode_basestring  # type: ignore[attr-defined]  # likewise
 from typing import TYPE_CHECKING, Any, Final, Literal
@@ -204,13 +208,67 @@ def _refuse_constant(name: str) -> Any:
 
 
 def _parts_of(value: Any) -> Any:
-    """The fields of a dataclass, or the plain value of a live state; the encoder comes to their contents next."""
+    """Returns what stands for a value that JSON lacks, such as the fields of a dataclass. It is encoded next."""
     kind: Any = type(value)
+    if isinstance(value, enum.Enum):
+        return value.value
     if (names := _field_names(kind)) is not None:
         return {name: getattr(value, name) for name in names}
+    if isinstance(value, dt.date | dt.time):
+        return value.isoformat()
+    if _is_a(value, "uuid", "UUID"):
+        return str(value)
+    if _is_a(value, "decimal", "Decimal"):
+        if not value.is_finite():
+            raise ValueError(f"{value!r} is not finite")
+        return str(value)
+    if is_model(kind):
+        return _model_parts(value)
     if (read_out := getattr(value, "read_out", None)) is not None and not isinstance(value, type):
         return read_out()
     raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
+
+
+def _is_a(value: Any, module: str, name: str) -> bool:
+    """`isinstance` without an import: a program that has such a value has loaded its module."""
+    loaded = sys.modules.get(module)
+    return loaded is not None and isinstance(value, getattr(loaded, name))
+
+
+def is_model(kind: Any) -> bool:
+    """Whether a class is a model of Pydantic 2."""
+    return isinstance(kind, type) and hasattr(kind, "model_validate_json") and hasattr(kind, "model_fields")
+
+
+def _model_parts(model: Any) -> Any:
+    kind: Any = type(model)
+    uses_aliases, has_secrets = _model_traits(kind)
+    parts = model.model_dump(mode="json", by_alias=uses_aliases, round_trip=True)
+    if has_secrets and "'**********'" in repr(parts):
+        raise ValueError("Pydantic would send asterisks for its secret; add a field_serializer that reveals it")
+    return parts
+
+
+@functools.lru_cache(1_024)
+def _model_traits(kind: Any) -> tuple[bool, bool]:
+    """Returns whether a model can read the aliases that it writes, and whether it has a `SecretStr` or the like."""
+    uses_aliases = all(item.serialization_alias == item.validation_alias for item in kind.model_fields.values())
+    return uses_aliases, "secret" in repr(kind.__pydantic_core_schema__).lower()
+
+
+def _with_text_keys(value: Any) -> Any:
+    """Returns a copy in which keys such as dates, UUIDs and enum members are strings; the encoder refuses them."""
+    if isinstance(value, dict):
+        return {_text_key(key): _with_text_keys(item) for key, item in value.items()}
+    if isinstance(value, list | tuple):
+        return [_with_text_keys(item) for item in value]
+    return value if value is None or isinstance(value, str | int | float) else _with_text_keys(_parts_of(value))
+
+
+def _text_key(key: Any) -> Any:
+    if isinstance(key, dt.date | dt.time | enum.Enum) or _is_a(key, "uuid", "UUID"):
+        return _parts_of(key)
+    return _parts_of(key) if _is_a(key, "decimal", "Decimal") else key
 
 
 @functools.lru_cache(1_024)
@@ -232,6 +290,10 @@ def _encode_json(value: Any) -> str:
             return "".join(_pieces_of(value, 0))
         except RecursionError:
             pass  # the other one says whether the value contains itself
+        except TypeError as error:
+            if not str(error).startswith("keys must be"):
+                raise
+            value = _with_text_keys(value)
     return _encoder.encode(value)
 
 

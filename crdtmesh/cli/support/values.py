@@ -7,6 +7,8 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
+import click
+
 from crdtmesh.cli.support.client import parse_json
 from crdtmesh.common.text_files import MARK
 from crdtmesh.sdk.entries.json_values import shown
@@ -24,6 +26,10 @@ _QUOTED: Final = re.compile(f"[{_QUOTES}].*[{_QUOTES}]", re.DOTALL)
 # `JsonCommand` puts a blank before it.
 _NEGATIVE: Final = re.compile(r" -[\d.]")
 
+# What comes along when JSON is copied from an editor, a chat or a manual.
+_FENCED: Final = re.compile(r"(`{1,4}|~{3,4})(?:[A-Za-z][\w-]*(?=[\s{\[]))?(.*?)\1", re.DOTALL)
+_COMMENT: Final = re.compile(r"\s*(?:(?://|#)[^\n]*\n|/\*.*?\*/)", re.DOTALL)
+
 _SETS: Final = frozenset({"ORSet", "RWSet", "GSet", "TwoPhaseSet"})
 _MIXED_MAPS: Final = frozenset({"ORMap", "RWMap", "UWMap"})
 
@@ -39,10 +45,34 @@ def typed(text: str) -> Any:
         return json.loads(bare)
     except json.JSONDecodeError:
         if bare.strip() and not bare.lstrip().startswith(_JSON_BEGINS) and not _QUOTED.fullmatch(bare.strip()):
+            if wrapper := _wrapper_of_json(bare.strip()):
+                click.echo(f"warning: the argument was sent as text; to send its JSON, remove {wrapper}", err=True)
             return bare[1:] if _NEGATIVE.match(bare) else bare
     except (ValueError, RecursionError):  # JSON of too many digits, or nested too deep
         pass
     return parse_json(text)  # raises, and says what is wrong
+
+
+def _wrapper_of_json(text: str) -> str:
+    """Names the code fence or comment that hides JSON in a text. Returns an empty string for other texts."""
+    wrappers = []
+    if fenced := _FENCED.fullmatch(text):
+        text = fenced[2]
+        wrappers.append("the code fence around it")
+    start = 0
+    while comment := _COMMENT.match(text, start):
+        start = comment.end()
+    if start:
+        wrappers.append("the comment before it")
+    rest = text[start:].strip()
+    if not start and rest.startswith("//") and rest.endswith(("}", "]")) and re.search(r"[{\[]", rest):
+        return "the comment before it"  # the shell or the clipboard joined the lines
+    if wrappers and not rest.startswith(_JSON_BEGINS):
+        try:
+            json.loads(rest)
+        except (ValueError, RecursionError):
+            return ""
+    return " and ".join(wrappers)
 
 
 def readable(type_name: str, value: Any) -> str:

@@ -6,13 +6,13 @@ given the same event that any reader gets back later: folded again, the same eve
 
 from __future__ import annotations
 
-import dataclasses
 import inspect
 import typing
 from collections.abc import Callable, Iterable, Mapping
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple, TypeVar
 
+from crdtmesh.sdk.actors.checks import is_record
 from crdtmesh.sdk.actors.opaque import OpaqueType
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.names import nearest
@@ -113,9 +113,27 @@ def _event_of(method: Any) -> type:
         event = typing.get_type_hints(method).get(parameters[2])
     except NameError as error:
         raise DefinitionError(f"an annotation names something unknown: {error}") from None
-    if isinstance(event, type) and (dataclasses.is_dataclass(event) or hasattr(event, "DESCRIPTOR")):
+    if isinstance(event, type) and is_record(event):
         return event
-    raise DefinitionError(f"expected a dataclass or a protobuf message as its event, got {event!r:.64}")
+    raise DefinitionError(
+        f"expected a dataclass, TypedDict, Pydantic model or protobuf message as its event, got {event!r:.64}"
+    )
+
+
+def _typed_dict_name(appliers: Appliers, event: dict[str, Any]) -> str:
+    """Returns the name of the TypedDict that a dict is. At run time only its keys and values can tell.
+
+    Raises:
+        TypeError: it fits none or several of the TypedDicts that the class applies.
+    """
+    known = [name for name, applier in appliers.items() if applier.kind.is_typed_dict]
+    if len(known) <= 1:
+        return known[0] if known else "dict"
+    names = [name for name in known if appliers[name].kind.fits(event)]
+    if len(names) != 1:
+        words = f"the event fits {len(names)} of the TypedDicts {', '.join(known)}"
+        raise TypeError(f"{words}; it must fit exactly one. A Literal field tells similar ones apart")
+    return names[0]
 
 
 def fold(user: object, appliers: Appliers, state: Any, events: Iterable[Emitted]) -> Any:
@@ -174,6 +192,8 @@ class Journal:
         """
         kind = type(event)
         name = kind.DESCRIPTOR.full_name if hasattr(kind, "DESCRIPTOR") else kind.__name__
+        if kind is dict:
+            name = _typed_dict_name(self._appliers, event)
         applier = self._appliers.get(name)
         if applier is None:
             known = nearest(name, self._appliers) if self._appliers else "the class has none"

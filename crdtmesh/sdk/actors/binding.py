@@ -2,20 +2,21 @@
 
 A JSON object is keyword arguments; any other value is the one argument of an action that has one; no payload is no
 argument, so defaults apply. An action whose only parameter takes objects (`dict`, `Any`) gets the payload whole:
-which of the two is meant must not depend on the caller's data. Arguments are checked against the annotations
-(`checks`).
+which of the two is meant must not depend on the caller's data. If all parameters after the first have defaults, a
+payload that is not keyword arguments is the first argument. Arguments are checked against the annotations (`checks`).
 """
 
 from __future__ import annotations
 
 import difflib
 import inspect
+import types
 import typing
 from collections.abc import AsyncIterable, AsyncIterator, Callable
 from dataclasses import dataclass
 from typing import Any, Final
 
-from crdtmesh.sdk.actors.checks import Check, Mismatch, check_for, takes_objects
+from crdtmesh.sdk.actors.checks import Check, Mismatch, check_for, is_record, takes_objects
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.errors import DefinitionError
 
@@ -40,18 +41,22 @@ class Parameter:
     is_keyword_only: bool
     takes_objects: bool
     is_stream: bool = False
+    is_record: bool = False
 
 
 class Signature:
     """The parameters of one action, and how to fill them from a payload."""
 
-    __slots__ = ("_by_name", "_defaults", "_sole", "action", "parameters")
+    __slots__ = ("_by_name", "_defaults", "_rest", "_sole", "action", "parameters")
 
     def __init__(self, action: str, parameters: tuple[Parameter, ...]) -> None:
         self.action = action
         self.parameters = parameters
         self._by_name = {parameter.name: parameter for parameter in parameters}
         self._sole = parameters[0] if len(parameters) == 1 else None
+        rest = tuple(parameter.default for parameter in parameters[1:])
+        # The defaults after the first parameter, if it can be given alone.
+        self._rest = rest if rest and all(default is not MISSING for default in rest) else None
         required = any(parameter.default is MISSING for parameter in parameters)
         self._defaults = None if required else tuple(parameter.default for parameter in parameters)
 
@@ -99,6 +104,8 @@ class Signature:
             return ()  # null for an action without parameters says as little as no payload
         if sole is not None and (sole.takes_objects or type(value) is not dict):
             return (self._checked(sole, value),)
+        if self._rest is not None and self._is_first_argument(value):
+            return (self._checked(self.parameters[0], value), *self._rest)
         if type(value) is not dict:
             if not self.parameters:
                 raise BindingError(f"{self.action}: no argument expected, got {type(value).__name__}")
@@ -107,6 +114,18 @@ class Signature:
                 f"{self.action}: expected a JSON object with the arguments ({names}), got {type(value).__name__}"
             )
         return self._bind_object(value)
+
+    def _is_first_argument(self, value: Any) -> bool:
+        """Whether a payload is the first argument. An object that is valid as keyword arguments never is."""
+        first = self.parameters[0]
+        if type(value) is not dict:
+            return True
+        if not first.is_record:
+            return first.takes_objects and bool(value) and self._by_name.keys().isdisjoint(value)
+        if first.name not in value:
+            return first.default is MISSING or not self._by_name.keys() >= value.keys()
+        # The class may have a field with the name of the parameter.
+        return not (_fits(first, value[first.name]) and self._by_name.keys() >= value.keys()) and _fits(first, value)
 
     def _bind_object(self, value: dict[str, Any]) -> tuple[Any, ...]:
         for name in value:
@@ -135,6 +154,14 @@ class Signature:
         return BindingError(f"{self.action}: missing argument {', '.join(map(repr, names))}")
 
 
+def _fits(parameter: Parameter, value: Any) -> bool:
+    try:
+        parameter.check(value)
+    except Mismatch:
+        return False
+    return True
+
+
 def _is_empty(value: Any) -> bool:
     """Whether a value is a `google.protobuf.Empty`, which is an Any where its class is not loaded."""
     descriptor = getattr(type(value), "DESCRIPTOR", None)
@@ -153,6 +180,7 @@ def _parameter(declared: inspect.Parameter, hints: dict[str, Any], action: str) 
         check = check_for(annotation)
     except DefinitionError as error:
         raise DefinitionError(f"action {action!r}: parameter {declared.name!r}: {error}") from None
+    is_union = typing.get_origin(annotation) in (typing.Union, types.UnionType)
     return Parameter(
         name=declared.name,
         check=check,
@@ -160,6 +188,7 @@ def _parameter(declared: inspect.Parameter, hints: dict[str, Any], action: str) 
         is_keyword_only=declared.kind is inspect.Parameter.KEYWORD_ONLY,
         takes_objects=takes_objects(annotation),
         is_stream=is_stream,
+        is_record=any(map(is_record, typing.get_args(annotation) if is_union else (annotation,))),
     )
 
 

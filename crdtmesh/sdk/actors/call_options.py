@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Mapping
 from typing import Any, cast
 
 from crdtmesh.common.levels import NODE_METADATA, OPERATION_METADATA, WRITE_LEVEL_METADATA, LevelInvalid, parse_level
-from crdtmesh.sdk.actors.checks import Mismatch, check_for
+from crdtmesh.sdk.actors.checks import Check, Mismatch, check_for
 from crdtmesh.sdk.actors.context import AnswerT
 from crdtmesh.wire import payloads
 
@@ -31,6 +32,15 @@ def with_terms(
     return {**(metadata or {}), **terms} if terms else metadata
 
 
+def _result_check(kind: Any) -> Check:
+    return _class_check(kind) if isinstance(kind, type) else check_for(kind, is_result=True)
+
+
+@functools.lru_cache(1_024)  # only for classes: unions are equal regardless of their order
+def _class_check(kind: Any) -> Check:
+    return check_for(kind, is_result=True)
+
+
 def answer_as(type_url: str, payload: bytes, kind: type[AnswerT], action: str, *, may_repeat: bool = False) -> AnswerT:
     """The answer of a call, as an object of the class that was asked for, if any.
 
@@ -40,7 +50,7 @@ def answer_as(type_url: str, payload: bytes, kind: type[AnswerT], action: str, *
         return cast("AnswerT", None)
     try:
         value = payloads.decode(type_url, payload)
-        answer: AnswerT = value if kind is Any else check_for(kind)(value)
+        answer: AnswerT = value if kind is Any else _result_check(kind)(value)
     except (Mismatch, payloads.PayloadError) as problem:
         raise payloads.UnreadableAnswer(f"{action}: the answer: {problem}") from None
     return answer

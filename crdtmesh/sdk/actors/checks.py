@@ -1,85 +1,150 @@
-"""Checks of plain values against simple annotations.
+"""Checks of JSON values against annotations.
 
 Decides which annotations an action's parameters may have, and which values fit them: `str`, `bool`, `int` (a bool is
-not an int), `float` (takes an int, as JSON does not tell 1 from 1.0), `bytes`, `None`, `list[X]`, `dict[str, X]`,
-`Literal[...]`, a dataclass of these (from a JSON object, fields without value take their defaults, unknown ones are
-refused), unions of these, a protobuf message class (also from its JSON), and `Any`. Everything else is refused when the
-action is declared: an annotation that is silently not checked would be a promise not kept.
+not an int), `float` (takes an int, because JSON does not tell 1 from 1.0), `bytes`, `None`, `list[X]`, `dict[K, X]`,
+`Literal[...]`, a dataclass or TypedDict of these (from a JSON object; unknown fields are refused), unions of these, a
+protobuf message class (also from its JSON), the types of `conversions`, and `Any`. Any other annotation is refused when
+the action is declared, so that no annotation goes unchecked.
 """
 
 from __future__ import annotations
 
 import dataclasses
+import datetime as dt
+import decimal
+import enum
 import types
 import typing
-from collections.abc import Callable
-from typing import Any, Final, Literal, TypeAlias, Union
+from typing import Any, Final, Literal, NamedTuple, Union
 
+from crdtmesh.sdk.actors.conversions import TEXT_FORMATS, conversion_for, is_typed_dict
+from crdtmesh.sdk.actors.mismatch import Check, Mismatch
+from crdtmesh.sdk.actors.mismatch import mismatch as _mismatch
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.names import nearest
+from crdtmesh.wire.payloads import is_model
+
+__all__ = ["Check", "Mismatch", "check_for", "is_record", "required_keys", "takes_objects"]
 
 
-class Mismatch(ValueError):
-    """A value doesn't fit an annotation; the text names the expected type and the value that came."""
+class _Scope(NamedTuple):
+    """The classes whose fields lead to an annotation, and whether the value is a result."""
+
+    within: tuple[type, ...]
+    is_result: bool
 
 
-Check: TypeAlias = Callable[[Any], Any]
-"""Returns the value as the handler gets it, or raises `Mismatch`."""
-
-
-def check_for(annotation: Any, *, within: tuple[type, ...] = ()) -> Check:
-    """The check for one annotation.
+def check_for(annotation: Any, *, is_result: bool = False) -> Check:
+    """Returns the check for one annotation.
 
     Args:
-        annotation: as `typing.get_type_hints` has it.
-        within: the dataclasses whose fields lead to it.
+        annotation: as `typing.get_type_hints` returns it.
+        is_result: the value is an action's result. A TypedDict then keeps unknown keys, as its subtypes may have them.
 
     Raises:
         DefinitionError: no check exists for the annotation.
     """
+    return _check_for(annotation, _Scope((), is_result))
+
+
+def _check_for(annotation: Any, scope: _Scope) -> Check:
     if annotation is Any or annotation is object:
         return _anything
     if annotation is None or annotation is type(None):
         return _exactly(type(None), "null")
-    if isinstance(annotation, type) and annotation in _SCALARS:
-        return _SCALARS[annotation]
+    if isinstance(annotation, typing.NewType):
+        return _check_for(annotation.__supertype__, scope)
     origin, arguments = typing.get_origin(annotation), typing.get_args(annotation)
     if origin is Literal:
         return _one_of(arguments)
     if origin is Union or origin is types.UnionType:
-        # A number takes an integer too, and makes another value of it.
-        ordered = sorted(arguments, key=lambda item: item is float)
-        return _any_of(tuple(check_for(item, within=within) for item in ordered), annotation)
+        return _any_of(tuple(_check_for(item, scope) for item in sorted(arguments, key=_rank)), annotation)
     if annotation is list or origin is list:
-        return _list_of(check_for(arguments[0] if arguments else Any, within=within))
-    if annotation is dict or (origin is dict and arguments[0] is str):
-        return _dict_of(check_for(arguments[1] if arguments else Any, within=within))
-    if isinstance(annotation, type) and (hasattr(annotation, "DESCRIPTOR") or dataclasses.is_dataclass(annotation)):
-        return _message_of(annotation) if hasattr(annotation, "DESCRIPTOR") else _dataclass_of(annotation, within)
+        return _list_of(_check_for(arguments[0] if arguments else Any, scope))
+    if annotation is dict or origin is dict:
+        key, item = arguments or (str, Any)
+        if _is_text(key):
+            return _dict_of(None if key is str else _check_for(key, scope), _check_for(item, scope))
+    elif isinstance(annotation, type) and (check := _class_check(annotation, scope)) is not None:
+        return check
     raise DefinitionError(
         f"no check for the annotation {annotation!r:.64}; arguments come as JSON, so take a str or a number and "
-        "convert it. Known are str, bool, int, float, bytes, None, list[X], dict[str, X], Literal, a dataclass of "
-        "these, a union, a protobuf message, and Any"
+        "convert it. Known are str, bool, int, float, bytes, None, datetime, date, time, UUID, Decimal, an Enum, "
+        "list[X], dict[str, X], Literal, a dataclass or TypedDict of these, a union, a Pydantic model, a protobuf "
+        "message, and Any"
+    )
+
+
+def _class_check(kind: type, scope: _Scope) -> Check | None:
+    if kind in _SCALARS:
+        return _SCALARS[kind]
+    try:
+        if (check := conversion_for(kind)) is not None:
+            return check
+    except TypeError as error:
+        raise DefinitionError(str(error)) from None
+    if hasattr(kind, "DESCRIPTOR"):
+        return _message_of(kind)
+    if is_typed_dict(kind):
+        return _typed_dict_of(kind, scope)
+    return _dataclass_of(kind, scope) if dataclasses.is_dataclass(kind) else None
+
+
+def _rank(annotation: Any) -> int:
+    """The order in which a union tries its members: a value that fits as it is stays unconverted."""
+    if annotation is float:  # it takes an integer too
+        return 1
+    if annotation is dt.datetime or annotation is decimal.Decimal:  # they take a date and a number too
+        return 3
+    return (
+        2 if isinstance(annotation, type) and (annotation in TEXT_FORMATS or issubclass(annotation, enum.Enum)) else 0
+    )
+
+
+def _is_text(annotation: Any) -> bool:
+    """Whether values of a type are strings in JSON, so that they can be the keys of an object."""
+    if isinstance(annotation, typing.NewType):
+        return _is_text(annotation.__supertype__)
+    if isinstance(annotation, enum.EnumMeta):
+        return all(isinstance(member.value, str) for member in typing.cast("type[enum.Enum]", annotation))
+    return isinstance(annotation, type) and (annotation is str or annotation in TEXT_FORMATS)
+
+
+def is_record(annotation: Any) -> bool:
+    """Whether an annotation is a class with named fields: a dataclass, TypedDict, Pydantic model or message."""
+    return isinstance(annotation, type) and (
+        dataclasses.is_dataclass(annotation)
+        or is_typed_dict(annotation)
+        or is_model(annotation)
+        or hasattr(annotation, "DESCRIPTOR")
     )
 
 
 def takes_objects(annotation: Any) -> bool:
     """Whether a JSON object as a whole fits the annotation."""
+    if isinstance(annotation, typing.NewType):
+        return takes_objects(annotation.__supertype__)
     if typing.get_origin(annotation) in (Union, types.UnionType):
         return any(takes_objects(item) for item in typing.get_args(annotation))
-    if isinstance(annotation, type) and (dataclasses.is_dataclass(annotation) or hasattr(annotation, "DESCRIPTOR")):
-        return True
-    return annotation in (Any, object, dict) or typing.get_origin(annotation) is dict
+    return is_record(annotation) or annotation in (Any, object, dict) or typing.get_origin(annotation) is dict
+
+
+def required_keys(kind: Any) -> list[str]:
+    """Returns the keys that a TypedDict requires, in their order.
+
+    `__required_keys__` alone is wrong in a module with `from __future__ import annotations`.
+    """
+    hints = typing.get_type_hints(kind, include_extras=True)
+    marks = {name: typing.get_origin(hint) for name, hint in hints.items()}
+    return [
+        name
+        for name, mark in marks.items()
+        if mark is typing.Required or (name in kind.__required_keys__ and mark is not typing.NotRequired)
+    ]
 
 
 def _anything(value: Any) -> Any:
     return value
-
-
-def _mismatch(expected: str, value: Any) -> Mismatch:
-    text = repr(value)
-    shown = text if len(text) <= 64 else text[:63] + "…"
-    return Mismatch(f"expected {expected}, got {shown} ({type(value).__name__})")
 
 
 def _exactly(kind: type, name: str) -> Check:
@@ -104,23 +169,29 @@ def _float(value: Any) -> float:
 
 def _one_of(choices: tuple[Any, ...]) -> Check:
     # By type and value: Literal[1] doesn't take True.
-    known = {(type(choice), choice) for choice in choices}
+    known = {(type(each.value), each.value): each for each in choices if isinstance(each, enum.Enum)}
+    known |= {(type(choice), choice): choice for choice in choices}
 
     def check(value: Any) -> Any:
-        if isinstance(value, str | int | bytes | None) and (type(value), value) in known:
-            return value
+        if isinstance(value, str | int | bytes | enum.Enum | None) and (type(value), value) in known:
+            return known[type(value), value]
         raise _mismatch("one of " + ", ".join(map(repr, choices)), value)
 
     return check
 
 
 def _any_of(checks: tuple[Check, ...], annotation: Any) -> Check:
+    named = sorted(typing.get_args(annotation), key=_rank)
+    is_optional = len(named) == 2 and type(None) in named and any(is_record(each) or _rank(each) > 1 for each in named)
+
     def check(value: Any) -> Any:
         for option in checks:
             try:
                 return option(value)
             except Mismatch:
                 continue
+        if is_optional:
+            return checks[named[0] is type(None)](value)  # raises with the field or the format that is wrong
         raise _mismatch(str(annotation).replace("typing.", ""), value)
 
     return check
@@ -135,24 +206,48 @@ def _list_of(item_check: Check) -> Check:
     return check
 
 
-def _dict_of(item_check: Check) -> Check:
+def _dict_of(key_check: Check | None, item_check: Check) -> Check:
     def check(value: Any) -> dict[str, Any]:
         if type(value) is not dict:
             raise _mismatch("an object", value)
+        if key_check is not None:
+            return {key_check(key): item_check(item) for key, item in value.items()}
         return {key: item_check(item) for key, item in value.items()}
 
     return check
 
 
-def _dataclass_of(kind: type, within: tuple[type, ...]) -> Check:
-    if kind in within:
-        raise DefinitionError(f"dataclass {kind.__name__} contains itself; annotate that field as dict, list or Any")
+def _hints_of(kind: type, what: str, scope: _Scope) -> dict[str, Any]:
+    if kind in scope.within:
+        raise DefinitionError(f"{what} {kind.__name__} contains itself; annotate that field as dict, list or Any")
     try:
-        hints = typing.get_type_hints(kind)
+        return typing.get_type_hints(kind)
     except NameError as error:
-        raise DefinitionError(f"dataclass {kind.__name__}: an annotation names something unknown: {error}") from None
+        raise DefinitionError(f"{what} {kind.__name__}: an annotation names something unknown: {error}") from None
+
+
+def _typed_dict_of(kind: type, scope: _Scope) -> Check:
+    checks = {name: _field_check(kind, name, hint, scope) for name, hint in _hints_of(kind, "TypedDict", scope).items()}
+    required = required_keys(kind)
+
+    def check(value: Any) -> dict[str, Any]:
+        if type(value) is not dict:
+            raise _mismatch(f"an object for {kind.__name__}", value)
+        for name in () if scope.is_result else value:
+            if name not in checks:
+                raise Mismatch(f"{kind.__name__} has no field {name!r:.64}; {nearest(str(name), checks)}")
+        for name in required:
+            if name not in value:
+                raise Mismatch(f"{kind.__name__}: missing field {name!r}")
+        return {name: _field(kind, name, checks.get(name, _anything), item) for name, item in value.items()}
+
+    return check
+
+
+def _dataclass_of(kind: type, scope: _Scope) -> Check:
+    hints = _hints_of(kind, "dataclass", scope)
     fields = {field.name: field for field in dataclasses.fields(kind) if field.init}
-    checks = {name: _field_check(kind, name, hints[name], within) for name in fields}
+    checks = {name: _field_check(kind, name, hints[name], scope) for name in fields}
     required = [name for name, field in fields.items() if not _has_default(field)]
 
     def check(value: Any) -> Any:
@@ -198,9 +293,9 @@ def _message_of(kind: Any) -> Check:
     return check
 
 
-def _field_check(kind: type, name: str, annotation: Any, within: tuple[type, ...]) -> Check:
+def _field_check(kind: type, name: str, annotation: Any, scope: _Scope) -> Check:
     try:
-        return check_for(annotation, within=(*within, kind))
+        return _check_for(annotation, scope._replace(within=(*scope.within, kind)))
     except DefinitionError as error:
         raise DefinitionError(f"{kind.__name__}.{name}: {error}") from None
 

@@ -17,7 +17,7 @@ from typing import Any
 
 from crdtmesh.common.call_metadata import EVENT_METADATA
 from crdtmesh.sdk.actors.binding import BindingError, Signature
-from crdtmesh.sdk.actors.checks import Check, Mismatch, check_for
+from crdtmesh.sdk.actors.checks import Check, Mismatch, check_for, is_record
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.opaque import OpaqueType
 from crdtmesh.sdk.errors import DefinitionError
@@ -57,6 +57,6 @@ def _kinds_of(annotation: Any) -> Mapping[str, Check]:
     """By the name of its class, the check of each event; none where any will do."""
     is_union = typing.get_origin(annotation) in (typing.Union, types.UnionType)
     kinds = typing.get_args(annotation) if is_union else (annotation,)
-    if all(dataclasses.is_dataclass(kind) or hasattr(kind, "DESCRIPTOR") for kind in kinds):
+    if all(map(is_record, kinds)):
         return {OpaqueType(kind).name: check_for(kind) for kind in kinds}
     return {}

@@ -7,16 +7,21 @@ them. Calls are checked by `binding`, as ever.
 from __future__ import annotations
 
 import dataclasses
+import enum
 import inspect
 import json
+import re
 import types
 import typing
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterator, Mapping
 from typing import Any, Final, Literal, Union
 
+from crdtmesh.sdk.actors.checks import required_keys
 from crdtmesh.sdk.actors.context import Context
+from crdtmesh.sdk.actors.conversions import TEXT_FORMATS, is_typed_dict, json_value
 from crdtmesh.sdk.actors.system import ActionSpec, System
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
+from crdtmesh.wire.payloads import is_model
 
 # Of a system in one message to the node; further actions come without a schema.
 _SIZE_BYTES_MAX: Final = 512 * 1024
@@ -101,6 +106,8 @@ def _hints(action: ActionSpec) -> dict[str, Any]:
 
 
 def _default(value: Any) -> dict[str, Any]:
+    if isinstance(value, (enum.Enum, *TEXT_FORMATS)):
+        return {"default": json_value(value)}
     is_plain = value is None or isinstance(value, str | int | float | bool)
     return {"default": value if is_plain else None}
 
@@ -112,12 +119,12 @@ class Definitions:
         place: where `found` stands in the document, as references begin.
 
     Attributes:
-        found: the dataclasses that the schemas mention, by name.
+        found: the classes that the schemas mention, by name.
     """
 
     def __init__(self, place: str = "#/$defs/") -> None:
         self._place = place
-        self._names: dict[type, str] = {}
+        self._names: dict[type | tuple[str, str], str] = {}
         self.found: dict[str, dict[str, Any]] = {}
 
     def text(self, make: Callable[[Definitions], dict[str, Any] | None]) -> str:
@@ -133,7 +140,7 @@ class Definitions:
             return dict(_PLAIN[hint])
         origin, arguments = typing.get_origin(hint), typing.get_args(hint)
         if origin is Literal:
-            return {"enum": [each for each in arguments if isinstance(each, str | int | None)]}
+            return {"enum": [json_value(each) for each in arguments if isinstance(each, str | int | enum.Enum | None)]}
         if origin is Union or origin is types.UnionType:
             return {"anyOf": [self.of(each) for each in arguments]}
         if hint in _LISTS or origin in _LISTS:
@@ -144,22 +151,78 @@ class Definitions:
             return {"type": "array", "items": self.of(arguments[0]) if arguments else {}}
         if hint is dict or origin is dict:
             return {"type": "object", "additionalProperties": self.of(arguments[1]) if arguments else {}}
-        if isinstance(hint, type) and dataclasses.is_dataclass(hint):
-            return {"$ref": f"{self._place}{self._dataclass(hint)}"}
-        return {}
+        if isinstance(hint, typing.NewType):
+            return self.of(hint.__supertype__)
+        return self._of_class(hint) if isinstance(hint, type) else {}
 
-    def _dataclass(self, kind: type) -> str:
+    def _of_class(self, kind: type) -> dict[str, Any]:
+        if kind in TEXT_FORMATS:
+            return {"type": "string", "format": TEXT_FORMATS[kind]}
+        if issubclass(kind, enum.Flag):  # any combination of its members
+            return {"type": "integer"}
+        if issubclass(kind, enum.Enum):
+            return {"enum": [json_value(member) for member in kind]}
         if kind not in self._names:
-            name = self._names[kind] = next(each for each in _numbered(kind.__name__) if each not in self.found)
-            self.found[name] = {}
-            hints = typing.get_type_hints(kind)
+            if is_model(kind):
+                self._add_model(kind)
+            elif is_typed_dict(kind) or dataclasses.is_dataclass(kind):
+                self._add_fields(kind)
+            else:
+                return {}
+        return {"$ref": f"{self._place}{self._names[kind]}"}
+
+    def _reserve(self, wanted: str) -> str:
+        name = next(each for each in _numbered(re.sub(r"\W", "_", wanted)) if each not in self.found)
+        self.found[name] = {}
+        return name
+
+    def _add_fields(self, kind: type) -> None:
+        name = self._names[kind] = self._reserve(kind.__name__)
+        hints = typing.get_type_hints(kind)
+        if is_typed_dict(kind):
+            required = required_keys(kind)
+        else:
             fields = [field for field in dataclasses.fields(kind) if field.init]
-            self.found[name] = {
-                "type": "object",
-                "properties": {field.name: self.of(hints[field.name]) for field in fields},
-                "required": [field.name for field in fields if _is_required(field)],
-            }
-        return self._names[kind]
+            hints = {field.name: hints[field.name] for field in fields}
+            required = [field.name for field in fields if _is_required(field)]
+        properties = {field: self.of(hint) for field, hint in hints.items()}
+        self.found[name] = {"type": "object", "properties": properties, "required": required}
+
+    def _add_model(self, kind: Any) -> None:
+        """Adds Pydantic's own schema of a model, and those of the classes in it that are not there yet."""
+        schema = kind.model_json_schema(ref_template="{model}")
+        inner = schema.pop("$defs", {})
+        root = schema.get("$ref") or kind.__name__  # a model that contains itself is among the definitions
+        inner.setdefault(root, schema)
+        keys = {name: (name, json.dumps(_reachable(name, inner), default=repr)) for name in inner}
+        new = [name for name in inner if keys[name] not in self._names]
+        self._names.update({keys[name]: self._reserve(name) for name in new})
+        places = {name: f"{self._place}{self._names[key]}" for name, key in keys.items()}
+        for name in new:
+            self.found[self._names[keys[name]]] = _placed(inner[name], places)
+        self._names[kind] = self._names[keys[root]]
+
+
+def _reachable(name: str, definitions: Mapping[str, Any]) -> list[Any]:
+    """Returns a definition and all that it refers to. Two classes of one name are the same only if these are equal."""
+    names = [name]
+    for each in names:
+        text = json.dumps(definitions[each], default=repr)
+        names += [other for other in sorted(definitions) if other not in names and f'"$ref": "{other}"' in text]
+    return [definitions[each] for each in names]
+
+
+def _placed(schema: Any, places: Mapping[str, str]) -> Any:
+    """Returns a schema whose references point to the given places. Mappings of discriminators are left out."""
+    if isinstance(schema, list):
+        return [_placed(each, places) for each in schema]
+    if not isinstance(schema, dict):
+        return schema
+    return {
+        key: places.get(value, value) if key == "$ref" and isinstance(value, str) else _placed(value, places)
+        for key, value in schema.items()
+        if not (key == "discriminator" and "oneOf" in schema)
+    }
 
 
 def _numbered(name: str) -> Iterator[str]:

@@ -6,11 +6,11 @@ out the host's copy of one (`opaque_copy`).
 
 from __future__ import annotations
 
-import dataclasses
 import typing
 from typing import Any, Final
 
-from crdtmesh.sdk.actors.checks import Check, Mismatch, check_for
+from crdtmesh.sdk.actors.checks import Check, Mismatch, check_for, is_record
+from crdtmesh.sdk.actors.conversions import is_typed_dict
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.wire import payloads
 
@@ -26,24 +26,26 @@ class OpaqueType:
 
     Attributes:
         name: as `actors list` shows it.
+        is_typed_dict: its objects are plain dicts, which do not know their class.
     """
 
-    __slots__ = ("_check", "_is_message", "_kind", "name")
+    __slots__ = ("_check", "_is_message", "_kind", "is_typed_dict", "name")
 
     def __init__(self, annotation: Any) -> None:
-        """Takes a dataclass, a protobuf message class, `dict` or `dict[str, X]`.
+        """Takes a dataclass, a TypedDict, a Pydantic model, a protobuf message class, `dict` or `dict[str, X]`.
 
         Raises:
             DefinitionError: it is none of these, or a field has an annotation without check.
         """
         kind: Any = typing.get_origin(annotation) or annotation
         is_message = isinstance(kind, type) and hasattr(kind, "DESCRIPTOR")
-        if not (kind is dict or is_message or (isinstance(kind, type) and dataclasses.is_dataclass(kind))):
+        if not (kind is dict or is_record(kind)):
             raise DefinitionError(
                 "state: expected a replicated type such as ORSet, a dataclass, a protobuf message class or dict, "
                 f"got {annotation!r:.64}"
             )
-        self._kind = kind
+        self.is_typed_dict = is_typed_dict(kind)
+        self._kind: Any = dict if self.is_typed_dict else kind
         self._is_message = is_message
         self._check: Check = check_for(annotation)
         self.name: str = kind.DESCRIPTOR.full_name if is_message else kind.__name__
@@ -55,9 +57,20 @@ class OpaqueType:
             DefinitionError: the state is none of this type, or the class needs arguments.
         """
         try:
-            return self.encode(self._kind() if value is _UNSET or value is None else value)
-        except (TypeError, payloads.PayloadError) as error:
+            encoded = self.encode(self._kind() if value is _UNSET or value is None else value)
+            if self.is_typed_dict:
+                self.copy(*encoded)
+        except (TypeError, ValueError) as error:
             raise DefinitionError(f"initial: expected a state of {self.name}: {error}") from None
+        return encoded
+
+    def fits(self, value: Any) -> bool:
+        """Whether a value would be read back as an object of this class."""
+        try:
+            self.copy(*self.encode(value))
+        except payloads.PayloadError:
+            return False
+        return True
 
     def encode(self, value: Any) -> tuple[str, bytes]:
         """The two parts of an Any.

@@ -27,11 +27,14 @@ def declarations(system: System) -> str:
     actors = [line for spec in system.actors.values() for line in _actor(spec, found)]
     del found.found[name]
     head = f"// The actors of the system {json.dumps(system.name)}, as `crdtmesh types` found them in Python.\n"
-    interfaces = [
-        "\n".join([f"export interface {each} {{", *(f"  {line};" for line in _members(schema)), "}"])
-        for each, schema in found.found.items()
-    ]
+    interfaces = [_declaration(each, schema) for each, schema in found.found.items()]
     return "\n\n".join([head + "\n".join([f"export interface {name} {{", *actors, "}"]), *interfaces]) + "\n"
+
+
+def _declaration(name: str, schema: Mapping[str, Any]) -> str:
+    if "properties" not in schema:  # an enum or a root model of Pydantic
+        return f"export type {name} = {_type(schema)};"
+    return "\n".join([f"export interface {name} {{", *(f"  {line};" for line in _members(schema)), "}"])
 
 
 def _actor(spec: ActorSpec, found: Definitions) -> Iterator[str]:
@@ -62,26 +65,30 @@ def _argument(action: ActionSpec, found: Definitions) -> str:
 
 def _members(schema: Mapping[str, Any]) -> Iterator[str]:
     for name, each in schema["properties"].items():
-        yield f"{_key(name)}{'?' * (name not in schema['required'])}: {_type(each)}"
+        yield f"{_key(name)}{'?' * (name not in schema.get('required', ()))}: {_type(each)}"
 
 
-def _type(schema: Mapping[str, Any] | None) -> str:
+def _type(schema: Mapping[str, Any] | bool | None) -> str:  # noqa: PLR0911 - one case for each keyword
     """A schema in TypeScript; `unknown` for one that lets all pass."""
     if schema is None:
         return "null"
+    if isinstance(schema, bool):
+        return "unknown" if schema else "never"
+    if "const" in schema:
+        return json.dumps(schema["const"])
     if "$ref" in schema:
         return str(schema["$ref"])
     if "enum" in schema:
         return " | ".join(map(json.dumps, schema["enum"])) or "unknown"
-    if "anyOf" in schema:
-        return " | ".join(dict.fromkeys(map(_type, schema["anyOf"])))
+    if choices := schema.get("anyOf") or schema.get("oneOf"):
+        return " | ".join(dict.fromkeys(map(_type, choices)))
     if "prefixItems" in schema:
         return f"[{', '.join(map(_type, schema['prefixItems']))}]"
     if "items" in schema:
         return f"Array<{_type(schema['items'])}>"
     if "additionalProperties" in schema:
         return f"Record<string, {_type(schema['additionalProperties'])}>"
-    return "Uint8Array" if "contentEncoding" in schema else _PLAIN.get(schema.get("type", ""), "unknown")
+    return "Uint8Array" if "contentEncoding" in schema else _PLAIN.get(str(schema.get("type")), "unknown")
 
 
 def _key(name: str) -> str:

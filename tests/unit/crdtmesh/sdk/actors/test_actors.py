@@ -215,7 +215,7 @@ def test_declaring_actors_loads_neither_grpc_nor_protobuf() -> None:
 def test_a_declaration_that_cannot_be_used_names_class_and_parameter() -> None:
     class Diary:
         @action
-        def write(self, ctx: Context, at: dt.datetime) -> None: ...
+        def write(self, ctx: Context, at: dt.tzinfo) -> None: ...
 
     with pytest.raises(
         DefinitionError, match=r"Diary: action 'write': parameter 'at': no check for the annotation .*convert it"

@@ -135,5 +135,5 @@ def test_a_method_that_says_no_event_is_refused() -> None:
         @applies
         def put(self, state: Cart, event: str) -> None: ...
 
-    with pytest.raises(DefinitionError, match="a dataclass or a protobuf message"):
+    with pytest.raises(DefinitionError, match="protobuf message as its event"):
         appliers_of(Wrong)

@@ -23,6 +23,7 @@ def signature(function: Any) -> Signature:
 
 def add(self: Any, ctx: Context, item: str) -> None: ...
 def move(self: Any, ctx: Context, item: str, to: str = "here", *, count: int = 1) -> None: ...
+def swap(self: Any, ctx: Context, item: str, other: str) -> None: ...
 def show(self: Any, ctx: Context) -> None: ...
 def store(self: Any, ctx: Context, document: dict[str, Any]) -> None: ...
 def echo(self: Any, ctx: Context, value: Any) -> None: ...
@@ -36,6 +37,7 @@ def untyped(self, ctx, value) -> None: ...
         (add, "milk", ("milk",)),
         (add, {"item": "milk"}, ("milk",)),
         (move, {"item": "milk", "count": 3}, ("milk", "here", 3)),
+        (move, "milk", ("milk", "here", 1)),
         (show, MISSING, ()),
         (show, {}, ()),
         (store, {"document": 1}, ({"document": 1},)),
@@ -59,7 +61,7 @@ def test_payload_becomes_arguments(function: Any, payload: Any, expected: Any) -
         (add, {}, "add: missing argument 'item'"),
         (add, 5, "add: argument 'item': expected a string, got 5 (int)"),
         (add, {"itme": "milk"}, "add: unknown argument 'itme'; did you mean 'item'?"),
-        (move, "milk", "move: expected a JSON object with the arguments (item, to, count), got str"),
+        (swap, "milk", "swap: expected a JSON object with the arguments (item, other), got str"),
         (show, 3, "show: no argument expected, got int"),
         (show, {"x": 1}, "show: unknown argument 'x'; known: none"),
         (move, {"item": "milk", "count": True}, "move: argument 'count': expected an integer, got True (bool)"),

@@ -1,0 +1,137 @@
+"""Checks for types that JSON lacks: dates and times, UUIDs, decimals, enums and Pydantic models.
+
+`wire.payloads` writes these values, and the checks here read them back. Pydantic is never imported: a model is
+recognised by its methods, so the SDK works without Pydantic.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+import decimal
+import enum
+import inspect
+import json
+import uuid
+from collections.abc import Callable, Mapping
+from typing import Any, Final
+
+from crdtmesh.sdk.actors.mismatch import Check, Mismatch, mismatch
+from crdtmesh.wire import payloads
+
+TEXT_FORMATS: Final[Mapping[type, str]] = {
+    dt.datetime: "date-time",
+    dt.date: "date",
+    dt.time: "time",
+    uuid.UUID: "uuid",
+    decimal.Decimal: "decimal",
+}
+"""The types that travel as strings, with their `format` in JSON Schema."""
+
+_FLOAT_DIGITS: Final = 15  # a float holds every decimal number with this many digits exactly
+_ERRORS_SHOWN: Final = 3
+
+
+def conversion_for(kind: type) -> Check | None:
+    """Returns the check for one of the types of this module, or None for any other type."""
+    if issubclass(kind, enum.Enum):
+        return _member_of(kind)
+    return _model_of(kind) if payloads.is_model(kind) else _CHECKS.get(kind)
+
+
+def is_typed_dict(kind: Any) -> bool:
+    """Whether a class is a TypedDict. `typing.is_typeddict` misses those of `typing_extensions`."""
+    return isinstance(kind, type) and issubclass(kind, dict) and hasattr(kind, "__required_keys__")
+
+
+def json_value(value: Any) -> Any:
+    """Returns a value as the receiver's JSON parser sees it.
+
+    Raises:
+        PayloadError: the value has no JSON form.
+    """
+    return payloads.decode(*payloads.encode_object(value))
+
+
+def _from_text(kind: type, parse: Callable[[str], Any], expected: str) -> Check:
+    def check(value: Any) -> Any:
+        if type(value) is kind:
+            return value
+        if type(value) is str:
+            try:
+                return parse(value.strip())
+            except ValueError:
+                pass
+        raise mismatch(expected, value)
+
+    return check
+
+
+def _decimal(value: Any) -> decimal.Decimal:
+    if type(value) in (str, int, float, decimal.Decimal):
+        try:
+            number = decimal.Decimal(str(value))
+        except (ArithmeticError, ValueError):
+            pass
+        else:
+            if type(value) is float and len(number.as_tuple().digits) > _FLOAT_DIGITS:
+                raise mismatch("a decimal as a string, because a JSON number loses digits", value)
+            if number.is_finite():
+                return number
+    raise mismatch('a decimal such as "19.99"', value)
+
+
+def _member_of(kind: type[enum.Enum]) -> Check:
+    try:
+        members = [(json_value(member), member) for member in kind.__members__.values()]
+    except payloads.PayloadError as error:
+        raise TypeError(f"a value of {kind.__name__} cannot be sent: {error}") from None
+    by_text = {json.dumps(value): member for value, member in members}
+    kinds = {type(value) for value, _ in members}
+    kinds |= {int} if float in kinds else set()  # JavaScript writes 1.0 as 1
+    expected = f"a value of {kind.__name__} ({', '.join(by_text):.200})"
+
+    def check(value: Any) -> Any:
+        if type(value) is kind:
+            return value
+        if type(value) in kinds:  # so that True is not taken for 1
+            try:
+                return kind(value)  # also combinations of flags, and what `_missing_` accepts
+            except (TypeError, ValueError):
+                if (text := json.dumps(value, default=repr)) in by_text:  # a tuple or a Decimal
+                    return by_text[text]
+        raise mismatch(expected, value)
+
+    return check
+
+
+def _model_of(kind: Any) -> Check:
+    options = {"by_name": True} if "by_name" in inspect.signature(kind.model_validate_json).parameters else {}
+
+    def check(value: Any) -> Any:
+        if isinstance(value, kind):
+            return value
+        try:
+            # In JSON mode a strict model also accepts a date as a string.
+            return kind.model_validate_json(payloads.unwrap(payloads.encode_object(value)[1]), **options)
+        except payloads.PayloadError:
+            raise mismatch(f"JSON for {kind.__name__}", value) from None
+        except ValueError as error:
+            raise Mismatch(_problems(kind, error)) from None
+
+    return check
+
+
+def _problems(kind: type, error: Any) -> str:
+    """Returns the first errors of a `pydantic.ValidationError` on one line, without the input."""
+    errors = error.errors() if hasattr(error, "errors") else [{"loc": (), "msg": str(error)}]
+    shown = [f"{'.'.join(map(str, (kind.__name__, *each['loc'])))}: {each['msg']}" for each in errors[:_ERRORS_SHOWN]]
+    return "; ".join(shown) + (f"; and {len(errors) - len(shown)} more" if len(errors) > len(shown) else "")
+
+
+_CHECKS: Final[Mapping[type, Check]] = {
+    dt.datetime: _from_text(dt.datetime, dt.datetime.fromisoformat, 'a date and time such as "2025-03-01T09:30:00Z"'),
+    dt.date: _from_text(dt.date, dt.date.fromisoformat, 'a date such as "2025-03-01"'),
+    dt.time: _from_text(dt.time, dt.time.fromisoformat, 'a time such as "09:30:00"'),
+    uuid.UUID: _from_text(uuid.UUID, uuid.UUID, "a UUID as a string"),
+    decimal.Decimal: _decimal,
+}

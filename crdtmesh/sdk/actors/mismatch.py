@@ -1,0 +1,21 @@
+"""The type of a check, and the error that it raises."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, TypeAlias
+
+
+class Mismatch(ValueError):
+    """A value doesn't fit an annotation; the text names the expected type and the value that came."""
+
+
+Check: TypeAlias = Callable[[Any], Any]
+"""Returns the value as the handler gets it, or raises `Mismatch`."""
+
+
+def mismatch(expected: str, value: Any) -> Mismatch:
+    """Returns the error for a value that is not what was expected."""
+    text = repr(value)
+    shown = text if len(text) <= 64 else text[:63] + "…"
+    return Mismatch(f"expected {expected}, got {shown} ({type(value).__name__})")
