@@ -50,6 +50,9 @@ TICK_METADATA: Final = "crdtmesh.tick"
 CALLER_METADATA: Final = "crdtmesh.caller"
 """The key of the name of a client, on its way from the node that let it in to the one that runs its call."""
 
+CONSUMER_METADATA: Final = "crdtmesh.consumer"
+"""The key of the host that a message of a shared consumer group is for, as its node numbers the hosts."""
+
 ONE_CALL: Final = frozenset(
     {
         CALLER_METADATA,
@@ -64,7 +67,7 @@ ONE_CALL: Final = frozenset(
 )
 """All of them."""
 
-NOT_INHERITED: Final = frozenset({OPERATION_METADATA, NODE_METADATA})
+NOT_INHERITED: Final = frozenset({OPERATION_METADATA, NODE_METADATA, CONSUMER_METADATA})
 """The keys that neither effects nor pipes and forwards inherit: the next call is another operation, on any node."""
 
 JOB_TTL_METADATA: Final = "crdtmesh.job-ttl"

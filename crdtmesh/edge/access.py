@@ -95,6 +95,7 @@ METHODS: Final[Mapping[str, frozenset[str]]] = {
     "crdtmesh.v1.Actors/Subscribe": _READERS,
     "crdtmesh.v1.Actors/Publish": _CLIENTS,
     "crdtmesh.v1.Actors/Consume": _CLIENTS,
+    "crdtmesh.v1.Actors/CreateSubscription": _CLIENTS,
     "crdtmesh.v1.Actors/Unsubscribe": _CLIENTS,
     "crdtmesh.v1.Actors/Stop": _OPERATORS,
     "crdtmesh.v1.Actors/Delete": _OPERATORS,

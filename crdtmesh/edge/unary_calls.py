@@ -18,7 +18,6 @@ from crdtmesh.runtime.durable.call_commands import CallCommands
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_REPEATED, CallerId, CallExtra, CallFailure, ReplyColumns
 from crdtmesh.runtime.refusals import told
-from crdtmesh.runtime.workflow import Broadcast
 
 _LOG: Final = logging.getLogger("crdtmesh.edge")
 
@@ -114,10 +113,11 @@ class PendingCalls:
         command(self._engine.woken().calls, self._caller, call)
         return await self._wait(call, future)
 
-    async def send(self, system: str, broadcast: Broadcast, operation_id: str) -> Reply | CallFailure:
-        """Publishes a message; see `Runtime.send`."""
+    async def request(self, method: Callable[..., None], *arguments: Any) -> Reply | CallFailure:
+        """Calls a method of the runtime that takes a caller and the number of its reply before `arguments`."""
         call, future = self._next()
-        self._engine.woken().send(self._caller, call, system, broadcast, operation_id=operation_id)
+        self._engine.woken()
+        method(self._caller, call, *arguments)
         return await self._wait(call, future)
 
     async def job_changed(self, job: str, seen: str, *, timeout_ms: int) -> Reply | CallFailure:

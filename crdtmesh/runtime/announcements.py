@@ -55,6 +55,11 @@ def announcement(start_id: bytes, offers: Offers, topics: Sequence[Topic] = ()) 
     ]
     entry: dict[str, PlainValue] = {"start": start_id.hex(), "actors": actors}
     entry.update((ability.value, True) for ability in Ability)
+    consumers: list[PlainValue] = [
+        [offer.address.system, offer.address.name, action, host] for offer in offers for action, host in offer.consumers
+    ]
+    if consumers:
+        entry["consumers"] = consumers
     if topics:
         entry["topics"] = [list(topic) for topic in topics]
     return Operation("set", (entry,))
@@ -177,6 +182,9 @@ class Announcements:
 def _read(value: Any) -> _Entry | None:
     try:
         start = value["start"]
+        consumers: dict[tuple[str, str], list[tuple[str, int]]] = {}
+        for system, name, action, host in value.get("consumers", ()):
+            consumers.setdefault((system, name), []).append((str(action), int(host)))
         offers = [
             ActorOffer(
                 address=ActorAddress(system, name),
@@ -186,6 +194,7 @@ def _read(value: Any) -> _Entry | None:
                 state=StateKind[state],
                 is_available=is_available,
                 channels=tuple(Channel(topic, action) for topic, action in channels),
+                consumers=tuple(consumers.get((system, name), ())),
             )
             for system, name, state_type, actions, kind, state, is_available, channels in value["actors"]
         ]

@@ -62,7 +62,10 @@ CALLS: Final = "\x1fcalls"
 CONFIRM: Final = "\x1fconfirm"
 """Has the owner of an actor confirm its opaque state under the actor's own ballot; the reply is the state's value."""
 
-COMMANDS: Final = frozenset({STOP, MESSAGE, CONFLICT, CALLS, CONFIRM})
+SUBSCRIBED: Final = "\x1fsubscribed"
+"""Asks a node to reply when it has an actor's subscription on disk. The type URL holds the topic."""
+
+COMMANDS: Final = frozenset({SUBSCRIBED, STOP, MESSAGE, CONFLICT, CALLS, CONFIRM})
 """Names of the requests that nodes send each other beside calls (`commands`). Not printable, so no action has them."""
 
 
@@ -271,6 +274,7 @@ class ActorOffer:
         state: the kind of its state, which decides where it runs.
         is_available: see `placement.where`.
         channels: topics that it listens to.
+        consumers: (action, host) for each host that shares the messages of an action; see `messaging.consumers`.
     """
 
     address: ActorAddress
@@ -280,6 +284,7 @@ class ActorOffer:
     state: StateKind = StateKind.NONE
     is_available: bool = False
     channels: tuple[Channel, ...] = ()
+    consumers: tuple[tuple[str, int], ...] = ()
 
 
 Offers: TypeAlias = Sequence[ActorOffer]

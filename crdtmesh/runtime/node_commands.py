@@ -25,9 +25,11 @@ from crdtmesh.runtime.messages import (
     STATE_CHANGED,
     STATE_UNCHANGED,
     STOP,
+    SUBSCRIBED,
     CallExtra,
     CallFailure,
 )
+from crdtmesh.runtime.messaging.publishing import Publishing
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.registry.conflicts import Conflicts
 from crdtmesh.runtime.registry.instances import Instances
@@ -57,6 +59,7 @@ class Commands:
         router: Router,
         conflicts: Conflicts,
         calls: CallCommands,
+        publishing: Publishing,
     ) -> None:
         self._workflows = workflows
         self._routes = routes
@@ -71,6 +74,7 @@ class Commands:
             MESSAGE: workflows.message_came,
             CONFLICT: self._conflict_came,
             CALLS: calls.asked,
+            SUBSCRIBED: publishing.confirm,
             CONFIRM: self._confirm_here,
         }
 

@@ -17,7 +17,7 @@ from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE, ActorDefinition, check_definitions
 from crdtmesh.runtime.durable.durable_messages import Backlog
-from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, Outcome, ShuttingDown
+from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, ShuttingDown
 from crdtmesh.runtime.events import Event, OffersChanged, PeerRejected
 from crdtmesh.runtime.messages import (
     CallerId,
@@ -28,6 +28,7 @@ from crdtmesh.runtime.messages import (
     Outgoing,
     ToPeer,
 )
+from crdtmesh.runtime.messaging.consumers import with_consumers
 from crdtmesh.runtime.messaging.message_blocks import Group
 from crdtmesh.runtime.messaging.subscribers import Topic
 from crdtmesh.runtime.options import RuntimeOptions
@@ -41,7 +42,7 @@ from crdtmesh.runtime.turns.open_calls import OpenCall, open_calls
 from crdtmesh.runtime.turns.results import Cause, cause_of
 from crdtmesh.runtime.turns.state_access import StateEncoder
 from crdtmesh.runtime.wiring import Parts
-from crdtmesh.runtime.workflow import Broadcast, Workflow
+from crdtmesh.runtime.workflow import Broadcast
 from gossip.timers import NEVER_NS
 
 
@@ -96,6 +97,7 @@ class Runtime:
         self._conflicts = parts.conflicts
         self._type_rules = parts.type_rules
         self.jobs = parts.jobs
+        self.publishing = parts.publishing
 
     def at(self, now_ns: int, wall_ms: int) -> "Runtime":
         """Sets the time for all that is asked next: `runtime.at(now_ns, wall_ms).invoke(...)`."""
@@ -160,7 +162,7 @@ class Runtime:
         self._retire_replaced()
         if keeps_state and not is_reader:  # others come by HTTP, and may be known from before the start
             self._router.awaits_host = False
-        self._channels.offers_changed()
+        self._channels.declared(definitions)
         now_ns = self._kernel.now_ns
         for definition in definitions:
             self._lifecycle.redefine(definition, now_ns=now_ns)
@@ -182,16 +184,8 @@ class Runtime:
             answers: `TurnAnswer`s, or any such tuples.
             failures: `TurnFailure`s, or any such tuples; taken after the answers.
         """
-        if (record := self._hosts.get(host)) is None:
-            return
-        now_ns, turns = self._kernel.now_ns, self._turns
-        turns.answered(record, answers, now_ns=now_ns)
-        if failures:
-            turns.failed(record, failures, now_ns=now_ns)
-        if record.blocked:
-            turns.unblock(record, now_ns=now_ns)
-        if turns.drained:
-            self._lifecycle.settle_drained(now_ns=now_ns)
+        if (record := self._hosts.get(host)) is not None:
+            self.publishing.host_answered(record, answers, failures)
 
     def long_update(self, answer: tuple[int, str, bytes, Operations]) -> Update | None:
         """The update of a replicated state that an answer is about to make; None where that does not take long."""
@@ -250,7 +244,6 @@ class Runtime:
             ReplicationError: the node is read-only; nothing was changed.
         """
         if found := self.instances.forget(actor, wall_ms=self._kernel.wall_ms):
-            self._channels.unsubscribe(actor, wall_ms=self._kernel.wall_ms)
             self._scheduler.stop(actor)
         found = self._channels.end(actor) or found
         self._messages.drop(actor)
@@ -301,29 +294,6 @@ class Runtime:
     def publish(self, topic: Topic, message: ChannelMessage) -> None:
         """Passes a message of the node itself to all clients that listen, on this node and on others."""
         self._workflows.tell_listeners(topic, message, now_ns=self._kernel.now_ns)
-
-    def send(
-        self, caller: CallerId, call_id: int, system: str, broadcast: Broadcast, *, operation_id: str = ""
-    ) -> None:
-        """Publishes a message of a client; the reply is that it was sent or, of a kept one, that it is on disk.
-
-        Args:
-            caller: the caller that waits for the reply.
-            call_id: the caller's number for the call.
-            operation_id: names the message, so that it can be sent again; empty for none.
-        """
-        call = (call_id, ActorAddress(system, ""), "", "", b"", 0, None)
-        turn = self._router.admit(self._replies.caller(caller), call, now_ns=self._kernel.now_ns)
-        if turn is None:
-            return
-        workflow = Workflow((), broadcast, None)
-        if (problem := self._left.refusal(turn, workflow)) is not None:
-            code = ErrorCode.INVALID_REQUEST if problem[0] is ErrorCode.INVALID_OPERATION else problem[0]
-            self._replies.fail(turn, code, Outcome.NOT_APPLIED, problem[1])
-            return
-        turn.operation_id = operation_id
-        turn.workflow = self._left.take_stateless(turn, workflow)
-        self._turns.results.store_and_reply(turn, "", b"")
 
     def groups(self, system: str, broadcast: Broadcast) -> list[Group]:
         """The listeners whose actions a message would run now, in groups."""
@@ -430,7 +400,7 @@ class Runtime:
 
     def offers(self) -> Offers:
         """The actors that this node has hosts for, sorted; changes are announced by the event `OffersChanged`."""
-        return self._hosts.offers()
+        return [with_consumers(offer, self._hosts) for offer in self._hosts.offers()]
 
     # --- the replica's events
 
@@ -439,6 +409,8 @@ class Runtime:
         is_of_mesh, is_beside = key.system == MESH_SYSTEM, SEPARATOR in key.key
         if is_of_mesh:
             self.jobs.changed(key)
+            if self._channels.changed(key, touched):
+                self._scheduler.owners_changed()
         if is_beside and self._scheduler.beside_changed(key, touched):
             return
         if is_of_mesh:

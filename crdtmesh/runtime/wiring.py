@@ -10,6 +10,7 @@ from crdtmesh.runtime.durable.jobs.submissions import Submissions
 from crdtmesh.runtime.durable.outbox_relay import OutboxRelay
 from crdtmesh.runtime.durable.scheduler import Scheduler
 from crdtmesh.runtime.messaging.channels import Channels
+from crdtmesh.runtime.messaging.publishing import Publishing
 from crdtmesh.runtime.messaging.subscribers import Subscribers
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.node_commands import Commands
@@ -91,6 +92,16 @@ class Parts:
             instances=self.instances,
             left=self.left,
         )
+        self.publishing = Publishing(
+            kernel,
+            channels=self.channels,
+            router=self.router,
+            routes=self.routes,
+            replies=self.replies,
+            turns=self.turns,
+            lifecycle=self.lifecycle,
+            workflows=self.workflows,
+        )
         self.moving_out = OutboxRelay(kernel, self.replies, self.left, self.lifecycle.by_key)
         self.scheduler = Scheduler(
             kernel,
@@ -134,6 +145,7 @@ class Parts:
             router=self.router,
             conflicts=self.conflicts,
             calls=self.calls,
+            publishing=self.publishing,
         )
         kernel.takers.update(
             {
@@ -159,6 +171,7 @@ class Parts:
                 TimedTask.DECIDE: (self.in_doubt_writes.tick, self.in_doubt_writes.next_ns),
                 TimedTask.SCHEDULE: (self.scheduler.tick, self.scheduler.next_ns),
                 TimedTask.JOBS: (self.jobs.tick, self.jobs.next_ns),
+                TimedTask.PUBLISH: (self.publishing.tick, self.publishing.next_ns),
                 TimedTask.REPEAT: (self.unheard.tick, self.unheard.next_ns),
             },
         )

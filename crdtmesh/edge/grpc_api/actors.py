@@ -153,6 +153,13 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
         """One reader of a named subscription."""
         await self._messages.consume(request_iterator, context)
 
+    async def CreateSubscription(  # noqa: N802
+        self, request: actors_pb2.CreateSubscriptionRequest, context: Context
+    ) -> actors_pb2.CreateSubscriptionResponse:
+        """Creates a named subscription before its first reader runs."""
+        created = await self._messages.create(request.system, request.topic, request.name)
+        return actors_pb2.CreateSubscriptionResponse(created=created)
+
     async def Unsubscribe(  # noqa: N802
         self, request: actors_pb2.UnsubscribeRequest, context: Context
     ) -> actors_pb2.UnsubscribeResponse:

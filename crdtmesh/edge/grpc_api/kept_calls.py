@@ -88,8 +88,17 @@ class KeptCallsServicer:
         cron = CronSchedule(
             *(actor, asked.action, times, asked.type_url, asked.payload, dict(asked.metadata), str(current())), wall_ms
         )
+        before = self._engine.runtime.crons.find(cron.key)
         await self._ask(lambda calls, *asked: calls.schedule(*asked, cron))
-        return kept_calls_pb2.ScheduleResponse(next_ms=times.after(wall_ms) or 0)
+        response = kept_calls_pb2.ScheduleResponse(next_ms=times.after(wall_ms) or 0)
+        response.replaced = before is not None and not before.calls_like(cron)
+        if response.replaced:
+            response.warnings.append(
+                f"this replaced a schedule of {actor} {asked.action} with the same times and another argument; "
+                "to run both, use different times or actions"
+            )
+        response.warnings.extend(filter(None, [times.warning]))
+        return response
 
     async def _change(self, request: kept_calls_pb2.KeptCallIds, command: _Change) -> kept_calls_pb2.KeptCallsChanged:
         if not 0 < len(request.ids) <= IDS_MAX:

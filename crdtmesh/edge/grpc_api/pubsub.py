@@ -1,12 +1,13 @@
-"""`Actors.Publish`, `Consume` and `Unsubscribe`: clients that send messages, and those that take kept ones.
+"""`Actors.Publish`, `Consume`, `CreateSubscription` and `Unsubscribe`: publishing and named subscriptions of clients.
 
-A named subscription is an actor without a state that listens to a topic, and each stream of it is a host of this actor.
-So its messages wait, come again and are given up as those of all actors are. The actor is called `NAME@TOPIC`.
+A named subscription is a stateless actor called `NAME@TOPIC` that listens to the topic, and each stream that reads it
+is a host of that actor. Its messages are therefore stored, shared, redelivered and dead-lettered like any actor's.
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from collections.abc import AsyncIterator
 from typing import Final
 
@@ -14,31 +15,35 @@ from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.edge.access import Access
 from crdtmesh.edge.grpc_api.context import Context
 from crdtmesh.edge.grpc_api.failures import Failed, done
+from crdtmesh.edge.grpc_api.shortcuts import each
 from crdtmesh.edge.grpc_api.tasks import companion
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.definition import ActorDefinition, Channel, check_name
+from crdtmesh.runtime.definition import ActorDefinition, Channel, check_definitions, check_name
 from crdtmesh.runtime.errors import ErrorCode
-from crdtmesh.runtime.messages import NOOP_URL, CallExtra, TurnColumns, TurnFailure
+from crdtmesh.runtime.messages import NOOP_URL, STATE_CHANGED, CallExtra, TurnColumns, TurnFailure
+from crdtmesh.runtime.messaging.channels import DEFAULT_ACTION
 from crdtmesh.runtime.workflow import Broadcast
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
-ACTION: Final = "receive"
-"""Of a named subscription."""
-
 _MARK: Final = "@"
+
+# Messages are added to a batch until it has this size. With one more message it stays below gRPC's default of 4 MiB.
+_BATCH_BYTES: Final = 256 << 10
 
 
 def subscription_of(system: str, topic: str, name: str) -> ActorAddress:
-    """The actor that a named subscription is.
+    """Returns the actor that stands for a named subscription.
 
     Raises:
-        RegistrationRefused: a name that can't be one.
+        RegistrationRefused: one of the names is invalid.
     """
     check_name("topic", topic)
-    check_name("subscription", name.replace(_MARK, "\n"))  # else NAME and TOPIC could be told apart in two ways
-    return ActorAddress(system, f"{name}{_MARK}{topic}")
+    check_name("subscription", name.replace(_MARK, "\n"))  # otherwise NAME@TOPIC could be split in two ways
+    actor = ActorAddress(system, f"{name}{_MARK}{topic}")
+    check_definitions([ActorDefinition(address=actor)])
+    return actor
 
 
 class Messages:
@@ -47,7 +52,7 @@ class Messages:
     Args:
         pending: calls of clients.
         access: knows which client may call which action.
-        system: the actor system when a request names none.
+        system: the actor system if a request names none.
     """
 
     def __init__(self, engine: Engine, pending: PendingCalls, access: Access, *, system: str) -> None:
@@ -57,50 +62,51 @@ class Messages:
         self._system = system
 
     async def publish(self, request: actors_pb2.PublishRequest) -> None:
-        """Sends a message to all that listen, if the client may call the action of each."""
+        """Sends a message to all subscribers, if the client may call the action of each."""
         system = request.system or self._system
         payload = (request.value.type_url, request.value.value) if request.HasField("value") else (NOOP_URL, b"")
         broadcast = Broadcast(request.topic, "", *payload, is_kept=request.keep)
         check_name("topic", request.topic)
-        runtime = self._engine.runtime
+        runtime = self._engine.woken()
+        while request.keep and not runtime.publishing.is_ready:  # the access check has to see all subscribers
+            done(await self._pending.request(runtime.publishing.await_ready))
         for actor, action in runtime.groups(system, broadcast):
             refusal = self._access.check_call(actor, action, None, runtime.instances.template_of)
             if refusal is not None:
                 raise Failed(refusal.code, f"{refusal.reason}: {action[:64]!r} of {str(actor)[:128]} listens")
-        done(await self._pending.send(system, broadcast, request.operation_id))
+        done(await self._pending.request(runtime.publishing.send, system, broadcast, request.operation_id))
+
+    async def create(self, system: str, topic: str, name: str) -> bool:
+        """Creates a named subscription. Returns False if it existed."""
+        actor = subscription_of(system or self._system, topic, name)
+        return (
+            done(await self._pending.request(self._engine.runtime.publishing.subscribe, actor, topic))[0]
+            == STATE_CHANGED
+        )
 
     async def consume(self, requests: AsyncIterator[actors_pb2.ConsumeBatch], context: Context) -> None:
-        """Serves one reader of a named subscription until it goes."""
+        """Serves one reader of a named subscription until it leaves."""
         first = await anext(aiter(requests), None)
         if first is None:
             return
-        reader = _Reader()
-        actor = subscription_of(first.system or self._system, first.topic, first.name)
-        channels = (Channel(first.topic, ACTION),)
-        definition = ActorDefinition(address=actor, actions=frozenset({ACTION}), channels=channels)
-        host = self._engine.open_host(reader, [definition], is_reader=True)
+        definition = ActorDefinition(
+            address=subscription_of(first.system or self._system, first.topic, first.name),
+            actions=frozenset({DEFAULT_ACTION}),
+            channels=(Channel(first.topic, DEFAULT_ACTION),),
+            in_order=frozenset({DEFAULT_ACTION} if first.in_order else ()),
+        )
+        await self.create(first.system, first.topic, first.name)
+        reader = _Reader(self._engine, definition, takes_batches=first.takes_batches)
         try:
-            await self._engine.committed()
             await context.send_initial_metadata(())
             async with companion(reader.write(context)):
-                async for batch in requests:
-                    reader.open.difference_update(each.id for each in batch.taken)
-                    taken = [each for each in batch.taken if not each.HasField("rejected")]
-                    answers = [(each.id, each.answer.type_url, each.answer.value, ()) for each in taken]
-                    failures = [
-                        TurnFailure(each.id, each.rejected or "rejected", ErrorCode.HANDLER_ERROR)
-                        for each in batch.taken
-                        if each.HasField("rejected")
-                    ]
-                    self._engine.host_answered(host, answers, failures)
-            # The reader went in order: messages that it did not take are for the next one, and none was the cause.
-            left = [TurnFailure(turn, "the reader has gone", ErrorCode.NO_HOST) for turn in reader.open]
-            self._engine.host_answered(host, (), left)
+                await each(requests, reader.take)
+            reader.leave()
         finally:
-            self._engine.close_host(host)
+            self._engine.close_host(reader.host)
 
     async def unsubscribe(self, request: actors_pb2.UnsubscribeRequest) -> bool:
-        """Ends a named subscription; whether there was one."""
+        """Ends a named subscription. Returns whether it existed."""
         actor = subscription_of(request.system or self._system, request.topic, request.name)
         found = self._engine.woken().end_subscription(actor, request.topic)
         await self._engine.committed()
@@ -108,30 +114,63 @@ class Messages:
 
 
 class _Reader:
-    """The queue of one reader. The runtime gives the reader a window of messages, and more when it took some.
+    """One stream of a named subscription. The runtime gives it a window of messages, and more as it answers."""
 
-    Attributes:
-        open: messages that the reader has not taken yet.
-    """
-
-    def __init__(self) -> None:
-        self.open: set[int] = set()
-        self._queue: asyncio.Queue[actors_pb2.KeptMessage] = asyncio.Queue()
+    def __init__(self, engine: Engine, definition: ActorDefinition, *, takes_batches: bool) -> None:
+        self._engine = engine
+        self._takes_batches = takes_batches
+        self._unanswered: dict[int, None] = {}
+        self._unsent: deque[actors_pb2.KeptMessage] = deque()
+        self._has_unsent = asyncio.Event()
+        self._has_answered_all = False
+        self.host = engine.open_host(self, [definition], is_reader=True)
 
     def deliver_turns(self, columns: TurnColumns) -> None:
         """Queues messages."""
-        self.open.update(columns.turns)
         extras = dict(columns.extras)
         for turn, type_url, payload in zip(columns.turns, columns.type_urls, columns.payloads, strict=True):
-            self._queue.put_nowait(_to_proto(turn, type_url, payload, extras.get(turn)))
+            self._unanswered[turn] = None
+            self._unsent.append(_to_proto(turn, type_url, payload, extras.get(turn)))
+            self._has_unsent.set()
 
     def deliver_notice(self, message: str) -> None:
-        """Nobody reads these."""
+        """Ignores a notice, because the stream has no place for it."""
 
     async def write(self, context: Context) -> None:
-        """Sends the queued messages, for ever."""
-        while True:
-            await context.write(await self._queue.get())
+        """Sends the queued messages until it is cancelled."""
+        unsent = self._unsent
+        while await self._has_unsent.wait():
+            self._has_unsent.clear()
+            while unsent:
+                message = unsent.popleft()
+                size = message.ByteSize()
+                while self._takes_batches and unsent and size < _BATCH_BYTES:
+                    size += unsent[0].ByteSize()
+                    message.more.append(unsent.popleft())
+                await context.write(message)
+
+    def take(self, batch: actors_pb2.ConsumeBatch) -> None:
+        """Passes the reader's acknowledgements and rejections to the runtime."""
+        answers, failures = [], []
+        for taken in batch.taken:
+            self._unanswered.pop(taken.id, None)
+            if taken.HasField("rejected"):
+                failures.append(TurnFailure(taken.id, taken.rejected or "rejected", ErrorCode.HANDLER_ERROR))
+            else:
+                answers.append((taken.id, taken.answer.type_url, taken.answer.value, ()))
+        self._has_answered_all = batch.has_answered_all
+        self._engine.host_answered(self.host, answers, failures)
+
+    def leave(self) -> None:
+        """Returns the unanswered messages of a reader that has closed its stream.
+
+        The oldest message costs an attempt, because it may be what made the program stop.
+        """
+        self._engine.woken().host_leaving(self.host)
+        left = [TurnFailure(turn, "the reader has left", ErrorCode.NO_HOST) for turn in self._unanswered]
+        if left and not self._has_answered_all:
+            left[0] = TurnFailure(left[0][0], "the reader left without acknowledging it", ErrorCode.HANDLER_ERROR)
+        self._engine.host_answered(self.host, (), left)
 
 
 def _to_proto(turn: int, type_url: str, payload: bytes, extra: CallExtra | None) -> actors_pb2.KeptMessage:

@@ -102,6 +102,10 @@ class CronSchedule(NamedTuple):
             ]
         )
 
+    def calls_like(self, other: "CronSchedule") -> bool:
+        """Returns whether another schedule passes the same argument. Metadata is ignored, as it may hold a trace id."""
+        return (self.type_url, self.payload) == (other.type_url, other.payload)
+
     def next_ms(self) -> int | None:
         """The tick after the latest one."""
         return self.times.after(self.last_ms)

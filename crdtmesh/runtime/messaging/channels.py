@@ -1,177 +1,206 @@
-"""Subscriptions of actors: which actors listen to a topic, on any node.
+"""Subscriptions of actors: which actors receive the messages of a topic, on any node.
 
-A named actor listens by its declaration, as long as a live node offers it. An instance of a template listens from its
-first activation on, whether it is active or not: that is written into the system `_mesh`, one add-wins set for each
-topic, so every node knows it.
+| Subscriber | Receives | From | Until |
+|---|---|---|---|
+| named actor | plain messages | a live node offers it | no live node does |
+| named actor | durable messages | a host declares it | no live host of it names the topic, or it is deleted |
+| instance of a template | both | its first activation | it is deleted |
 
-Kept messages wait for named actors that are away, too. So these are written down in sets of their own when a host
-offers them, and stay until no live host of the actor names the topic any more, or somebody ends the subscription.
+A backlog is stored under the name of the action. If a release renames that action, the subscription is replaced and
+its former name is recorded, so that `current_action` can direct the old backlog to the new action.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
-from typing import Final, NamedTuple
+from typing import Final
 
-from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.base import Touched
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.definition import MESH_SYSTEM, ActorDefinition, Channel
+from crdtmesh.runtime.address import ActorAddress, declared_as
+from crdtmesh.runtime.definition import ActorDefinition, Channel
 from crdtmesh.runtime.messaging.message_blocks import Group
+from crdtmesh.runtime.messaging.subscribers import Topic
+from crdtmesh.runtime.messaging.subscription_sets import SubscriptionSets
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 
 DEFAULT_ACTION: Final = "receive"
-"""The action that a message runs where neither the message nor the subscription names one."""
+"""The action that a message runs if neither the message nor the subscription names an action."""
 
-# No name has this character, so these keys are nobody else's.
-_PREFIX: Final = "channel\x1f"
-_LASTING: Final = "listener\x1f"
-_TYPE: Final = "ORSet"
+# In a former name: separates the old action from the action that replaced it, which is empty if it is not known.
+_RENAMED_TO: Final = "\x1f"
 
-
-class _Topic(NamedTuple):
-    system: str
-    topic: str
+# Topics whose consumer groups are cached. Clients choose the topics, so the cache needs a bound.
+_CACHED_TOPICS_MAX: Final = 4_096
 
 
 class Channels:
-    """The subscriptions that this node knows."""
+    """The subscriptions that this node knows.
+
+    Attributes:
+        durable: the subscriptions of named actors to durable messages.
+        has_backlog: returns whether messages are stored for a consumer group.
+    """
 
     def __init__(self, kernel: Kernel, instances: Instances) -> None:
         self._kernel = kernel
-        self._replica = kernel.replica
-        self._instances = instances
-        # Of named actors; None when it is to be made anew.
-        self._index: dict[_Topic, dict[ActorAddress, str]] | None = None
+        self._hosts = instances.hosts
+        self._remote_offers = instances.remote_offers
+        self.durable = SubscriptionSets(kernel, "listener")
+        self._of_instances = SubscriptionSets(kernel, "channel")
+        self._former = SubscriptionSets(kernel, "former listener")
+        self.has_backlog: Callable[[Group], bool] = lambda _: False
+        # The subscriptions of offered named actors; None if this has to be rebuilt.
+        self._offered: dict[Topic, dict[ActorAddress, str]] | None = None
+        self._groups: dict[Topic, list[Group]] = {}
+        self._groups_version = 0
+        # Actors whose durable subscriptions may differ from their local definition; True if that definition is new.
+        self._unsettled: dict[ActorAddress, bool] = {}
 
-    def names_changed(self) -> None:
-        """Hosts here or other nodes offer other actors than before."""
-        self._index = None
-
-    def activated(self, definition: ActorDefinition, now_ns: int) -> None:
-        """An actor came into memory."""
-        if definition.channels:
-            with suppress(ReplicationError):  # a node that is read-only says so in the reply to the call itself
-                self.subscribe(definition, wall_ms=self._kernel.wall_ms)
-
-    def subscribe(self, definition: ActorDefinition, *, wall_ms: int) -> None:
-        """An instance was activated: from here on it listens.
-
-        Raises:
-            ReplicationError: the node is read-only.
-        """
-        system, name, parent = definition.address
-        if not parent:
-            return
-        for topic, action in definition.channels:
-            element = [parent, name, action]
-            key = _key(system, topic)
-            view = self._replica.read(key)
-            known = () if view is None else view.value()
-            if not isinstance(known, tuple) or tuple(element) not in known:
-                self._replica.update(key, [Operation("add", (element,))], ticket=None, wall_ms=wall_ms)
-
-    def unsubscribe(self, instance: ActorAddress, *, wall_ms: int) -> None:
-        """A deleted instance listens no more. Complexity: O(subscriptions of its system).
-
-        Raises:
-            ReplicationError: the node is read-only.
-        """
-        system, name, parent = instance
-        for view in list(self._replica.entries(MESH_SYSTEM, f"{_PREFIX}{system}\x1f")):
-            value = view.value()
-            for element in value if isinstance(value, tuple) else ():
-                match element:
-                    case (str(of), str(called), str()) if (of, called) == (parent, name):
-                        self._replica.update(view.key, [Operation("remove", (element,))], ticket=None, wall_ms=wall_ms)
+    # --- lookups
 
     def subscribers(self, system: str, topic: str) -> Iterator[tuple[ActorAddress, str]]:
-        """The actors that listen, and the action of each. Complexity: O(subscribers)."""
-        if self._index is None:
-            self._index = self._indexed()
-        yield from self._index.get(_Topic(system, topic), {}).items()
-        yield from self._listed(_key(system, topic), system)
-
-    # --- of kept messages
+        """Yields the actors that receive a plain message, each with its action. Complexity: O(subscribers)."""
+        yield from self._offers_of(Topic(system, topic)).items()
+        for actor, action in self._of_instances.of_topic(Topic(system, topic)):
+            yield actor, self.current_action(Group(actor, action or DEFAULT_ACTION))
 
     def groups(self, system: str, topic: str, action: str = "") -> list[Group]:
-        """Whom a kept message waits for; an action that is not empty overrules theirs."""
-        found = [*self.subscribers(system, topic), *self._listed(_key(system, topic, _LASTING), system)]
-        return list(dict.fromkeys(Group(actor, action or own or DEFAULT_ACTION) for actor, own in found))
+        """Returns the consumer groups that a durable message is stored for. An `action` overrides their actions."""
+        version = self.durable.version + self._of_instances.version + self._former.version
+        if version != self._groups_version or len(self._groups) >= _CACHED_TOPICS_MAX:
+            self._groups, self._groups_version = {}, version
+        found = self._groups.get(Topic(system, topic))
+        if found is None:
+            found = self._groups[Topic(system, topic)] = self._groups_of(Topic(system, topic))
+        return list(dict.fromkeys(Group(group.actor, action) for group in found)) if action else found
+
+    def _groups_of(self, topic: Topic) -> list[Group]:
+        stored = [*self.durable.of_topic(topic), *self._of_instances.of_topic(topic)]
+        actors = {group.actor for group in stored}
+        # An offer may arrive before the stored subscription does.
+        stored += [Group(actor, action) for actor, action in self._offers_of(topic).items() if actor not in actors]
+        found: dict[Group, Group] = {}
+        for actor, action in stored:
+            group = Group(actor, action or DEFAULT_ACTION)
+            found.setdefault(Group(actor, self.current_action(group)), group)
+        return list(found.values())
+
+    def _offers_of(self, topic: Topic) -> dict[ActorAddress, str]:
+        if self._offered is None:
+            self._offered = {}
+            for actor, channels in (*self._remote_offers.channels(), *self._hosts.channels()):
+                for name, action in channels:
+                    self._offered.setdefault(Topic(actor.system, name), {})[actor] = action
+        return self._offered.get(topic, {})
+
+    def current_action(self, group: Group) -> str:
+        """Returns the action that takes a group's messages now: the stored action, unless it was renamed."""
+        actor, action = group
+        named = declared_as(actor)
+        offer = self._hosts.definition(named) or self._remote_offers.offer(named)
+        if offer is None or action in offer.actions:
+            return action
+        known = (*self.durable.of_actor(actor), *self._of_instances.of_actor(actor), *self._former.of_actor(named))
+        topics, successors = set[str](), set[str]()
+        for topic, stored in known:
+            before, _, after = stored.partition(_RENAMED_TO)
+            if (before or DEFAULT_ACTION) == action:
+                topics.add(topic)
+                successors.add(after)
+        candidates = {each.action or DEFAULT_ACTION for each in offer.channels if each.topic in topics}
+        candidates = candidates & successors or candidates
+        return candidates.pop() if len(candidates) == 1 else action
+
+    # --- changes
+
+    def names_changed(self) -> None:
+        """Drops the caches, because local hosts or other nodes offer other actors than before."""
+        self._offered, self._groups = None, {}
+
+    def changed(self, key: EntryKey, touched: Touched) -> bool:
+        """Takes a change of an entry in the system `_mesh`. Returns True if former names of actions have changed."""
+        self._of_instances.changed(key, touched)
+        version = self._former.version
+        self._former.changed(key, touched)
+        for actor, (topic, action) in self.durable.changed(key, touched):
+            if self._hosts.has_host(actor):
+                self._unsettled.setdefault(actor, False)
+            has_ended = Channel(topic, action) not in self.durable.of_actor(actor)
+            if has_ended and self.has_backlog(Group(actor, action or DEFAULT_ACTION)):
+                with suppress(ReplicationError):  # older nodes end a renamed subscription without recording its name
+                    self._record_former(actor, topic, [action], [])
+        return version != self._former.version
+
+    def activated(self, definition: ActorDefinition, now_ns: int) -> None:
+        """Subscribes an instance of a template when it is activated."""
+        if definition.channels and definition.address.parent:
+            with suppress(ReplicationError):  # a read-only node says so in the reply to the call itself
+                for topic in dict.fromkeys(channel.topic for channel in definition.channels):
+                    self._replace(self._of_instances, definition, topic)
+
+    def declared(self, definitions: Iterable[ActorDefinition]) -> None:
+        """Stores the durable subscriptions of the named actors that a host has declared."""
+        for definition in definitions:
+            if not definition.is_template and (definition.channels or self.durable.of_actor(definition.address)):
+                self._unsettled[definition.address] = True
+        self.offers_changed()
 
     def offers_changed(self) -> None:
-        """Has the actors that this node offers listen to the topics that they name now, and to no others of before."""
+        """Makes stored subscriptions match the local definitions. Complexity: O(actors for which they differ)."""
         if not self._kernel.keeps_work:
             return
         with suppress(ReplicationError):
-            for actor, channels in self._instances.hosts.channels():
-                for topic, action in channels:
-                    self.listen(actor, topic, action)
-            for key in list(self._replica.keys(MESH_SYSTEM, _LASTING, _TYPE)):
-                system, _, topic = key.key.removeprefix(_LASTING).partition("\x1f")
-                for actor, action in list(self._listed(key, system)):
-                    if self._instances.hosts.has_host(actor) and not self._is_named(actor, Channel(topic, action)):
-                        self.end(actor, topic)
+            for actor, is_new in list(self._unsettled.items()):
+                definition = self._hosts.definition(actor) if self._hosts.has_host(actor) else None
+                if definition is None or self._settle(definition, is_new=is_new):
+                    del self._unsettled[actor]
+                else:
+                    self._unsettled[actor] = False
 
-    def listen(self, actor: ActorAddress, topic: str, action: str) -> None:
-        """Kept messages of a topic wait for an actor from now on.
+    def _settle(self, definition: ActorDefinition, *, is_new: bool) -> bool:
+        """Returns False if a subscription that the definition lacks has to stay, because another node offers it."""
+        actor, is_settled = definition.address, True
+        offer = self._remote_offers.offer(actor)
+        stored, wanted = list(self.durable.of_actor(actor)), {channel.topic for channel in definition.channels}
+        for topic in sorted(wanted.union(channel.topic for channel in stored)):
+            is_offered = offer is not None and any(
+                each.topic == topic and each in offer.channels and each not in definition.channels for each in stored
+            )
+            is_renamed = is_new and any(each.topic == topic and each not in stored for each in definition.channels)
+            if is_offered and not is_renamed:
+                is_settled = False
+            else:
+                self._replace(self.durable, definition, topic)
+        return is_settled
 
-        Raises:
-            ReplicationError: the node is read-only.
-        """
-        key = _key(actor.system, topic, _LASTING)
-        if (actor, action) not in list(self._listed(key, actor.system)):  # compiled generators have no `in`
-            element = [actor.parent, actor.name, action]
-            self._replica.update(key, [Operation("add", (element,))], ticket=None, wall_ms=self._kernel.wall_ms)
+    def _replace(self, sets: SubscriptionSets, definition: ActorDefinition, topic: str) -> None:
+        """Makes an actor's stored subscriptions to a topic equal to those of its definition."""
+        actor = definition.address
+        stored = [each.action for each in sets.of_actor(actor) if each.topic == topic]
+        wanted = [each.action for each in definition.channels if each.topic == topic]
+        ended, begun = [each for each in stored if each not in wanted], [each for each in wanted if each not in stored]
+        if ended and wanted:
+            self._record_former(actor, topic, ended, begun)
+        if ended or begun:
+            # All are added again, so that two nodes that remove each other's actions never leave the set empty.
+            sets.change(actor, topic, add=wanted, remove=ended)
+
+    def _record_former(self, actor: ActorAddress, topic: str, ended: Collection[str], begun: list[str]) -> None:
+        successor = begun[0] or DEFAULT_ACTION if len(ended) == len(begun) == 1 else ""
+        names = [f"{action}{_RENAMED_TO}{successor}" for action in ended]
+        known = self._former.of_actor(declared_as(actor))
+        if any(Channel(topic, name) not in known for name in names):
+            self._former.change(declared_as(actor), topic, add=names)
 
     def end(self, actor: ActorAddress, topic: str = "") -> bool:
-        """They don't any more, or those of no topic; whether they did.
+        """Ends an actor's stored subscriptions to a topic, or to all topics. Returns whether there were any.
 
         Raises:
             ReplicationError: the node is read-only.
         """
-        if topic:
-            return self._end(actor, _key(actor.system, topic, _LASTING))
-        keys = list(self._replica.keys(MESH_SYSTEM, f"{_LASTING}{actor.system}\x1f", _TYPE))
-        return sum(self._end(actor, key) for key in keys) > 0
-
-    def _end(self, actor: ActorAddress, key: EntryKey) -> bool:
-        elements = [
-            [each.parent, each.name, action] for each, action in self._listed(key, actor.system) if each == actor
-        ]
-        operations = [Operation("remove", (element,)) for element in elements]
-        if operations:
-            self._replica.update(key, operations, ticket=None, wall_ms=self._kernel.wall_ms)
-        return bool(operations)
-
-    def _is_named(self, actor: ActorAddress, channel: Channel) -> bool:
-        """Whether a host here, or on another live node, has an actor listen to a topic."""
-        offer = self._instances.remote_offers.offer(actor)
-        definition = self._instances.hosts.definition(actor)
-        return any(each is not None and channel in each.channels for each in (offer, definition))
-
-    def _listed(self, key: EntryKey, system: str) -> Iterator[tuple[ActorAddress, str]]:
-        """The actors in a set of listeners, and the action of each."""
-        view = self._replica.read(key)
-        value = () if view is None else view.value()
-        for element in value if isinstance(value, tuple) else ():
-            match element:
-                case (str(parent), str(name), str(action)):
-                    yield ActorAddress(system, name, parent), action
-
-    def _indexed(self) -> dict[_Topic, dict[ActorAddress, str]]:
-        index: dict[_Topic, dict[ActorAddress, str]] = {}
-        offered = [*self._instances.remote_offers.channels(), *self._instances.hosts.channels()]
-        for address, channels in offered:
-            _add(index, address, channels)
-        return index
-
-
-def _add(index: dict[_Topic, dict[ActorAddress, str]], address: ActorAddress, channels: Iterable[Channel]) -> None:
-    for topic, action in channels:
-        index.setdefault(_Topic(address.system, topic), {})[address] = action
-
-
-def _key(system: str, topic: str, prefix: str = _PREFIX) -> EntryKey:
-    return EntryKey(MESH_SYSTEM, f"{prefix}{system}\x1f{topic}", _TYPE)
+        self._former.end(actor, topic)
+        if self._hosts.has_host(actor):
+            self._unsettled.setdefault(actor, False)
+        return self._of_instances.end(actor, topic) | self.durable.end(actor, topic)

@@ -1,23 +1,24 @@
-"""Blocks of kept messages: the stored form of the messages that wait for a group, which is an actor with all its hosts.
+"""Message blocks: the stored form of the durable messages that wait for a consumer group.
 
-A message for later is a kept call (`runtime.state.durable_calls`) of each listening action. An entry for each would
-cost every node 1.5 kB. So the messages that one node has for one group lie in blocks, entries of up to `MESSAGES_MAX`
-messages, each for some 350 bytes beside its payload:
+A durable message is a durable call (`runtime.state.durable_calls`) to each subscriber. An entry for each call would
+cost every node 1.5 kB, so each node writes the messages for one group into blocks of up to `MESSAGES_MAX` messages,
+where a message takes about 350 bytes plus its payload:
 
-    name        ANCHOR calls TIME parent actor action       hidden from readers, as all that is kept beside states
-    ORSet       [place, id, type URL, payload, publisher, action for answers], ...
+    key      ANCHOR calls TIME parent actor action          hidden from readers, like all companion entries
+    ORSet    [position, id, type URL, payload, publisher, reply action], ...
 
-Two rules keep a message from being lost, or coming again, when both sides of a cut work on it; `simulations.planted`
-has the histories without them:
+Two rules keep a message from being lost or resurrected when both sides of a partition work on it.
+`simulations.planted.messages` shows the failure without each:
 
-1. *untouched*: a message is written once, and then only removed. The node that tries it knows how often it was tried.
-2. *parts*: each group has a message of its own, and removes that alone.
+1. A message is written once, and then only removed. Attempts are counted in the owner's memory.
+2. Each group has its own copy of a message, and removes only that copy.
 
-An event changes one shard, so the block lies in that of the state whose turn left the message: the anchor is a name
-that does. A place is the time in milliseconds, and a number behind it; it grows from each message of a node to the
-next, and goes on from those that the node has seen.
+An event changes one shard, so a block is in the shard of the state whose turn published the message; the anchor is a
+name that hashes to that shard. A position is the time in milliseconds followed by a counter. It grows with each message
+of a node, and continues from the positions that the node has seen.
 """
 
+import re
 from collections.abc import Callable
 from itertools import count
 from typing import Any, Final, NamedTuple
@@ -36,6 +37,10 @@ BYTES_MAX: Final = 64 << 10
 
 _NUMBER_BITS: Final = 12
 _SEPARATOR: Final = "\x1f"
+
+# The canonical bytes of a list that starts with a 64-bit position and an id of 20 bytes, as messages do. Matching this
+# is much faster than building a decoder.
+_HEAD: Final = re.compile(rb"(?:\xc7.|\xc8..|\xc9....)\x01\xcf(.{8})\xc4\x14(.{20})", re.DOTALL)
 
 # Blocks that this node goes on with, at about 500 bytes each. Where one is forgotten the next message begins another.
 _OPEN_MAX: Final = 4_096
@@ -93,7 +98,9 @@ def _address(value: Any) -> ActorAddress | None:
 
 
 def head_of(element: bytes) -> tuple[int, bytes]:
-    """The place and the operation id of a message, in the time of a look at its first bytes."""
+    """Returns the position and the operation id of a message, from its first bytes."""
+    if (head := _HEAD.match(element)) is not None:
+        return int.from_bytes(head[1], "big"), head[2]
     match first_items_of(element, 2):
         case [int(place), bytes(name)]:
             return place, name

@@ -120,7 +120,7 @@ class WorkflowRunner:
             update = Update(key, (), wants_value=False)
             self.change(update, (), now_ns=now_ns, done=lambda _: self._confirming.discard(key))
 
-    def ask(
+    def ask(  # noqa: PLR0913 - options by name
         self,
         node: str,
         actor: ActorAddress,
@@ -131,12 +131,13 @@ class WorkflowRunner:
         extra: CallExtra | None = None,
         now_ns: int,
         done: Done | None = None,
+        timeout_ms: int = 0,
     ) -> None:
         """A command to another node, which is within reach; see `commands`."""
         self._last = number = self._last + 1
         if done is not None:
             self._done[number] = done
-        self._command(node, (number, actor, command, type_url, payload, 0, extra), now_ns)
+        self._command(node, (number, actor, command, type_url, payload, timeout_ms, extra), now_ns)
 
     def learn(
         self,

@@ -101,6 +101,8 @@ class TimedTask(enum.IntEnum):
     """To make the calls of timers, and those that were for later."""
     JOBS = enum.auto()
     """To write down how far jobs are."""
+    PUBLISH = enum.auto()
+    """To publish the durable messages that wait until the node has caught up."""
     REPEAT = enum.auto()
     """To make plain writes again on whose value all voters had agreed."""
 

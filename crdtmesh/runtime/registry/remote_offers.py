@@ -27,6 +27,7 @@ class RemoteOffers:
     def __init__(self) -> None:
         self._nodes: dict[ActorAddress, tuple[str, ...]] = {}
         self._offers: dict[ActorAddress, ActorOffer] = {}
+        self._consumers: dict[tuple[ActorAddress, str], list[tuple[str, int]]] = {}
         self._live: frozenset[str] = frozenset()
         self.read_only: Collection[str] = ()
 
@@ -34,16 +35,22 @@ class RemoteOffers:
         """Takes the offers of all other live nodes, by node name. Complexity: O(offers)."""
         self._live = frozenset(offers)
         nodes: dict[ActorAddress, list[str]] = {}
-        self._offers = {}
+        self._offers, self._consumers = {}, {}
         for node in sorted(offers):
             for offer in offers[node]:
                 nodes.setdefault(offer.address, []).append(node)
                 self._offers.setdefault(offer.address, offer)
+                for action, host in offer.consumers:
+                    self._consumers.setdefault((offer.address, action), []).append((node, host))
         self._nodes = {address: tuple(names) for address, names in nodes.items()}
 
     def nodes(self, address: ActorAddress) -> tuple[str, ...]:
         """Names of the live nodes that offer it, or the template that it is an instance of, sorted."""
         return self._nodes.get(declared_as(address), ())
+
+    def consumers(self, actor: ActorAddress, action: str) -> list[tuple[str, int]]:
+        """Returns the node and the host of each remote consumer of a shared group."""
+        return self._consumers.get((actor, action), [])
 
     def is_live(self, node: str) -> bool:
         """Whether another node is known to live; one that never had a host may not be."""

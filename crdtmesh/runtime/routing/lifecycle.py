@@ -78,6 +78,10 @@ class Lifecycle:
             return None
         if definition.address.parent:
             self._remember(definition.address)
+        if (consumer := host.activations.get(definition.address)) is not None:
+            self.activations[definition.address] = consumer
+            self._kernel.pass_on(Need.ACTIVATED, definition, now_ns)
+            return consumer
         activation = Activation(definition, host, now_ns=now_ns)
         kept = None if activation.key is None else self.by_key.get(activation.key)
         waiting = [] if kept is None else list(kept.mailbox)
@@ -89,10 +93,28 @@ class Lifecycle:
         host.activations[definition.address] = activation
         self._place_again(waiting, now_ns)
         self._kernel.pass_on(Need.ACTIVATED, definition, now_ns)
-        if definition.init_action is not None:
-            turn = self._turns.internal(definition, definition.init_action, NO_STATE, now_ns=now_ns)
-            self._turns.offer(activation, turn, now_ns=now_ns)
+        self._initialize(activation, now_ns)
         return activation
+
+    def consumer(self, definition: ActorDefinition, host: Host, *, now_ns: int) -> Activation | None:
+        """Returns the activation that runs a stateless actor's shared messages on one host; None at the node's bound.
+
+        Unless it is the actor's ordinary activation, only the host lists it, and other calls do not reach it.
+        """
+        address = definition.address
+        if (activation := host.activations.get(address)) is not None:
+            return activation
+        if address not in self.activations and self._placement.owns(address, self._remote_offers.nodes(address)):
+            return self.activate(definition, host, now_ns=now_ns)
+        activation = host.activations[address] = Activation(definition, host, now_ns=now_ns)
+        self._begin(activation, now_ns)
+        self._initialize(activation, now_ns)
+        return activation
+
+    def _initialize(self, activation: Activation, now_ns: int) -> None:
+        if (action := activation.definition.init_action) is not None:
+            turn = self._turns.internal(activation.definition, action, NO_STATE, now_ns=now_ns)
+            self._turns.offer(activation, turn, now_ns=now_ns)
 
     def keep(self, key: EntryKey, *, now_ns: int) -> Activation | None:
         """An activation without a host, for the node's own work on a state that all voters agree on.
@@ -183,9 +205,11 @@ class Lifecycle:
             for address, activation in list(self.activations.items()):
                 if (address.system, address.parent) == parent:
                     self._redefine(activation, replace(definition, address=address), now_ns)
-        same = self.activations.get(definition.address)
-        if same is not None:
-            self._redefine(same, definition, now_ns)
+        hosts = [self._hosts.get(host) for host, _ in self._hosts.declared(definition.address)]
+        found = [each.activations.get(definition.address) for each in hosts if each is not None]
+        for same in dict.fromkeys([self.activations.get(definition.address), *found]):
+            if same is not None:
+                self._redefine(same, definition, now_ns)
 
     def _redefine(self, activation: Activation, definition: ActorDefinition, now_ns: int) -> None:
         if activation.definition != definition:
@@ -306,10 +330,11 @@ class Lifecycle:
             del self.by_key[activation.key]
         if host is self._nobody:
             return
-        if self.activations.get(address) is not activation:
+        if host.activations.get(address) is not activation:
             self._put_out_apart(activation)
             return
-        del self.activations[address]
+        if self.activations.get(address) is activation:
+            del self.activations[address]
         del host.activations[address]
         self._turns.columns(host).released.append(address)
 

@@ -10,7 +10,7 @@ The module is long because each loss of a place is handled beside the rule by wh
 from collections.abc import Collection, Iterable
 from typing import Final
 
-from crdtmesh.common.call_metadata import JOB_METADATA, WAITING_METADATA
+from crdtmesh.common.call_metadata import CONSUMER_METADATA, JOB_METADATA, WAITING_METADATA
 from crdtmesh.common.levels import (
     NODE_METADATA,
     OPERATION_METADATA,
@@ -240,6 +240,8 @@ class Router:
         if turn.call[2] in COMMANDS and turn.caller is not None and turn.caller.id is None:
             self._kernel.pass_on(Need.COMMAND, turn, now_ns)
             return
+        if turn.node and turn.caller is not None and turn.caller.id is None and self._place_consumer(turn, now_ns):
+            return
         address = self._instances.resolve(turn.call[1])
         if address is not turn.call[1]:
             turn.call = (turn.call[0], address, *turn.call[2:])
@@ -268,6 +270,29 @@ class Router:
                 self.enqueue(activation, turn, now_ns=now_ns)
                 if turn.kind is TurnKind.RESTORE:
                     self._lifecycle.settle_drained(now_ns=now_ns)
+
+    def _place_consumer(self, turn: Turn, now_ns: int) -> bool:
+        """Places a message for one host of a shared group (`messaging.consumers`). Returns False for other calls."""
+        address, extra = turn.call[1], turn.call[6]
+        number = None if extra is None else extra.metadata.get(CONSUMER_METADATA)
+        if number is None or self._instances.has_state(address):
+            return False
+        is_ours = turn.caller is not None and turn.caller.is_node
+        if is_ours and turn.node in self._routes.reachable and not turn.tried:
+            self._routes.route(turn, self._routes.peer(turn.node))
+            return True
+        hosts = self._hosts.equals(address) if turn.node == self._placement.node else []
+        host = next((each for each in hosts if str(each.id) == number), None)
+        if host is None:
+            message = f"a consumer of {address} at node {turn.node[:64]} has gone"
+            self._replies.fail(turn, ErrorCode.NO_HOST, Outcome.NOT_APPLIED, message)
+        elif self._decide_kind(turn, host.definition(address)):
+            activation = self._lifecycle.consumer(host.definition(address), host, now_ns=now_ns)
+            if activation is None:
+                self._refuse_activation(turn)
+            else:
+                self.enqueue(activation, turn, now_ns=now_ns)
+        return True
 
     def _holds_or_refuses(self, turn: Turn, address: ActorAddress, now_ns: int) -> bool:
         """Returns True if the turn is for a view, waits for the node's own host, or was refused as unknown."""

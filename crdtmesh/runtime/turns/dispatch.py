@@ -28,7 +28,7 @@ from collections.abc import Callable, Iterable, Mapping
 from types import MappingProxyType
 from typing import Final
 
-from crdtmesh.common.call_metadata import FOLD_METADATA
+from crdtmesh.common.call_metadata import CONSUMER_METADATA, FOLD_METADATA
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.runtime.definition import FOLD_ACTION, RESOLVE_ACTION, ActorDefinition, StateKind
@@ -532,4 +532,4 @@ class Turns:
 def _is_kept(turn: Turn) -> bool:
     """Whether an accepted call may be lost with a host that had not begun with it, as its caller makes it again."""
     extra = turn.call[6]
-    return extra is not None and extra.is_kept
+    return extra is not None and (extra.is_kept or CONSUMER_METADATA in extra.metadata)

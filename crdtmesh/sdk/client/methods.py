@@ -246,38 +246,50 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
 
     @stream
     async def subscribe(
-        self, system: str, topic: str, *, name: str = "", patience: float | None = None, returns: Any = Any
+        self,
+        system: str,
+        topic: str,
+        *,
+        name: str = "",
+        in_order: bool = False,
+        patience: float | None = None,
+        returns: Any = Any,
     ) -> AsyncGenerator[ChannelMessage, None]:
-        """Messages that actors broadcast, and clients publish, on a channel after this call.
+        """Yields the messages that actors broadcast, and clients publish, on a topic after this call.
 
             async for message in client.subscribe("shops", "sold"):
                 print(message.value, message.publisher)
 
-        At most once: a reader that is too slow misses some, and is told how many (`lagged`); messages that are
-        broadcast while there is no connection are missed. Close the iterator (`contextlib.aclosing`) to end the
-        subscription.
+        Without a name, delivery is at most once: a slow reader misses messages and is told how many (`lagged`), and a
+        reader without a connection misses them too. Close the iterator (`contextlib.aclosing`) to stop reading.
 
-        With a name nothing is missed that is kept: it waits while no program reads, for weeks if need be, and comes
-        again until it was accepted, within ten minutes each time. Of several programs one gets each message.
+        With a name, durable messages wait up to 30 days for a reader, and are redelivered unless they are accepted
+        within ten minutes. All programs that read the same name share its messages.
 
             async for message in client.subscribe("shops", "orders", name="billing"):
                 await message.accept()
 
         Args:
             system: the actor system.
-            topic: of the channel.
-            name: of a subscription that outlives this program, until `unsubscribe`; empty for none.
-            patience: as of `watch`.
+            topic: the topic.
+            name: the name of a subscription that outlives this program, until `unsubscribe`; empty for none.
+            in_order: with a name: one program gets one message at a time, in order, and the others stand by.
+            patience: as for `watch`.
             returns: the class of the messages' values.
 
         Raises:
-            CallError: one of its subclasses; `NotConnected` as of `watch`.
-            UnreadableAnswer: a value can't be read or is none of `returns`.
+            CallError: one of its subclasses; `NotConnected` as for `watch`.
+            UnreadableAnswer: a value cannot be read as `returns`. A named subscription has rejected that message.
         """
         if name:
-            async with contextlib.aclosing(consumed(self._dialer(patience), system, topic, name)) as waiting:
+            waiting = consumed(self._dialer(patience), system, topic, name, in_order=in_order)
+            async with contextlib.aclosing(waiting):
                 async for message, take in waiting:
-                    value = answer_as(message.value.type_url, message.value.value, returns, topic)
+                    try:
+                        value = answer_as(message.value.type_url, message.value.value, returns, topic)
+                    except CallError as error:
+                        take(None, str(error))
+                        raise
                     sender = ActorRef(message.publisher.system, message.publisher.name, message.publisher.parent)
                     yield ChannelMessage.kept(value, sender, message.operation_id, take)
         async with contextlib.aclosing(subscribed(self._dialer(patience), system, topic)) as messages:
@@ -318,6 +330,24 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         if type_url:
             request.value.type_url, request.value.value = type_url, data
         await self.unary("Actors.Publish", request, timeout)
+
+    @method
+    async def create_subscription(self, system: str, topic: str, name: str, *, timeout: float | None = None) -> bool:
+        """Creates a named subscription before its reader runs. Returns False if it existed.
+
+        Durable messages that are published from now on wait for `subscribe(system, topic, name=name)`.
+
+        Args:
+            system: the actor system.
+            topic: the topic.
+            name: the name of the subscription.
+            timeout: in seconds; the client's default if None.
+
+        Raises:
+            CallError: one of its subclasses.
+        """
+        request = message_of(actors_pb2.CreateSubscriptionRequest, system=system, topic=topic, name=name)
+        return bool((await self.unary("Actors.CreateSubscription", request, timeout)).created)
 
     @method
     async def unsubscribe(self, system: str, topic: str, name: str, *, timeout: float | None = None) -> bool:

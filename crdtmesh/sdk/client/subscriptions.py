@@ -1,23 +1,33 @@
-"""Subscriptions of clients to channels: the messages that actors broadcast, and clients publish."""
+"""Subscriptions of clients to topics: the messages that actors broadcast and clients publish."""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
+from collections import deque
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
 from functools import partial
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, Self
+
+import grpc.aio
 
 from crdtmesh.sdk.errors import CallError
 from crdtmesh.sdk.transport.messages import message_of
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.sdk.transport.resuming import Dialer, Resumed
+from crdtmesh.sdk.transport.shortcut import open_stream
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc
 
+# How long a reader that leaves waits for the node to take its last acknowledgements.
 _CLOSE_S: Final = 1.0
 
+# While more messages are buffered, acknowledgements are collected for this long, up to this size.
+_BATCH_S: Final = 0.001
+_BATCH_BYTES: Final = 256 << 10
+
 Take = Callable[[Any, "str | None"], None]
-"""Tells the node the outcome of a message: an answer, or the reason why it was rejected."""
+"""Reports the outcome of a message to the node: a result, or the reason why it was rejected."""
 
 
 class _Sent(NamedTuple):
@@ -27,13 +37,13 @@ class _Sent(NamedTuple):
 
 
 class ChannelMessage(_Sent):
-    """A message that an actor or a client has sent to a channel.
+    """A message that an actor or a client has sent to a topic.
 
     Attributes:
         value: the payload; None for a message without one.
-        publisher: the actor; one without a name for a client.
-        lagged: so many messages before this one were missed, since the reader was too slow.
-        operation_id: of a message of a named subscription: the same when it comes again.
+        publisher: the actor; its name is empty if a client published the message.
+        lagged: how many messages before this one were missed because the reader was too slow.
+        operation_id: in a named subscription, an id that stays the same when the message is redelivered.
     """
 
     operation_id = ""
@@ -41,32 +51,32 @@ class ChannelMessage(_Sent):
 
     @classmethod
     def kept(cls, value: Any, publisher: ActorRef, operation_id: str, take: Take) -> ChannelMessage:
-        """A message that waits until it is accepted."""
+        """Returns a message that is redelivered until it is accepted."""
         message = cls(value, publisher, 0)
         message.operation_id, message._take = operation_id, take
         return message
 
     def accept(self, answer: Any = None) -> Awaitable[None]:
-        """Tells the node that the message was taken: it does not come again. For clients for scripts without `await`.
+        """Acknowledges the message, so that it is not redelivered. The synchronous client needs no `await`.
 
         Args:
-            answer: for the publisher, if it asked for answers.
+            answer: passed to the publisher, if it named a reply action.
 
         Raises:
-            PayloadError: the answer can't travel.
-            TypeError: nobody waits for this: the subscription has no name.
+            PayloadError: the answer cannot be encoded.
+            TypeError: the subscription has no name.
         """
         self._settle(answer, None)
         return _AtOnce()
 
     def reject(self, reason: str = "rejected") -> Awaitable[None]:
-        """Has the message come again, after 1, 2, 4 and so on seconds; after eight times it is given up.
+        """Asks for redelivery, after 1, 2, 4 and so on seconds. After eight redeliveries the message is a dead letter.
 
         Args:
             reason: shown by `crdtmesh calls`.
 
         Raises:
-            TypeError: as of `accept`.
+            TypeError: the subscription has no name.
         """
         self._settle(None, reason)
         return _AtOnce()
@@ -84,51 +94,119 @@ class _AtOnce:
         yield from asyncio.sleep(0).__await__()
 
 
-async def consumed(nodes: Dialer, system: str, topic: str, name: str) -> AsyncGenerator[tuple[Any, Take], None]:
-    """The messages of a named subscription, each with the function that tells the node its outcome.
+class _ConsumeStream:
+    """One `Consume` call. It yields single messages, and sends acknowledgements in batches."""
+
+    def __init__(self, call: Any, first: actors_pb2.ConsumeBatch) -> None:
+        self._call = call
+        self._loop = asyncio.get_running_loop()
+        self._unread: deque[actors_pb2.KeptMessage] = deque()
+        # The ids of messages that the program has seen and not answered.
+        self._unanswered: set[int] = set()
+        self._unsent: deque[actors_pb2.Taken] = deque()
+        self._has_unsent = asyncio.Event()
+        self._is_woken = self._is_closing = False
+        self._writer = asyncio.create_task(self._write(first))
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> tuple[actors_pb2.KeptMessage, Take]:
+        if not self._unread:
+            if (batch := await self._call.read()) is grpc.aio.EOF:
+                raise StopAsyncIteration
+            self._unread.extend((batch, *batch.more))
+        message = self._unread.popleft()
+        self._unanswered.add(message.id)
+        return message, partial(self._answer, message.id)
+
+    def _answer(self, number: int, answer: Any, rejected: str | None) -> None:
+        """Queues an acknowledgement. The synchronous client calls this from another thread."""
+        type_url, payload = payloads.encode(answer)
+        taken = actors_pb2.Taken(id=number, rejected=rejected)
+        if type_url:
+            taken.answer.type_url, taken.answer.value = type_url, payload
+        self._unsent.append(taken)
+        self._unanswered.discard(number)
+        if not self._is_woken:
+            self._is_woken = True
+            self._loop.call_soon_threadsafe(self._has_unsent.set)
+
+    async def _write(self, first: actors_pb2.ConsumeBatch) -> None:
+        with contextlib.suppress(grpc.RpcError, asyncio.InvalidStateError):  # `read` reports how the call ended
+            await self._call.write(first)
+            while not self._is_closing or self._unsent:
+                if not self._is_closing:
+                    await self._has_unsent.wait()
+                if self._unread and not self._is_closing:
+                    await asyncio.sleep(_BATCH_S)
+                self._has_unsent.clear()
+                self._is_woken = False
+                while self._unsent:
+                    await self._call.write(self._next_batch())
+            await self._call.write(actors_pb2.ConsumeBatch(has_answered_all=not self._unanswered))
+            await self._call.done_writing()
+            while await self._call.read() is not grpc.aio.EOF:
+                pass
+
+    def _next_batch(self) -> actors_pb2.ConsumeBatch:
+        batch, size = actors_pb2.ConsumeBatch(), 0
+        while self._unsent and size < _BATCH_BYTES:
+            size += self._unsent[0].ByteSize()
+            batch.taken.append(self._unsent.popleft())
+        return batch
+
+    async def close(self) -> None:
+        """Sends the remaining acknowledgements, and waits briefly for the node to end the call."""
+        self._is_closing = True
+        self._has_unsent.set()
+        await asyncio.wait([self._writer], timeout=_CLOSE_S)
+
+    def cancel(self) -> None:
+        """Ends the call at once. The node redelivers all messages that it has no answer to."""
+        self._writer.cancel()
+        self._call.cancel()
+
+
+async def consumed(
+    nodes: Dialer, system: str, topic: str, name: str, *, in_order: bool = False
+) -> AsyncGenerator[tuple[Any, Take], None]:
+    """Yields the messages of a named subscription, each with the function that reports its outcome.
 
     Raises:
-        CallError: as of `subscribed`.
+        CallError: a node refused the subscription, or no node was reachable for too long.
     """
-    loop = asyncio.get_running_loop()
-    taken: asyncio.Queue[Any] = asyncio.Queue()
-    call: Any = None
+    first = message_of(
+        actors_pb2.ConsumeBatch, system=system, topic=topic, name=name, in_order=in_order, takes_batches=True
+    )
+    stream: _ConsumeStream | None = None
 
-    async def requests(of: asyncio.Queue[Any]) -> AsyncGenerator[Any, None]:
-        yield message_of(actors_pb2.ConsumeBatch, system=system, topic=topic, name=name)
-        while (told := await of.get()) is not None:
-            yield actors_pb2.ConsumeBatch(taken=[told])
-
-    async def open_call(failure: CallError | None) -> Any:
-        nonlocal taken, call
-        taken = asyncio.Queue()  # the messages of an earlier stream come again
-        call = actors_pb2_grpc.ActorsStub(await nodes.channel(failure)).Consume(requests(taken))
-        return call
-
-    def end(number: int, queue: asyncio.Queue[Any], answer: Any, rejected: str | None) -> None:
-        type_url, payload = payloads.encode(answer)
-        told = actors_pb2.Taken(id=number, rejected=rejected)
-        if type_url:
-            told.answer.type_url, told.answer.value = type_url, payload
-        loop.call_soon_threadsafe(queue.put_nowait, told)
+    async def open_call(failure: CallError | None) -> _ConsumeStream:
+        nonlocal stream
+        channel = await nodes.channel(failure)
+        call = await open_stream(
+            channel, actors_pb2_grpc.ActorsStub(channel).Consume, actors_pb2.KeptMessage.FromString
+        )
+        stream = _ConsumeStream(call, first)
+        return stream
 
     messages = Resumed(open_call, "subscription")
     try:
         async for message in messages:
-            yield message, partial(end, message.id, taken)
+            yield message
     finally:
-        if call is not None:  # the last acceptance is still on its way
-            await asyncio.sleep(0)
-            taken.put_nowait(None)
-            await asyncio.wait([asyncio.ensure_future(call.code())], timeout=_CLOSE_S)
-        messages.close()
+        try:
+            if stream is not None:
+                await stream.close()
+        finally:
+            messages.close()
 
 
 async def subscribed(nodes: Dialer, system: str, topic: str) -> AsyncGenerator[tuple[int, str, bytes, ActorRef], None]:
-    """The messages of a channel: how many were missed before, type URL, bytes, and the publisher.
+    """Yields the messages of a topic: how many were missed before, the type URL, the payload and the publisher.
 
     Raises:
-        CallError: a node refused the subscription, or there was none for too long.
+        CallError: a node refused the subscription, or no node was reachable for too long.
     """
     request = message_of(actors_pb2.SubscribeRequest, system=system, topic=topic)
 

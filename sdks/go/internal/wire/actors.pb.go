@@ -2835,9 +2835,15 @@ type ConsumeBatch struct {
 	Topic  string `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
 	Name   string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	// What became of messages.
-	Taken         []*Taken `protobuf:"bytes,4,rep,name=taken,proto3" json:"taken,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Taken []*Taken `protobuf:"bytes,4,rep,name=taken,proto3" json:"taken,omitempty"`
+	// In the first message: the reader understands `KeptMessage.more`.
+	TakesBatches bool `protobuf:"varint,5,opt,name=takes_batches,json=takesBatches,proto3" json:"takes_batches,omitempty"`
+	// In the first message: one reader gets one message at a time, in the order of publishing.
+	InOrder bool `protobuf:"varint,6,opt,name=in_order,json=inOrder,proto3" json:"in_order,omitempty"`
+	// In the last message: the program has not seen the unanswered messages, so leaving costs none of them an attempt.
+	HasAnsweredAll bool `protobuf:"varint,7,opt,name=has_answered_all,json=hasAnsweredAll,proto3" json:"has_answered_all,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ConsumeBatch) Reset() {
@@ -2896,6 +2902,27 @@ func (x *ConsumeBatch) GetTaken() []*Taken {
 		return x.Taken
 	}
 	return nil
+}
+
+func (x *ConsumeBatch) GetTakesBatches() bool {
+	if x != nil {
+		return x.TakesBatches
+	}
+	return false
+}
+
+func (x *ConsumeBatch) GetInOrder() bool {
+	if x != nil {
+		return x.InOrder
+	}
+	return false
+}
+
+func (x *ConsumeBatch) GetHasAnsweredAll() bool {
+	if x != nil {
+		return x.HasAnsweredAll
+	}
+	return false
 }
 
 type Taken struct {
@@ -2968,7 +2995,9 @@ type KeptMessage struct {
 	// The actor that sent it; absent for a client.
 	Publisher *ActorId `protobuf:"bytes,3,opt,name=publisher,proto3" json:"publisher,omitempty"`
 	// The same when the message comes again.
-	OperationId   string `protobuf:"bytes,4,opt,name=operation_id,json=operationId,proto3" json:"operation_id,omitempty"`
+	OperationId string `protobuf:"bytes,4,opt,name=operation_id,json=operationId,proto3" json:"operation_id,omitempty"`
+	// The messages that follow this one, if the reader has set `takes_batches`.
+	More          []*KeptMessage `protobuf:"bytes,5,rep,name=more,proto3" json:"more,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3031,6 +3060,119 @@ func (x *KeptMessage) GetOperationId() string {
 	return ""
 }
 
+func (x *KeptMessage) GetMore() []*KeptMessage {
+	if x != nil {
+		return x.More
+	}
+	return nil
+}
+
+type CreateSubscriptionRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The actor system; empty for the node's own.
+	System        string `protobuf:"bytes,1,opt,name=system,proto3" json:"system,omitempty"`
+	Topic         string `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
+	Name          string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateSubscriptionRequest) Reset() {
+	*x = CreateSubscriptionRequest{}
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateSubscriptionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateSubscriptionRequest) ProtoMessage() {}
+
+func (x *CreateSubscriptionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateSubscriptionRequest.ProtoReflect.Descriptor instead.
+func (*CreateSubscriptionRequest) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *CreateSubscriptionRequest) GetSystem() string {
+	if x != nil {
+		return x.System
+	}
+	return ""
+}
+
+func (x *CreateSubscriptionRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *CreateSubscriptionRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+type CreateSubscriptionResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// False if the subscription existed.
+	Created       bool `protobuf:"varint,1,opt,name=created,proto3" json:"created,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateSubscriptionResponse) Reset() {
+	*x = CreateSubscriptionResponse{}
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateSubscriptionResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateSubscriptionResponse) ProtoMessage() {}
+
+func (x *CreateSubscriptionResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateSubscriptionResponse.ProtoReflect.Descriptor instead.
+func (*CreateSubscriptionResponse) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *CreateSubscriptionResponse) GetCreated() bool {
+	if x != nil {
+		return x.Created
+	}
+	return false
+}
+
 type UnsubscribeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	System        string                 `protobuf:"bytes,1,opt,name=system,proto3" json:"system,omitempty"`
@@ -3042,7 +3184,7 @@ type UnsubscribeRequest struct {
 
 func (x *UnsubscribeRequest) Reset() {
 	*x = UnsubscribeRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[39]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3054,7 +3196,7 @@ func (x *UnsubscribeRequest) String() string {
 func (*UnsubscribeRequest) ProtoMessage() {}
 
 func (x *UnsubscribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[39]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3067,7 +3209,7 @@ func (x *UnsubscribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsubscribeRequest.ProtoReflect.Descriptor instead.
 func (*UnsubscribeRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{39}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *UnsubscribeRequest) GetSystem() string {
@@ -3101,7 +3243,7 @@ type UnsubscribeResponse struct {
 
 func (x *UnsubscribeResponse) Reset() {
 	*x = UnsubscribeResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[40]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3113,7 +3255,7 @@ func (x *UnsubscribeResponse) String() string {
 func (*UnsubscribeResponse) ProtoMessage() {}
 
 func (x *UnsubscribeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[40]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3126,7 +3268,7 @@ func (x *UnsubscribeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsubscribeResponse.ProtoReflect.Descriptor instead.
 func (*UnsubscribeResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{40}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *UnsubscribeResponse) GetFound() bool {
@@ -3146,7 +3288,7 @@ type ListCallsRequest struct {
 
 func (x *ListCallsRequest) Reset() {
 	*x = ListCallsRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[41]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3158,7 +3300,7 @@ func (x *ListCallsRequest) String() string {
 func (*ListCallsRequest) ProtoMessage() {}
 
 func (x *ListCallsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[41]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3171,7 +3313,7 @@ func (x *ListCallsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCallsRequest.ProtoReflect.Descriptor instead.
 func (*ListCallsRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{41}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ListCallsRequest) GetLimit() uint32 {
@@ -3192,7 +3334,7 @@ type ListCallsResponse struct {
 
 func (x *ListCallsResponse) Reset() {
 	*x = ListCallsResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[42]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3204,7 +3346,7 @@ func (x *ListCallsResponse) String() string {
 func (*ListCallsResponse) ProtoMessage() {}
 
 func (x *ListCallsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[42]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3217,7 +3359,7 @@ func (x *ListCallsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCallsResponse.ProtoReflect.Descriptor instead.
 func (*ListCallsResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{42}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ListCallsResponse) GetCalls() []*OpenCall {
@@ -3252,7 +3394,7 @@ type OpenCall struct {
 
 func (x *OpenCall) Reset() {
 	*x = OpenCall{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[43]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3264,7 +3406,7 @@ func (x *OpenCall) String() string {
 func (*OpenCall) ProtoMessage() {}
 
 func (x *OpenCall) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[43]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3277,7 +3419,7 @@ func (x *OpenCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenCall.ProtoReflect.Descriptor instead.
 func (*OpenCall) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{43}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *OpenCall) GetActor() *ActorId {
@@ -3556,22 +3698,32 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x05value\x18\x03 \x01(\v2\x14.google.protobuf.AnyR\x05value\x12\x12\n" +
 	"\x04keep\x18\x04 \x01(\bR\x04keep\x12!\n" +
 	"\foperation_id\x18\x05 \x01(\tR\voperationId\"\x11\n" +
-	"\x0fPublishResponse\"z\n" +
+	"\x0fPublishResponse\"\xe4\x01\n" +
 	"\fConsumeBatch\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12(\n" +
-	"\x05taken\x18\x04 \x03(\v2\x12.crdtmesh.v1.TakenR\x05taken\"s\n" +
+	"\x05taken\x18\x04 \x03(\v2\x12.crdtmesh.v1.TakenR\x05taken\x12#\n" +
+	"\rtakes_batches\x18\x05 \x01(\bR\ftakesBatches\x12\x19\n" +
+	"\bin_order\x18\x06 \x01(\bR\ainOrder\x12(\n" +
+	"\x10has_answered_all\x18\a \x01(\bR\x0ehasAnsweredAll\"s\n" +
 	"\x05Taken\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1f\n" +
 	"\brejected\x18\x02 \x01(\tH\x00R\brejected\x88\x01\x01\x12,\n" +
 	"\x06answer\x18\x03 \x01(\v2\x14.google.protobuf.AnyR\x06answerB\v\n" +
-	"\t_rejected\"\xa1\x01\n" +
+	"\t_rejected\"\xcf\x01\n" +
 	"\vKeptMessage\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12*\n" +
 	"\x05value\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x05value\x123\n" +
 	"\tpublisher\x18\x03 \x01(\v2\x15.spawn.actors.ActorIdR\tpublisher\x12!\n" +
-	"\foperation_id\x18\x04 \x01(\tR\voperationId\"V\n" +
+	"\foperation_id\x18\x04 \x01(\tR\voperationId\x12,\n" +
+	"\x04more\x18\x05 \x03(\v2\x18.crdtmesh.v1.KeptMessageR\x04more\"]\n" +
+	"\x19CreateSubscriptionRequest\x12\x16\n" +
+	"\x06system\x18\x01 \x01(\tR\x06system\x12\x14\n" +
+	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\"6\n" +
+	"\x1aCreateSubscriptionResponse\x12\x18\n" +
+	"\acreated\x18\x01 \x01(\bR\acreated\"V\n" +
 	"\x12UnsubscribeRequest\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x12\n" +
@@ -3589,8 +3741,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x05phase\x18\x03 \x01(\tR\x05phase\x12\x12\n" +
 	"\x04node\x18\x04 \x01(\tR\x04node\x12\x16\n" +
 	"\x06caller\x18\x05 \x01(\tR\x06caller\x12\x17\n" +
-	"\aleft_ms\x18\x06 \x01(\x03R\x06leftMs2\xbc\n" +
-	"\n" +
+	"\aleft_ms\x18\x06 \x01(\x03R\x06leftMs2\xa3\v\n" +
 	"\x06Actors\x12C\n" +
 	"\bRegister\x12\x1a.spawn.RegistrationRequest\x1a\x1b.spawn.RegistrationResponse\x122\n" +
 	"\x05Spawn\x12\x13.spawn.SpawnRequest\x1a\x14.spawn.SpawnResponse\x12>\n" +
@@ -3599,7 +3750,8 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x04Stop\x12\x1e.crdtmesh.v1.StopActorsRequest\x1a\x1f.crdtmesh.v1.StopActorsResponse\x12I\n" +
 	"\tSubscribe\x12\x1d.crdtmesh.v1.SubscribeRequest\x1a\x1b.crdtmesh.v1.ChannelMessage0\x01\x12D\n" +
 	"\aPublish\x12\x1b.crdtmesh.v1.PublishRequest\x1a\x1c.crdtmesh.v1.PublishResponse\x12B\n" +
-	"\aConsume\x12\x19.crdtmesh.v1.ConsumeBatch\x1a\x18.crdtmesh.v1.KeptMessage(\x010\x01\x12P\n" +
+	"\aConsume\x12\x19.crdtmesh.v1.ConsumeBatch\x1a\x18.crdtmesh.v1.KeptMessage(\x010\x01\x12e\n" +
+	"\x12CreateSubscription\x12&.crdtmesh.v1.CreateSubscriptionRequest\x1a'.crdtmesh.v1.CreateSubscriptionResponse\x12P\n" +
 	"\vUnsubscribe\x12\x1f.crdtmesh.v1.UnsubscribeRequest\x1a .crdtmesh.v1.UnsubscribeResponse\x12=\n" +
 	"\x06Invoke\x12\x18.spawn.InvocationRequest\x1a\x19.spawn.InvocationResponse\x12C\n" +
 	"\fInvokeStream\x12\x16.crdtmesh.v1.CallBatch\x1a\x17.crdtmesh.v1.ReplyBatch(\x010\x01\x12G\n" +
@@ -3627,186 +3779,191 @@ func file_crdtmesh_v1_actors_proto_rawDescGZIP() []byte {
 	return file_crdtmesh_v1_actors_proto_rawDescData
 }
 
-var file_crdtmesh_v1_actors_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
+var file_crdtmesh_v1_actors_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
 var file_crdtmesh_v1_actors_proto_goTypes = []any{
-	(*Binding)(nil),               // 0: crdtmesh.v1.Binding
-	(*CallBatch)(nil),             // 1: crdtmesh.v1.CallBatch
-	(*CallExtra)(nil),             // 2: crdtmesh.v1.CallExtra
-	(*ReplyBatch)(nil),            // 3: crdtmesh.v1.ReplyBatch
-	(*CallFailure)(nil),           // 4: crdtmesh.v1.CallFailure
-	(*HostBatch)(nil),             // 5: crdtmesh.v1.HostBatch
-	(*ActionSchema)(nil),          // 6: crdtmesh.v1.ActionSchema
-	(*TurnEffects)(nil),           // 7: crdtmesh.v1.TurnEffects
-	(*EmittedEvent)(nil),          // 8: crdtmesh.v1.EmittedEvent
-	(*HistoryBeginning)(nil),      // 9: crdtmesh.v1.HistoryBeginning
-	(*TurnFailure)(nil),           // 10: crdtmesh.v1.TurnFailure
-	(*TurnBatch)(nil),             // 11: crdtmesh.v1.TurnBatch
-	(*TurnExtra)(nil),             // 12: crdtmesh.v1.TurnExtra
-	(*StateUpdate)(nil),           // 13: crdtmesh.v1.StateUpdate
-	(*SetChange)(nil),             // 14: crdtmesh.v1.SetChange
-	(*StreamItem)(nil),            // 15: crdtmesh.v1.StreamItem
-	(*CallStatus)(nil),            // 16: crdtmesh.v1.CallStatus
-	(*RefusalInfo)(nil),           // 17: crdtmesh.v1.RefusalInfo
-	(*DeleteActorsRequest)(nil),   // 18: crdtmesh.v1.DeleteActorsRequest
-	(*DeleteActorsResponse)(nil),  // 19: crdtmesh.v1.DeleteActorsResponse
-	(*StopActorsRequest)(nil),     // 20: crdtmesh.v1.StopActorsRequest
-	(*StopActorsResponse)(nil),    // 21: crdtmesh.v1.StopActorsResponse
-	(*SubscribeRequest)(nil),      // 22: crdtmesh.v1.SubscribeRequest
-	(*ChannelMessage)(nil),        // 23: crdtmesh.v1.ChannelMessage
-	(*ListActorsRequest)(nil),     // 24: crdtmesh.v1.ListActorsRequest
-	(*ListActorsResponse)(nil),    // 25: crdtmesh.v1.ListActorsResponse
-	(*ActorInfo)(nil),             // 26: crdtmesh.v1.ActorInfo
-	(*ActionTimes)(nil),           // 27: crdtmesh.v1.ActionTimes
-	(*JobStep)(nil),               // 28: crdtmesh.v1.JobStep
-	(*JobRequest)(nil),            // 29: crdtmesh.v1.JobRequest
-	(*JobState)(nil),              // 30: crdtmesh.v1.JobState
-	(*HistoryRequest)(nil),        // 31: crdtmesh.v1.HistoryRequest
-	(*HistoryResponse)(nil),       // 32: crdtmesh.v1.HistoryResponse
-	(*HistoryEvent)(nil),          // 33: crdtmesh.v1.HistoryEvent
-	(*PublishRequest)(nil),        // 34: crdtmesh.v1.PublishRequest
-	(*PublishResponse)(nil),       // 35: crdtmesh.v1.PublishResponse
-	(*ConsumeBatch)(nil),          // 36: crdtmesh.v1.ConsumeBatch
-	(*Taken)(nil),                 // 37: crdtmesh.v1.Taken
-	(*KeptMessage)(nil),           // 38: crdtmesh.v1.KeptMessage
-	(*UnsubscribeRequest)(nil),    // 39: crdtmesh.v1.UnsubscribeRequest
-	(*UnsubscribeResponse)(nil),   // 40: crdtmesh.v1.UnsubscribeResponse
-	(*ListCallsRequest)(nil),      // 41: crdtmesh.v1.ListCallsRequest
-	(*ListCallsResponse)(nil),     // 42: crdtmesh.v1.ListCallsResponse
-	(*OpenCall)(nil),              // 43: crdtmesh.v1.OpenCall
-	nil,                           // 44: crdtmesh.v1.CallExtra.MetadataEntry
-	nil,                           // 45: crdtmesh.v1.TurnExtra.MetadataEntry
-	nil,                           // 46: crdtmesh.v1.StreamItem.HeadersEntry
-	nil,                           // 47: crdtmesh.v1.StreamItem.TrailersEntry
-	nil,                           // 48: crdtmesh.v1.RefusalInfo.MetadataEntry
-	(*ActorId)(nil),               // 49: spawn.actors.ActorId
-	(ErrorCode)(0),                // 50: crdtmesh.v1.ErrorCode
-	(Outcome)(0),                  // 51: crdtmesh.v1.Outcome
-	(*RegistrationRequest)(nil),   // 52: spawn.RegistrationRequest
-	(*ActorState)(nil),            // 53: spawn.actors.ActorState
-	(*Workflow)(nil),              // 54: spawn.Workflow
-	(*anypb.Any)(nil),             // 55: google.protobuf.Any
-	(*RegistrationResponse)(nil),  // 56: spawn.RegistrationResponse
-	(*Value)(nil),                 // 57: crdtmesh.v1.Value
-	(*Data)(nil),                  // 58: crdtmesh.v1.Data
-	(*SpawnRequest)(nil),          // 59: spawn.SpawnRequest
-	(*InvocationRequest)(nil),     // 60: spawn.InvocationRequest
-	(*ListKeptCallsRequest)(nil),  // 61: crdtmesh.v1.ListKeptCallsRequest
-	(*KeptCallIds)(nil),           // 62: crdtmesh.v1.KeptCallIds
-	(*ScheduleRequest)(nil),       // 63: crdtmesh.v1.ScheduleRequest
-	(*SpawnResponse)(nil),         // 64: spawn.SpawnResponse
-	(*InvocationResponse)(nil),    // 65: spawn.InvocationResponse
-	(*ListKeptCallsResponse)(nil), // 66: crdtmesh.v1.ListKeptCallsResponse
-	(*KeptCallsChanged)(nil),      // 67: crdtmesh.v1.KeptCallsChanged
-	(*ScheduleResponse)(nil),      // 68: crdtmesh.v1.ScheduleResponse
+	(*Binding)(nil),                    // 0: crdtmesh.v1.Binding
+	(*CallBatch)(nil),                  // 1: crdtmesh.v1.CallBatch
+	(*CallExtra)(nil),                  // 2: crdtmesh.v1.CallExtra
+	(*ReplyBatch)(nil),                 // 3: crdtmesh.v1.ReplyBatch
+	(*CallFailure)(nil),                // 4: crdtmesh.v1.CallFailure
+	(*HostBatch)(nil),                  // 5: crdtmesh.v1.HostBatch
+	(*ActionSchema)(nil),               // 6: crdtmesh.v1.ActionSchema
+	(*TurnEffects)(nil),                // 7: crdtmesh.v1.TurnEffects
+	(*EmittedEvent)(nil),               // 8: crdtmesh.v1.EmittedEvent
+	(*HistoryBeginning)(nil),           // 9: crdtmesh.v1.HistoryBeginning
+	(*TurnFailure)(nil),                // 10: crdtmesh.v1.TurnFailure
+	(*TurnBatch)(nil),                  // 11: crdtmesh.v1.TurnBatch
+	(*TurnExtra)(nil),                  // 12: crdtmesh.v1.TurnExtra
+	(*StateUpdate)(nil),                // 13: crdtmesh.v1.StateUpdate
+	(*SetChange)(nil),                  // 14: crdtmesh.v1.SetChange
+	(*StreamItem)(nil),                 // 15: crdtmesh.v1.StreamItem
+	(*CallStatus)(nil),                 // 16: crdtmesh.v1.CallStatus
+	(*RefusalInfo)(nil),                // 17: crdtmesh.v1.RefusalInfo
+	(*DeleteActorsRequest)(nil),        // 18: crdtmesh.v1.DeleteActorsRequest
+	(*DeleteActorsResponse)(nil),       // 19: crdtmesh.v1.DeleteActorsResponse
+	(*StopActorsRequest)(nil),          // 20: crdtmesh.v1.StopActorsRequest
+	(*StopActorsResponse)(nil),         // 21: crdtmesh.v1.StopActorsResponse
+	(*SubscribeRequest)(nil),           // 22: crdtmesh.v1.SubscribeRequest
+	(*ChannelMessage)(nil),             // 23: crdtmesh.v1.ChannelMessage
+	(*ListActorsRequest)(nil),          // 24: crdtmesh.v1.ListActorsRequest
+	(*ListActorsResponse)(nil),         // 25: crdtmesh.v1.ListActorsResponse
+	(*ActorInfo)(nil),                  // 26: crdtmesh.v1.ActorInfo
+	(*ActionTimes)(nil),                // 27: crdtmesh.v1.ActionTimes
+	(*JobStep)(nil),                    // 28: crdtmesh.v1.JobStep
+	(*JobRequest)(nil),                 // 29: crdtmesh.v1.JobRequest
+	(*JobState)(nil),                   // 30: crdtmesh.v1.JobState
+	(*HistoryRequest)(nil),             // 31: crdtmesh.v1.HistoryRequest
+	(*HistoryResponse)(nil),            // 32: crdtmesh.v1.HistoryResponse
+	(*HistoryEvent)(nil),               // 33: crdtmesh.v1.HistoryEvent
+	(*PublishRequest)(nil),             // 34: crdtmesh.v1.PublishRequest
+	(*PublishResponse)(nil),            // 35: crdtmesh.v1.PublishResponse
+	(*ConsumeBatch)(nil),               // 36: crdtmesh.v1.ConsumeBatch
+	(*Taken)(nil),                      // 37: crdtmesh.v1.Taken
+	(*KeptMessage)(nil),                // 38: crdtmesh.v1.KeptMessage
+	(*CreateSubscriptionRequest)(nil),  // 39: crdtmesh.v1.CreateSubscriptionRequest
+	(*CreateSubscriptionResponse)(nil), // 40: crdtmesh.v1.CreateSubscriptionResponse
+	(*UnsubscribeRequest)(nil),         // 41: crdtmesh.v1.UnsubscribeRequest
+	(*UnsubscribeResponse)(nil),        // 42: crdtmesh.v1.UnsubscribeResponse
+	(*ListCallsRequest)(nil),           // 43: crdtmesh.v1.ListCallsRequest
+	(*ListCallsResponse)(nil),          // 44: crdtmesh.v1.ListCallsResponse
+	(*OpenCall)(nil),                   // 45: crdtmesh.v1.OpenCall
+	nil,                                // 46: crdtmesh.v1.CallExtra.MetadataEntry
+	nil,                                // 47: crdtmesh.v1.TurnExtra.MetadataEntry
+	nil,                                // 48: crdtmesh.v1.StreamItem.HeadersEntry
+	nil,                                // 49: crdtmesh.v1.StreamItem.TrailersEntry
+	nil,                                // 50: crdtmesh.v1.RefusalInfo.MetadataEntry
+	(*ActorId)(nil),                    // 51: spawn.actors.ActorId
+	(ErrorCode)(0),                     // 52: crdtmesh.v1.ErrorCode
+	(Outcome)(0),                       // 53: crdtmesh.v1.Outcome
+	(*RegistrationRequest)(nil),        // 54: spawn.RegistrationRequest
+	(*ActorState)(nil),                 // 55: spawn.actors.ActorState
+	(*Workflow)(nil),                   // 56: spawn.Workflow
+	(*anypb.Any)(nil),                  // 57: google.protobuf.Any
+	(*RegistrationResponse)(nil),       // 58: spawn.RegistrationResponse
+	(*Value)(nil),                      // 59: crdtmesh.v1.Value
+	(*Data)(nil),                       // 60: crdtmesh.v1.Data
+	(*SpawnRequest)(nil),               // 61: spawn.SpawnRequest
+	(*InvocationRequest)(nil),          // 62: spawn.InvocationRequest
+	(*ListKeptCallsRequest)(nil),       // 63: crdtmesh.v1.ListKeptCallsRequest
+	(*KeptCallIds)(nil),                // 64: crdtmesh.v1.KeptCallIds
+	(*ScheduleRequest)(nil),            // 65: crdtmesh.v1.ScheduleRequest
+	(*SpawnResponse)(nil),              // 66: spawn.SpawnResponse
+	(*InvocationResponse)(nil),         // 67: spawn.InvocationResponse
+	(*ListKeptCallsResponse)(nil),      // 68: crdtmesh.v1.ListKeptCallsResponse
+	(*KeptCallsChanged)(nil),           // 69: crdtmesh.v1.KeptCallsChanged
+	(*ScheduleResponse)(nil),           // 70: crdtmesh.v1.ScheduleResponse
 }
 var file_crdtmesh_v1_actors_proto_depIdxs = []int32{
-	49, // 0: crdtmesh.v1.Binding.actor:type_name -> spawn.actors.ActorId
+	51, // 0: crdtmesh.v1.Binding.actor:type_name -> spawn.actors.ActorId
 	0,  // 1: crdtmesh.v1.CallBatch.bindings:type_name -> crdtmesh.v1.Binding
 	2,  // 2: crdtmesh.v1.CallBatch.extras:type_name -> crdtmesh.v1.CallExtra
-	44, // 3: crdtmesh.v1.CallExtra.metadata:type_name -> crdtmesh.v1.CallExtra.MetadataEntry
-	49, // 4: crdtmesh.v1.CallExtra.caller:type_name -> spawn.actors.ActorId
+	46, // 3: crdtmesh.v1.CallExtra.metadata:type_name -> crdtmesh.v1.CallExtra.MetadataEntry
+	51, // 4: crdtmesh.v1.CallExtra.caller:type_name -> spawn.actors.ActorId
 	0,  // 5: crdtmesh.v1.ReplyBatch.bindings:type_name -> crdtmesh.v1.Binding
 	4,  // 6: crdtmesh.v1.ReplyBatch.failures:type_name -> crdtmesh.v1.CallFailure
-	50, // 7: crdtmesh.v1.CallFailure.code:type_name -> crdtmesh.v1.ErrorCode
-	51, // 8: crdtmesh.v1.CallFailure.outcome:type_name -> crdtmesh.v1.Outcome
-	52, // 9: crdtmesh.v1.HostBatch.register:type_name -> spawn.RegistrationRequest
+	52, // 7: crdtmesh.v1.CallFailure.code:type_name -> crdtmesh.v1.ErrorCode
+	53, // 8: crdtmesh.v1.CallFailure.outcome:type_name -> crdtmesh.v1.Outcome
+	54, // 9: crdtmesh.v1.HostBatch.register:type_name -> spawn.RegistrationRequest
 	0,  // 10: crdtmesh.v1.HostBatch.bindings:type_name -> crdtmesh.v1.Binding
 	10, // 11: crdtmesh.v1.HostBatch.failures:type_name -> crdtmesh.v1.TurnFailure
 	7,  // 12: crdtmesh.v1.HostBatch.effects:type_name -> crdtmesh.v1.TurnEffects
 	6,  // 13: crdtmesh.v1.HostBatch.schemas:type_name -> crdtmesh.v1.ActionSchema
 	28, // 14: crdtmesh.v1.HostBatch.steps:type_name -> crdtmesh.v1.JobStep
-	53, // 15: crdtmesh.v1.TurnEffects.state:type_name -> spawn.actors.ActorState
-	54, // 16: crdtmesh.v1.TurnEffects.workflow:type_name -> spawn.Workflow
+	55, // 15: crdtmesh.v1.TurnEffects.state:type_name -> spawn.actors.ActorState
+	56, // 16: crdtmesh.v1.TurnEffects.workflow:type_name -> spawn.Workflow
 	8,  // 17: crdtmesh.v1.TurnEffects.events:type_name -> crdtmesh.v1.EmittedEvent
 	9,  // 18: crdtmesh.v1.TurnEffects.beginning:type_name -> crdtmesh.v1.HistoryBeginning
-	55, // 19: crdtmesh.v1.EmittedEvent.value:type_name -> google.protobuf.Any
-	55, // 20: crdtmesh.v1.HistoryBeginning.state:type_name -> google.protobuf.Any
-	56, // 21: crdtmesh.v1.TurnBatch.registered:type_name -> spawn.RegistrationResponse
+	57, // 19: crdtmesh.v1.EmittedEvent.value:type_name -> google.protobuf.Any
+	57, // 20: crdtmesh.v1.HistoryBeginning.state:type_name -> google.protobuf.Any
+	58, // 21: crdtmesh.v1.TurnBatch.registered:type_name -> spawn.RegistrationResponse
 	0,  // 22: crdtmesh.v1.TurnBatch.bindings:type_name -> crdtmesh.v1.Binding
 	13, // 23: crdtmesh.v1.TurnBatch.states:type_name -> crdtmesh.v1.StateUpdate
 	12, // 24: crdtmesh.v1.TurnBatch.extras:type_name -> crdtmesh.v1.TurnExtra
-	45, // 25: crdtmesh.v1.TurnExtra.metadata:type_name -> crdtmesh.v1.TurnExtra.MetadataEntry
-	49, // 26: crdtmesh.v1.TurnExtra.caller:type_name -> spawn.actors.ActorId
-	57, // 27: crdtmesh.v1.StateUpdate.value:type_name -> crdtmesh.v1.Value
+	47, // 25: crdtmesh.v1.TurnExtra.metadata:type_name -> crdtmesh.v1.TurnExtra.MetadataEntry
+	51, // 26: crdtmesh.v1.TurnExtra.caller:type_name -> spawn.actors.ActorId
+	59, // 27: crdtmesh.v1.StateUpdate.value:type_name -> crdtmesh.v1.Value
 	14, // 28: crdtmesh.v1.StateUpdate.set:type_name -> crdtmesh.v1.SetChange
-	53, // 29: crdtmesh.v1.StateUpdate.opaque:type_name -> spawn.actors.ActorState
-	58, // 30: crdtmesh.v1.SetChange.added:type_name -> crdtmesh.v1.Data
-	58, // 31: crdtmesh.v1.SetChange.removed:type_name -> crdtmesh.v1.Data
-	55, // 32: crdtmesh.v1.StreamItem.value:type_name -> google.protobuf.Any
-	55, // 33: crdtmesh.v1.StreamItem.more:type_name -> google.protobuf.Any
-	46, // 34: crdtmesh.v1.StreamItem.headers:type_name -> crdtmesh.v1.StreamItem.HeadersEntry
-	47, // 35: crdtmesh.v1.StreamItem.trailers:type_name -> crdtmesh.v1.StreamItem.TrailersEntry
+	55, // 29: crdtmesh.v1.StateUpdate.opaque:type_name -> spawn.actors.ActorState
+	60, // 30: crdtmesh.v1.SetChange.added:type_name -> crdtmesh.v1.Data
+	60, // 31: crdtmesh.v1.SetChange.removed:type_name -> crdtmesh.v1.Data
+	57, // 32: crdtmesh.v1.StreamItem.value:type_name -> google.protobuf.Any
+	57, // 33: crdtmesh.v1.StreamItem.more:type_name -> google.protobuf.Any
+	48, // 34: crdtmesh.v1.StreamItem.headers:type_name -> crdtmesh.v1.StreamItem.HeadersEntry
+	49, // 35: crdtmesh.v1.StreamItem.trailers:type_name -> crdtmesh.v1.StreamItem.TrailersEntry
 	16, // 36: crdtmesh.v1.StreamItem.status:type_name -> crdtmesh.v1.CallStatus
-	51, // 37: crdtmesh.v1.StreamItem.outcome:type_name -> crdtmesh.v1.Outcome
-	55, // 38: crdtmesh.v1.CallStatus.details:type_name -> google.protobuf.Any
-	48, // 39: crdtmesh.v1.RefusalInfo.metadata:type_name -> crdtmesh.v1.RefusalInfo.MetadataEntry
-	49, // 40: crdtmesh.v1.DeleteActorsRequest.actors:type_name -> spawn.actors.ActorId
-	49, // 41: crdtmesh.v1.StopActorsRequest.actors:type_name -> spawn.actors.ActorId
-	55, // 42: crdtmesh.v1.ChannelMessage.value:type_name -> google.protobuf.Any
-	49, // 43: crdtmesh.v1.ChannelMessage.publisher:type_name -> spawn.actors.ActorId
+	53, // 37: crdtmesh.v1.StreamItem.outcome:type_name -> crdtmesh.v1.Outcome
+	57, // 38: crdtmesh.v1.CallStatus.details:type_name -> google.protobuf.Any
+	50, // 39: crdtmesh.v1.RefusalInfo.metadata:type_name -> crdtmesh.v1.RefusalInfo.MetadataEntry
+	51, // 40: crdtmesh.v1.DeleteActorsRequest.actors:type_name -> spawn.actors.ActorId
+	51, // 41: crdtmesh.v1.StopActorsRequest.actors:type_name -> spawn.actors.ActorId
+	57, // 42: crdtmesh.v1.ChannelMessage.value:type_name -> google.protobuf.Any
+	51, // 43: crdtmesh.v1.ChannelMessage.publisher:type_name -> spawn.actors.ActorId
 	26, // 44: crdtmesh.v1.ListActorsResponse.actors:type_name -> crdtmesh.v1.ActorInfo
-	49, // 45: crdtmesh.v1.ActorInfo.id:type_name -> spawn.actors.ActorId
+	51, // 45: crdtmesh.v1.ActorInfo.id:type_name -> spawn.actors.ActorId
 	27, // 46: crdtmesh.v1.ActorInfo.times:type_name -> crdtmesh.v1.ActionTimes
 	6,  // 47: crdtmesh.v1.ActorInfo.schemas:type_name -> crdtmesh.v1.ActionSchema
-	49, // 48: crdtmesh.v1.JobState.actor:type_name -> spawn.actors.ActorId
-	55, // 49: crdtmesh.v1.JobState.answer:type_name -> google.protobuf.Any
+	51, // 48: crdtmesh.v1.JobState.actor:type_name -> spawn.actors.ActorId
+	57, // 49: crdtmesh.v1.JobState.answer:type_name -> google.protobuf.Any
 	4,  // 50: crdtmesh.v1.JobState.failure:type_name -> crdtmesh.v1.CallFailure
-	49, // 51: crdtmesh.v1.HistoryRequest.actor:type_name -> spawn.actors.ActorId
+	51, // 51: crdtmesh.v1.HistoryRequest.actor:type_name -> spawn.actors.ActorId
 	33, // 52: crdtmesh.v1.HistoryResponse.events:type_name -> crdtmesh.v1.HistoryEvent
 	9,  // 53: crdtmesh.v1.HistoryResponse.beginning:type_name -> crdtmesh.v1.HistoryBeginning
-	55, // 54: crdtmesh.v1.HistoryEvent.value:type_name -> google.protobuf.Any
-	55, // 55: crdtmesh.v1.PublishRequest.value:type_name -> google.protobuf.Any
+	57, // 54: crdtmesh.v1.HistoryEvent.value:type_name -> google.protobuf.Any
+	57, // 55: crdtmesh.v1.PublishRequest.value:type_name -> google.protobuf.Any
 	37, // 56: crdtmesh.v1.ConsumeBatch.taken:type_name -> crdtmesh.v1.Taken
-	55, // 57: crdtmesh.v1.Taken.answer:type_name -> google.protobuf.Any
-	55, // 58: crdtmesh.v1.KeptMessage.value:type_name -> google.protobuf.Any
-	49, // 59: crdtmesh.v1.KeptMessage.publisher:type_name -> spawn.actors.ActorId
-	43, // 60: crdtmesh.v1.ListCallsResponse.calls:type_name -> crdtmesh.v1.OpenCall
-	49, // 61: crdtmesh.v1.OpenCall.actor:type_name -> spawn.actors.ActorId
-	52, // 62: crdtmesh.v1.Actors.Register:input_type -> spawn.RegistrationRequest
-	59, // 63: crdtmesh.v1.Actors.Spawn:input_type -> spawn.SpawnRequest
-	60, // 64: crdtmesh.v1.Actors.Watch:input_type -> spawn.InvocationRequest
-	18, // 65: crdtmesh.v1.Actors.Delete:input_type -> crdtmesh.v1.DeleteActorsRequest
-	20, // 66: crdtmesh.v1.Actors.Stop:input_type -> crdtmesh.v1.StopActorsRequest
-	22, // 67: crdtmesh.v1.Actors.Subscribe:input_type -> crdtmesh.v1.SubscribeRequest
-	34, // 68: crdtmesh.v1.Actors.Publish:input_type -> crdtmesh.v1.PublishRequest
-	36, // 69: crdtmesh.v1.Actors.Consume:input_type -> crdtmesh.v1.ConsumeBatch
-	39, // 70: crdtmesh.v1.Actors.Unsubscribe:input_type -> crdtmesh.v1.UnsubscribeRequest
-	60, // 71: crdtmesh.v1.Actors.Invoke:input_type -> spawn.InvocationRequest
-	1,  // 72: crdtmesh.v1.Actors.InvokeStream:input_type -> crdtmesh.v1.CallBatch
-	24, // 73: crdtmesh.v1.Actors.List:input_type -> crdtmesh.v1.ListActorsRequest
-	31, // 74: crdtmesh.v1.Actors.History:input_type -> crdtmesh.v1.HistoryRequest
-	29, // 75: crdtmesh.v1.Actors.Job:input_type -> crdtmesh.v1.JobRequest
-	41, // 76: crdtmesh.v1.Actors.Calls:input_type -> crdtmesh.v1.ListCallsRequest
-	61, // 77: crdtmesh.v1.Actors.KeptCalls:input_type -> crdtmesh.v1.ListKeptCallsRequest
-	62, // 78: crdtmesh.v1.Actors.RetryCalls:input_type -> crdtmesh.v1.KeptCallIds
-	62, // 79: crdtmesh.v1.Actors.DropCalls:input_type -> crdtmesh.v1.KeptCallIds
-	63, // 80: crdtmesh.v1.Actors.Schedule:input_type -> crdtmesh.v1.ScheduleRequest
-	5,  // 81: crdtmesh.v1.ActorHost.Connect:input_type -> crdtmesh.v1.HostBatch
-	56, // 82: crdtmesh.v1.Actors.Register:output_type -> spawn.RegistrationResponse
-	64, // 83: crdtmesh.v1.Actors.Spawn:output_type -> spawn.SpawnResponse
-	65, // 84: crdtmesh.v1.Actors.Watch:output_type -> spawn.InvocationResponse
-	19, // 85: crdtmesh.v1.Actors.Delete:output_type -> crdtmesh.v1.DeleteActorsResponse
-	21, // 86: crdtmesh.v1.Actors.Stop:output_type -> crdtmesh.v1.StopActorsResponse
-	23, // 87: crdtmesh.v1.Actors.Subscribe:output_type -> crdtmesh.v1.ChannelMessage
-	35, // 88: crdtmesh.v1.Actors.Publish:output_type -> crdtmesh.v1.PublishResponse
-	38, // 89: crdtmesh.v1.Actors.Consume:output_type -> crdtmesh.v1.KeptMessage
-	40, // 90: crdtmesh.v1.Actors.Unsubscribe:output_type -> crdtmesh.v1.UnsubscribeResponse
-	65, // 91: crdtmesh.v1.Actors.Invoke:output_type -> spawn.InvocationResponse
-	3,  // 92: crdtmesh.v1.Actors.InvokeStream:output_type -> crdtmesh.v1.ReplyBatch
-	25, // 93: crdtmesh.v1.Actors.List:output_type -> crdtmesh.v1.ListActorsResponse
-	32, // 94: crdtmesh.v1.Actors.History:output_type -> crdtmesh.v1.HistoryResponse
-	30, // 95: crdtmesh.v1.Actors.Job:output_type -> crdtmesh.v1.JobState
-	42, // 96: crdtmesh.v1.Actors.Calls:output_type -> crdtmesh.v1.ListCallsResponse
-	66, // 97: crdtmesh.v1.Actors.KeptCalls:output_type -> crdtmesh.v1.ListKeptCallsResponse
-	67, // 98: crdtmesh.v1.Actors.RetryCalls:output_type -> crdtmesh.v1.KeptCallsChanged
-	67, // 99: crdtmesh.v1.Actors.DropCalls:output_type -> crdtmesh.v1.KeptCallsChanged
-	68, // 100: crdtmesh.v1.Actors.Schedule:output_type -> crdtmesh.v1.ScheduleResponse
-	11, // 101: crdtmesh.v1.ActorHost.Connect:output_type -> crdtmesh.v1.TurnBatch
-	82, // [82:102] is the sub-list for method output_type
-	62, // [62:82] is the sub-list for method input_type
-	62, // [62:62] is the sub-list for extension type_name
-	62, // [62:62] is the sub-list for extension extendee
-	0,  // [0:62] is the sub-list for field type_name
+	57, // 57: crdtmesh.v1.Taken.answer:type_name -> google.protobuf.Any
+	57, // 58: crdtmesh.v1.KeptMessage.value:type_name -> google.protobuf.Any
+	51, // 59: crdtmesh.v1.KeptMessage.publisher:type_name -> spawn.actors.ActorId
+	38, // 60: crdtmesh.v1.KeptMessage.more:type_name -> crdtmesh.v1.KeptMessage
+	45, // 61: crdtmesh.v1.ListCallsResponse.calls:type_name -> crdtmesh.v1.OpenCall
+	51, // 62: crdtmesh.v1.OpenCall.actor:type_name -> spawn.actors.ActorId
+	54, // 63: crdtmesh.v1.Actors.Register:input_type -> spawn.RegistrationRequest
+	61, // 64: crdtmesh.v1.Actors.Spawn:input_type -> spawn.SpawnRequest
+	62, // 65: crdtmesh.v1.Actors.Watch:input_type -> spawn.InvocationRequest
+	18, // 66: crdtmesh.v1.Actors.Delete:input_type -> crdtmesh.v1.DeleteActorsRequest
+	20, // 67: crdtmesh.v1.Actors.Stop:input_type -> crdtmesh.v1.StopActorsRequest
+	22, // 68: crdtmesh.v1.Actors.Subscribe:input_type -> crdtmesh.v1.SubscribeRequest
+	34, // 69: crdtmesh.v1.Actors.Publish:input_type -> crdtmesh.v1.PublishRequest
+	36, // 70: crdtmesh.v1.Actors.Consume:input_type -> crdtmesh.v1.ConsumeBatch
+	39, // 71: crdtmesh.v1.Actors.CreateSubscription:input_type -> crdtmesh.v1.CreateSubscriptionRequest
+	41, // 72: crdtmesh.v1.Actors.Unsubscribe:input_type -> crdtmesh.v1.UnsubscribeRequest
+	62, // 73: crdtmesh.v1.Actors.Invoke:input_type -> spawn.InvocationRequest
+	1,  // 74: crdtmesh.v1.Actors.InvokeStream:input_type -> crdtmesh.v1.CallBatch
+	24, // 75: crdtmesh.v1.Actors.List:input_type -> crdtmesh.v1.ListActorsRequest
+	31, // 76: crdtmesh.v1.Actors.History:input_type -> crdtmesh.v1.HistoryRequest
+	29, // 77: crdtmesh.v1.Actors.Job:input_type -> crdtmesh.v1.JobRequest
+	43, // 78: crdtmesh.v1.Actors.Calls:input_type -> crdtmesh.v1.ListCallsRequest
+	63, // 79: crdtmesh.v1.Actors.KeptCalls:input_type -> crdtmesh.v1.ListKeptCallsRequest
+	64, // 80: crdtmesh.v1.Actors.RetryCalls:input_type -> crdtmesh.v1.KeptCallIds
+	64, // 81: crdtmesh.v1.Actors.DropCalls:input_type -> crdtmesh.v1.KeptCallIds
+	65, // 82: crdtmesh.v1.Actors.Schedule:input_type -> crdtmesh.v1.ScheduleRequest
+	5,  // 83: crdtmesh.v1.ActorHost.Connect:input_type -> crdtmesh.v1.HostBatch
+	58, // 84: crdtmesh.v1.Actors.Register:output_type -> spawn.RegistrationResponse
+	66, // 85: crdtmesh.v1.Actors.Spawn:output_type -> spawn.SpawnResponse
+	67, // 86: crdtmesh.v1.Actors.Watch:output_type -> spawn.InvocationResponse
+	19, // 87: crdtmesh.v1.Actors.Delete:output_type -> crdtmesh.v1.DeleteActorsResponse
+	21, // 88: crdtmesh.v1.Actors.Stop:output_type -> crdtmesh.v1.StopActorsResponse
+	23, // 89: crdtmesh.v1.Actors.Subscribe:output_type -> crdtmesh.v1.ChannelMessage
+	35, // 90: crdtmesh.v1.Actors.Publish:output_type -> crdtmesh.v1.PublishResponse
+	38, // 91: crdtmesh.v1.Actors.Consume:output_type -> crdtmesh.v1.KeptMessage
+	40, // 92: crdtmesh.v1.Actors.CreateSubscription:output_type -> crdtmesh.v1.CreateSubscriptionResponse
+	42, // 93: crdtmesh.v1.Actors.Unsubscribe:output_type -> crdtmesh.v1.UnsubscribeResponse
+	67, // 94: crdtmesh.v1.Actors.Invoke:output_type -> spawn.InvocationResponse
+	3,  // 95: crdtmesh.v1.Actors.InvokeStream:output_type -> crdtmesh.v1.ReplyBatch
+	25, // 96: crdtmesh.v1.Actors.List:output_type -> crdtmesh.v1.ListActorsResponse
+	32, // 97: crdtmesh.v1.Actors.History:output_type -> crdtmesh.v1.HistoryResponse
+	30, // 98: crdtmesh.v1.Actors.Job:output_type -> crdtmesh.v1.JobState
+	44, // 99: crdtmesh.v1.Actors.Calls:output_type -> crdtmesh.v1.ListCallsResponse
+	68, // 100: crdtmesh.v1.Actors.KeptCalls:output_type -> crdtmesh.v1.ListKeptCallsResponse
+	69, // 101: crdtmesh.v1.Actors.RetryCalls:output_type -> crdtmesh.v1.KeptCallsChanged
+	69, // 102: crdtmesh.v1.Actors.DropCalls:output_type -> crdtmesh.v1.KeptCallsChanged
+	70, // 103: crdtmesh.v1.Actors.Schedule:output_type -> crdtmesh.v1.ScheduleResponse
+	11, // 104: crdtmesh.v1.ActorHost.Connect:output_type -> crdtmesh.v1.TurnBatch
+	84, // [84:105] is the sub-list for method output_type
+	63, // [63:84] is the sub-list for method input_type
+	63, // [63:63] is the sub-list for extension type_name
+	63, // [63:63] is the sub-list for extension extendee
+	0,  // [0:63] is the sub-list for field type_name
 }
 
 func init() { file_crdtmesh_v1_actors_proto_init() }
@@ -3835,7 +3992,7 @@ func file_crdtmesh_v1_actors_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_crdtmesh_v1_actors_proto_rawDesc), len(file_crdtmesh_v1_actors_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   49,
+			NumMessages:   51,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -455,7 +455,11 @@ func (x *ScheduleRequest) GetZone() string {
 type ScheduleResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// When it is due first, in milliseconds since 1970.
-	NextMs        int64 `protobuf:"varint,1,opt,name=next_ms,json=nextMs,proto3" json:"next_ms,omitempty"`
+	NextMs int64 `protobuf:"varint,1,opt,name=next_ms,json=nextMs,proto3" json:"next_ms,omitempty"`
+	// A schedule with the same actor, action, expression and zone had another argument, and was replaced.
+	Replaced bool `protobuf:"varint,2,opt,name=replaced,proto3" json:"replaced,omitempty"`
+	// What the caller should tell its user, such as that a schedule was replaced.
+	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -497,6 +501,20 @@ func (x *ScheduleResponse) GetNextMs() int64 {
 	return 0
 }
 
+func (x *ScheduleResponse) GetReplaced() bool {
+	if x != nil {
+		return x.Replaced
+	}
+	return false
+}
+
+func (x *ScheduleResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 var File_crdtmesh_v1_kept_calls_proto protoreflect.FileDescriptor
 
 const file_crdtmesh_v1_kept_calls_proto_rawDesc = "" +
@@ -533,9 +551,11 @@ const file_crdtmesh_v1_kept_calls_proto_rawDesc = "" +
 	"\x0fScheduleRequest\x12,\n" +
 	"\x04call\x18\x01 \x01(\v2\x18.spawn.InvocationRequestR\x04call\x12\x12\n" +
 	"\x04cron\x18\x02 \x01(\tR\x04cron\x12\x12\n" +
-	"\x04zone\x18\x03 \x01(\tR\x04zone\"+\n" +
+	"\x04zone\x18\x03 \x01(\tR\x04zone\"c\n" +
 	"\x10ScheduleResponse\x12\x17\n" +
-	"\anext_ms\x18\x01 \x01(\x03R\x06nextMsb\x06proto3"
+	"\anext_ms\x18\x01 \x01(\x03R\x06nextMs\x12\x1a\n" +
+	"\breplaced\x18\x02 \x01(\bR\breplaced\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarningsb\x06proto3"
 
 var (
 	file_crdtmesh_v1_kept_calls_proto_rawDescOnce sync.Once

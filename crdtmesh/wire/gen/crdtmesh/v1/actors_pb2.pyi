@@ -519,16 +519,22 @@ class PublishResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class ConsumeBatch(_message.Message):
-    __slots__ = ("system", "topic", "name", "taken")
+    __slots__ = ("system", "topic", "name", "taken", "takes_batches", "in_order", "has_answered_all")
     SYSTEM_FIELD_NUMBER: _ClassVar[int]
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     TAKEN_FIELD_NUMBER: _ClassVar[int]
+    TAKES_BATCHES_FIELD_NUMBER: _ClassVar[int]
+    IN_ORDER_FIELD_NUMBER: _ClassVar[int]
+    HAS_ANSWERED_ALL_FIELD_NUMBER: _ClassVar[int]
     system: str
     topic: str
     name: str
     taken: _containers.RepeatedCompositeFieldContainer[Taken]
-    def __init__(self, system: _Optional[str] = ..., topic: _Optional[str] = ..., name: _Optional[str] = ..., taken: _Optional[_Iterable[_Union[Taken, _Mapping]]] = ...) -> None: ...
+    takes_batches: bool
+    in_order: bool
+    has_answered_all: bool
+    def __init__(self, system: _Optional[str] = ..., topic: _Optional[str] = ..., name: _Optional[str] = ..., taken: _Optional[_Iterable[_Union[Taken, _Mapping]]] = ..., takes_batches: _Optional[bool] = ..., in_order: _Optional[bool] = ..., has_answered_all: _Optional[bool] = ...) -> None: ...
 
 class Taken(_message.Message):
     __slots__ = ("id", "rejected", "answer")
@@ -541,16 +547,34 @@ class Taken(_message.Message):
     def __init__(self, id: _Optional[int] = ..., rejected: _Optional[str] = ..., answer: _Optional[_Union[_any_pb2.Any, _Mapping]] = ...) -> None: ...
 
 class KeptMessage(_message.Message):
-    __slots__ = ("id", "value", "publisher", "operation_id")
+    __slots__ = ("id", "value", "publisher", "operation_id", "more")
     ID_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     PUBLISHER_FIELD_NUMBER: _ClassVar[int]
     OPERATION_ID_FIELD_NUMBER: _ClassVar[int]
+    MORE_FIELD_NUMBER: _ClassVar[int]
     id: int
     value: _any_pb2.Any
     publisher: _actor_pb2.ActorId
     operation_id: str
-    def __init__(self, id: _Optional[int] = ..., value: _Optional[_Union[_any_pb2.Any, _Mapping]] = ..., publisher: _Optional[_Union[_actor_pb2.ActorId, _Mapping]] = ..., operation_id: _Optional[str] = ...) -> None: ...
+    more: _containers.RepeatedCompositeFieldContainer[KeptMessage]
+    def __init__(self, id: _Optional[int] = ..., value: _Optional[_Union[_any_pb2.Any, _Mapping]] = ..., publisher: _Optional[_Union[_actor_pb2.ActorId, _Mapping]] = ..., operation_id: _Optional[str] = ..., more: _Optional[_Iterable[_Union[KeptMessage, _Mapping]]] = ...) -> None: ...
+
+class CreateSubscriptionRequest(_message.Message):
+    __slots__ = ("system", "topic", "name")
+    SYSTEM_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    system: str
+    topic: str
+    name: str
+    def __init__(self, system: _Optional[str] = ..., topic: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+
+class CreateSubscriptionResponse(_message.Message):
+    __slots__ = ("created",)
+    CREATED_FIELD_NUMBER: _ClassVar[int]
+    created: bool
+    def __init__(self, created: _Optional[bool] = ...) -> None: ...
 
 class UnsubscribeRequest(_message.Message):
     __slots__ = ("system", "topic", "name")

@@ -76,6 +76,11 @@ class ActorsStub:
                 request_serializer=crdtmesh_dot_v1_dot_actors__pb2.ConsumeBatch.SerializeToString,
                 response_deserializer=crdtmesh_dot_v1_dot_actors__pb2.KeptMessage.FromString,
                 _registered_method=True)
+        self.CreateSubscription = channel.unary_unary(
+                '/crdtmesh.v1.Actors/CreateSubscription',
+                request_serializer=crdtmesh_dot_v1_dot_actors__pb2.CreateSubscriptionRequest.SerializeToString,
+                response_deserializer=crdtmesh_dot_v1_dot_actors__pb2.CreateSubscriptionResponse.FromString,
+                _registered_method=True)
         self.Unsubscribe = channel.unary_unary(
                 '/crdtmesh.v1.Actors/Unsubscribe',
                 request_serializer=crdtmesh_dot_v1_dot_actors__pb2.UnsubscribeRequest.SerializeToString,
@@ -197,7 +202,14 @@ class ActorsServicer:
 
     def Consume(self, request_iterator, context):
         """A named subscription: its messages wait while nobody reads, and come again until they were accepted. It begins with the
-        initial metadata of its first stream. Of several streams one gets each message.
+        initial metadata of its first stream. All streams of one name, at any node, share its messages.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def CreateSubscription(self, request, context):
+        """Creates a named subscription without reading it. Durable messages wait for it from the response on.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -328,6 +340,11 @@ def add_ActorsServicer_to_server(servicer, server):
                     servicer.Consume,
                     request_deserializer=crdtmesh_dot_v1_dot_actors__pb2.ConsumeBatch.FromString,
                     response_serializer=crdtmesh_dot_v1_dot_actors__pb2.KeptMessage.SerializeToString,
+            ),
+            'CreateSubscription': grpc.unary_unary_rpc_method_handler(
+                    servicer.CreateSubscription,
+                    request_deserializer=crdtmesh_dot_v1_dot_actors__pb2.CreateSubscriptionRequest.FromString,
+                    response_serializer=crdtmesh_dot_v1_dot_actors__pb2.CreateSubscriptionResponse.SerializeToString,
             ),
             'Unsubscribe': grpc.unary_unary_rpc_method_handler(
                     servicer.Unsubscribe,
@@ -601,6 +618,33 @@ class Actors:
             '/crdtmesh.v1.Actors/Consume',
             crdtmesh_dot_v1_dot_actors__pb2.ConsumeBatch.SerializeToString,
             crdtmesh_dot_v1_dot_actors__pb2.KeptMessage.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CreateSubscription(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/crdtmesh.v1.Actors/CreateSubscription',
+            crdtmesh_dot_v1_dot_actors__pb2.CreateSubscriptionRequest.SerializeToString,
+            crdtmesh_dot_v1_dot_actors__pb2.CreateSubscriptionResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -82,7 +82,11 @@ class ScheduleRequest(_message.Message):
     def __init__(self, call: _Optional[_Union[_protocol_pb2.InvocationRequest, _Mapping]] = ..., cron: _Optional[str] = ..., zone: _Optional[str] = ...) -> None: ...
 
 class ScheduleResponse(_message.Message):
-    __slots__ = ("next_ms",)
+    __slots__ = ("next_ms", "replaced", "warnings")
     NEXT_MS_FIELD_NUMBER: _ClassVar[int]
+    REPLACED_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     next_ms: int
-    def __init__(self, next_ms: _Optional[int] = ...) -> None: ...
+    replaced: bool
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, next_ms: _Optional[int] = ..., replaced: _Optional[bool] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...

@@ -186,6 +186,10 @@ def overtaken() -> tuple[Node, Node, Host]:
     publisher, listener = keeping("a"), keeping("b")
     shop, bills = publisher.connect(*SHOP), listener.connect(listening(in_order=frozenset({"echo"})))
     link(publisher, listener)
+    for _ in range(12):  # until both are current
+        publisher.advance(500)
+        listener.advance(500)
+        deliver(publisher, listener)
     for payload in (b"first", b"second"):
         publisher.pushes.clear()
         publish(publisher, shop, payload)
@@ -234,6 +238,7 @@ def test_an_actor_that_does_not_listen_any_more_gets_none() -> None:
 
 def test_while_an_older_node_is_there_a_turn_that_publishes_is_refused() -> None:
     node = Node()
+    node.enlist(node.name)
     shop = node.connect(*SHOP)
     failure = node.failure(publish(node, shop, b"one"))
     assert "crdtmesh status" in failure.message

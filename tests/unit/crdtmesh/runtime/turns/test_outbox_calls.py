@@ -82,7 +82,7 @@ def test_message_that_is_too_large_is_not_applied(source, size, subscribers):
     node.connect(*(listening(ActorAddress(SYSTEM, f"bills-{number}")) for number in range(subscribers)))
     broadcast = Broadcast(TOPIC, "", TYPE_URL, bytes(size), is_kept=True)
     if source is None:
-        node.runtime.send(CALLER, call := 99, SYSTEM, broadcast)
+        node.runtime.publishing.send(CALLER, call := 99, SYSTEM, broadcast)
         node.flush()
     else:
         call = turn_with(node, shop, source, broadcast=broadcast)

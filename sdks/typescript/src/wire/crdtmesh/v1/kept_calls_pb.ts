@@ -18,7 +18,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file crdtmesh/v1/kept_calls.proto.
  */
 export const file_crdtmesh_v1_kept_calls: GenFile = /*@__PURE__*/
-  fileDesc("ChxjcmR0bWVzaC92MS9rZXB0X2NhbGxzLnByb3RvEgtjcmR0bWVzaC52MSIlChRMaXN0S2VwdENhbGxzUmVxdWVzdBINCgVsaW1pdBgBIAEoDSJgChVMaXN0S2VwdENhbGxzUmVzcG9uc2USJAoFY2FsbHMYASADKAsyFS5jcmR0bWVzaC52MS5LZXB0Q2FsbBINCgVjb3VudBgCIAEoBBISCgptYXlfY2hhbmdlGAMgASgIIqQCCghLZXB0Q2FsbBIKCgJpZBgBIAEoCRIMCgRraW5kGAIgASgJEg0KBXBoYXNlGAMgASgJEiQKBWFjdG9yGAQgASgLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWQSDgoGYWN0aW9uGAUgASgJEg0KBWF0X21zGAYgASgDEg0KBXRpbWVzGAcgASgJEg4KBnJlYXNvbhgIIAEoCRIKCgJieRgJIAEoCRImCghhcmd1bWVudBgKIAEoCzIULmdvb2dsZS5wcm90b2J1Zi5BbnkSEAoIZnJhY3Rpb24YCyABKAESDAoEdGV4dBgMIAEoCRIWCg5hcmd1bWVudF9ieXRlcxgNIAEoBBIMCgRub2RlGBQgASgJEhEKCXRyYWNlYmFjaxgVIAEoCSIaCgtLZXB0Q2FsbElkcxILCgNpZHMYASADKAkiIQoQS2VwdENhbGxzQ2hhbmdlZBINCgVmb3VuZBgBIAMoCCJVCg9TY2hlZHVsZVJlcXVlc3QSJgoEY2FsbBgBIAEoCzIYLnNwYXduLkludm9jYXRpb25SZXF1ZXN0EgwKBGNyb24YAiABKAkSDAoEem9uZRgDIAEoCSIjChBTY2hlZHVsZVJlc3BvbnNlEg8KB25leHRfbXMYASABKANiBnByb3RvMw", [file_google_protobuf_any, file_spawn_actors_actor, file_spawn_actors_protocol]);
+  fileDesc("ChxjcmR0bWVzaC92MS9rZXB0X2NhbGxzLnByb3RvEgtjcmR0bWVzaC52MSIlChRMaXN0S2VwdENhbGxzUmVxdWVzdBINCgVsaW1pdBgBIAEoDSJgChVMaXN0S2VwdENhbGxzUmVzcG9uc2USJAoFY2FsbHMYASADKAsyFS5jcmR0bWVzaC52MS5LZXB0Q2FsbBINCgVjb3VudBgCIAEoBBISCgptYXlfY2hhbmdlGAMgASgIIqQCCghLZXB0Q2FsbBIKCgJpZBgBIAEoCRIMCgRraW5kGAIgASgJEg0KBXBoYXNlGAMgASgJEiQKBWFjdG9yGAQgASgLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWQSDgoGYWN0aW9uGAUgASgJEg0KBWF0X21zGAYgASgDEg0KBXRpbWVzGAcgASgJEg4KBnJlYXNvbhgIIAEoCRIKCgJieRgJIAEoCRImCghhcmd1bWVudBgKIAEoCzIULmdvb2dsZS5wcm90b2J1Zi5BbnkSEAoIZnJhY3Rpb24YCyABKAESDAoEdGV4dBgMIAEoCRIWCg5hcmd1bWVudF9ieXRlcxgNIAEoBBIMCgRub2RlGBQgASgJEhEKCXRyYWNlYmFjaxgVIAEoCSIaCgtLZXB0Q2FsbElkcxILCgNpZHMYASADKAkiIQoQS2VwdENhbGxzQ2hhbmdlZBINCgVmb3VuZBgBIAMoCCJVCg9TY2hlZHVsZVJlcXVlc3QSJgoEY2FsbBgBIAEoCzIYLnNwYXduLkludm9jYXRpb25SZXF1ZXN0EgwKBGNyb24YAiABKAkSDAoEem9uZRgDIAEoCSJHChBTY2hlZHVsZVJlc3BvbnNlEg8KB25leHRfbXMYASABKAMSEAoIcmVwbGFjZWQYAiABKAgSEAoId2FybmluZ3MYAyADKAliBnByb3RvMw", [file_google_protobuf_any, file_spawn_actors_actor, file_spawn_actors_protocol]);
 
 /**
  * @generated from message crdtmesh.v1.ListKeptCallsRequest
@@ -262,6 +262,20 @@ export type ScheduleResponse = Message<"crdtmesh.v1.ScheduleResponse"> & {
    * @generated from field: int64 next_ms = 1;
    */
   nextMs: bigint;
+
+  /**
+   * A schedule with the same actor, action, expression and zone had another argument, and was replaced.
+   *
+   * @generated from field: bool replaced = 2;
+   */
+  replaced: boolean;
+
+  /**
+   * What the caller should tell its user, such as that a schedule was replaced.
+   *
+   * @generated from field: repeated string warnings = 3;
+   */
+  warnings: string[];
 };
 
 /**

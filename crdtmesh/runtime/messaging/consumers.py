@@ -1,0 +1,115 @@
+"""Competing consumers: which host of a consumer group gets the next durable message.
+
+A group is *shared* if its actor is named and stateless, and its action is not `in_order`. The owner of the group's
+queue then sends each message to one host, on any reachable node, as a call that names the node and the host. Nodes
+announce their consumers with their offers. Older nodes announce none, and so get no such calls.
+
+Consumers take turns. A consumer is skipped while its window is full, and while it has answered nothing for
+`STALLED_NS` and another consumer has, so a consumer that never acknowledges delays only the messages that it holds.
+"""
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
+from typing import Final, NamedTuple
+
+from crdtmesh.common.call_metadata import CONSUMER_METADATA
+from crdtmesh.common.levels import NODE_METADATA
+from crdtmesh.runtime.definition import ActorDefinition, Kind, StateKind
+from crdtmesh.runtime.messages import ActorOffer
+from crdtmesh.runtime.messaging.channels import DEFAULT_ACTION
+from crdtmesh.runtime.messaging.message_blocks import Group
+from crdtmesh.runtime.registry.hosts import Hosts
+from crdtmesh.runtime.registry.remote_offers import RemoteOffers
+
+WINDOW_MAX: Final = 64
+"""Messages that one consumer may hold: the window that a host has for one actor."""
+
+WINDOW_MIN: Final = 2
+"""Messages that a consumer may hold however many the others hold, so that slow consumers never starve it."""
+
+WINDOW_MEAN: Final = 32
+"""Messages in flight for each consumer of a group that has several. This is less than `WINDOW_MAX`, so that a consumer
+on another node, whose round trip is longer, can hold more and still get an equal share."""
+
+STALLED_NS: Final = 1_000_000_000
+
+
+class Consumer(NamedTuple):
+    """One host of a shared group: the name of its node, and that node's number for the host."""
+
+    node: str
+    host: int
+
+    @property
+    def metadata(self) -> Mapping[str, str]:
+        """The metadata that routes a call to this consumer."""
+        return {NODE_METADATA: self.node, CONSUMER_METADATA: str(self.host)}
+
+
+def shared_actions(definition: ActorDefinition) -> list[str]:
+    """Returns the listening actions whose messages all hosts of the actor share."""
+    is_named = definition.kind is not Kind.TASK and not definition.has_instances and not definition.address.parent
+    if definition.state is not StateKind.NONE or not is_named:
+        return []
+    return sorted({channel.action or DEFAULT_ACTION for channel in definition.channels} - definition.in_order)
+
+
+def with_consumers(offer: ActorOffer, hosts: Hosts) -> ActorOffer:
+    """Returns this node's offer of an actor with the local consumers of its shared groups."""
+    definition = hosts.definition(offer.address) if offer.channels else None
+    actions = [] if definition is None else shared_actions(definition)
+    if not actions:
+        return offer
+    return replace(
+        offer, consumers=tuple((each, int(host.id)) for host in hosts.equals(offer.address) for each in actions)
+    )
+
+
+def consumers_of(
+    group: Group, node: str, hosts: Hosts, remote_offers: RemoteOffers, reachable: Collection[str]
+) -> list[Consumer] | None:
+    """Returns the reachable consumers of a group, or None if the group is not shared."""
+    definition = hosts.definition(group.actor)
+    if definition is None or group.action not in shared_actions(definition):
+        return None
+    remote = [Consumer(name, host) for name, host in remote_offers.consumers(*group) if name in reachable]
+    return [*(Consumer(node, host.id) for host in hosts.equals(group.actor)), *remote]
+
+
+class Balancer:
+    """Chooses consumers for one shared group, at the owner of its queue."""
+
+    def __init__(self) -> None:
+        self._position = 0
+        self._held: dict[Consumer, int] = {}
+        # By consumer: when it counts as stalled unless it answers.
+        self._stalls_ns: dict[Consumer, int] = {}
+
+    def choose(self, consumers: Sequence[Consumer], count: int, *, now_ns: int) -> list[Consumer]:
+        """Returns the consumers of up to `count` more messages, without reserving them. Complexity: O(consumers)."""
+        live = [each for each in consumers if self._stalls_ns.get(each, now_ns + 1) > now_ns] or list(consumers)
+        held = [self._held.get(each, 0) for each in live]
+        spare = max(WINDOW_MAX, WINDOW_MEAN * len(live)) - sum(held)
+        chosen: list[Consumer] = []
+        position, skipped = self._position, 0
+        while len(chosen) < count and skipped < len(live):
+            index, position = position % len(live), position + 1
+            skipped += 1
+            if held[index] < (WINDOW_MAX if spare > len(chosen) else WINDOW_MIN):
+                held[index], skipped = held[index] + 1, 0
+                chosen.append(live[index])
+        return chosen
+
+    def sent(self, consumer: Consumer, *, now_ns: int) -> None:
+        """Records that a consumer was given a message."""
+        self._position += 1
+        self._held[consumer] = self._held.get(consumer, 0) + 1
+        self._stalls_ns.setdefault(consumer, now_ns + STALLED_NS)
+
+    def ended(self, consumer: Consumer, *, has_answered: bool, now_ns: int) -> None:
+        """Records the end of an attempt. `has_answered` is False if the consumer timed out or was not available."""
+        self._held[consumer] -= 1
+        if not self._held[consumer]:
+            del self._held[consumer], self._stalls_ns[consumer]
+        elif has_answered:
+            self._stalls_ns[consumer] = now_ns + STALLED_NS

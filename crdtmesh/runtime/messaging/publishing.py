@@ -1,0 +1,234 @@
+"""Publishing and subscribing by clients, and the rule that subscriptions precede publishing.
+
+A durable message is stored for the subscriptions that its node knows. Two waits make these complete:
+
+- A new subscription is acknowledged when every linked node has it on disk, or after `CONFIRM_MS`.
+- A node that may have missed subscriptions, because it has just started or has lost its lease, holds durable messages
+  back until it has caught up with a majority. If no majority answers, it stores them for the subscriptions it knows.
+"""
+
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import Final, TypeAlias
+
+from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.replication.quorum.lease import FRESH_NS, WANTED_NS, LeaseState
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.definition import Channel
+from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.messages import (
+    STATE_CHANGED,
+    STATE_UNCHANGED,
+    SUBSCRIBED,
+    CallerId,
+    CallFailure,
+    Operations,
+    TurnEffects,
+)
+from crdtmesh.runtime.messaging.channels import DEFAULT_ACTION, Channels
+from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.phases import TimedTask, TurnPhase
+from crdtmesh.runtime.registry.records import Activation, Host, Turn
+from crdtmesh.runtime.routing.lifecycle import Lifecycle
+from crdtmesh.runtime.routing.peers import PeerCalls
+from crdtmesh.runtime.routing.router import Router
+from crdtmesh.runtime.turns.dispatch import Turns
+from crdtmesh.runtime.turns.replies import Replies
+from crdtmesh.runtime.turns.results import refusal
+from crdtmesh.runtime.workflow import Broadcast, Workflow
+
+LINKS_NS: Final = 5_000_000_000
+"""How long a node that has just started waits for links to a majority before it publishes without one."""
+
+CONFIRM_MS: Final = 2_000
+"""How long a new subscription waits for the linked nodes. A node that is silent for so long has lost its lease."""
+
+_RECHECK_NS: Final = 10_000_000
+
+Answer: TypeAlias = tuple[int, str, bytes, Operations]
+Failure: TypeAlias = tuple[int, str, int]
+
+
+class Publishing:
+    """Durable publishing and named subscriptions at one node."""
+
+    def __init__(
+        self,
+        kernel: Kernel,
+        *,
+        channels: Channels,
+        router: Router,
+        routes: PeerCalls,
+        replies: Replies,
+        turns: Turns,
+        lifecycle: Lifecycle,
+        workflows: WorkflowRunner,
+    ) -> None:
+        self._kernel = kernel
+        self._channels = channels
+        self._router = router
+        self._routes = routes
+        self._replies = replies
+        self._turns = turns
+        self._lifecycle = lifecycle
+        self._workflows = workflows
+        self._links_until_ns = kernel.now_ns + LINKS_NS
+        # When this node noticed that its lease is missing; None while it has the lease.
+        self._doubted_ns: int | None = None
+        # Requests of clients and peers that wait, each with the step that returns True when it is done.
+        self._waiting: list[tuple[Turn, Callable[[], bool]]] = []
+        # Answers of hosts that wait. An activation's later answers wait too, because its turns take effect in order.
+        self._held: dict[Activation, list[Answer | Failure]] = {}
+        kernel.lease.listeners.append(self._lease_changed)
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether this node knows all acknowledged subscriptions, or has no way to learn of more now."""
+        lease, now_ns = self._kernel.lease, self._kernel.now_ns
+        if lease.state is not LeaseState.WAITING:
+            return bool(lease.voters) or now_ns >= self._links_until_ns
+        if self._doubted_ns is None or self._doubted_ns + WANTED_NS <= now_ns:
+            self._doubted_ns = now_ns
+        if now_ns < max(self._links_until_ns, self._kernel.replica.lease.until_ns):
+            return False  # it has just started, or a majority has answered and it is catching up
+        linked = sum(voter in self._routes.reachable or voter == self._kernel.placement.node for voter in lease.voters)
+        return linked < self._kernel.replica.lease.majority or self._doubted_ns + FRESH_NS <= now_ns
+
+    def _lease_changed(self) -> None:
+        if self._kernel.replica.lease.state is not LeaseState.WAITING:
+            self._doubted_ns = None
+        if self._waiting or self._held:
+            self._kernel.timers.arm_by(TimedTask.PUBLISH, self._kernel.now_ns)
+
+    # --- clients
+
+    def send(self, caller: CallerId, call_id: int, system: str, broadcast: Broadcast, operation_id: str = "") -> None:
+        """Publishes a client's message. The reply follows when it was sent or, if it is durable, is on disk."""
+        if (turn := self._admit(caller, call_id, system)) is not None:
+            turn.operation_id = operation_id
+            self._run(turn, partial(self._store, turn, broadcast), is_ordered=broadcast.is_kept)
+
+    def _store(self, turn: Turn, broadcast: Broadcast) -> bool:
+        if broadcast.is_kept and not self.is_ready:
+            return False
+        results, workflow = self._turns.results, Workflow((), broadcast, None)
+        if (problem := results.left.refusal(turn, workflow)) is not None:
+            code = ErrorCode.INVALID_REQUEST if problem[0] is ErrorCode.INVALID_OPERATION else problem[0]
+            self._replies.fail(turn, code, Outcome.NOT_APPLIED, problem[1])
+        else:
+            turn.workflow = results.left.take_stateless(turn, workflow)
+            results.store_and_reply(turn, "", b"")
+        return True
+
+    def await_ready(self, caller: CallerId, call_id: int) -> None:
+        """Replies as soon as `is_ready`."""
+
+        def step(turn: Turn) -> bool:
+            if is_ready := self.is_ready:
+                self._replies.reply(turn, "", b"")
+            return is_ready
+
+        if (turn := self._admit(caller, call_id, "")) is not None:
+            self._run(turn, partial(step, turn))
+
+    def subscribe(self, caller: CallerId, call_id: int, actor: ActorAddress, topic: str) -> None:
+        """Stores a named subscription, and replies when the linked nodes have it: `STATE_CHANGED` if it is new."""
+        if (turn := self._admit(caller, call_id, actor.system)) is None:
+            return
+        is_new = Channel(topic, DEFAULT_ACTION) not in self._channels.durable.of_actor(actor)
+        try:
+            # Also if it exists, so that it survives an earlier removal that has not arrived here yet.
+            self._channels.durable.change(actor, topic, add=[DEFAULT_ACTION])
+        except ReplicationError as error:
+            code, words = refusal(error)
+            self._replies.fail(turn, code, Outcome.NOT_APPLIED, words)
+            return
+        turn.phase, turn.has_written = TurnPhase.HELD, True
+        awaited = {self._kernel.placement.node, *self._routes.reachable}
+
+        def confirmed(node: str, _: CallFailure | str) -> None:
+            awaited.discard(node)
+            if not awaited:
+                self._replies.hold(turn, STATE_CHANGED if is_new else STATE_UNCHANGED, b"")
+
+        for node in sorted(self._routes.reachable):
+            done, now_ns = partial(confirmed, node), self._kernel.now_ns
+            self._workflows.ask(node, actor, SUBSCRIBED, topic, now_ns=now_ns, done=done, timeout_ms=CONFIRM_MS)
+        confirmed(self._kernel.placement.node, "")
+
+    def confirm(self, turn: Turn, actor: ActorAddress, now_ns: int) -> None:
+        """Replies to a peer when the subscription that it has stored is on this node's disk."""
+
+        def step() -> bool:
+            if is_known := Channel(turn.call[3], DEFAULT_ACTION) in self._channels.durable.of_actor(actor):
+                self._replies.hold(turn, "", b"")
+            return is_known
+
+        self._run(turn, step)
+
+    def _admit(self, caller: CallerId, call_id: int, system: str) -> Turn | None:
+        call = (call_id, ActorAddress(system, ""), "", "", b"", 0, None)
+        return self._router.admit(self._replies.caller(caller), call, now_ns=self._kernel.now_ns)
+
+    def _run(self, turn: Turn, step: Callable[[], bool], *, is_ordered: bool = False) -> None:
+        """Runs a step now, or until it is done. If it is ordered, the requests that wait go first."""
+        if is_ordered and self._waiting:
+            self.tick(now_ns=self._kernel.now_ns)
+        if not step():
+            self._waiting.append((turn, step))
+            self._kernel.timers.arm_by(TimedTask.PUBLISH, self._kernel.now_ns + _RECHECK_NS)
+
+    # --- actors
+
+    def host_answered(self, host: Host, answers: Iterable[Answer], failures: Iterable[Failure]) -> None:
+        """Applies a host's answers, except those that have to wait because they publish a durable message."""
+        if self._held or not self._kernel.lease.is_current or self._kernel.now_ns < self._links_until_ns:
+            answers = [each for each in answers if not self._holds(host, each, is_publishing=_publishes(each[3]))]
+            failures = [each for each in failures if not self._holds(host, each, is_publishing=False)]
+        self._apply(host, answers, failures)
+
+    def _holds(self, host: Host, answer: Answer | Failure, *, is_publishing: bool) -> bool:
+        turn = self._kernel.live.get(answer[0])
+        activation = None if turn is None else turn.activation
+        if activation is None or activation.host is not host:
+            return False
+        if activation not in self._held and (not is_publishing or self.is_ready):
+            return False
+        self._held.setdefault(activation, []).append(answer)
+        self._kernel.timers.arm_by(TimedTask.PUBLISH, self._kernel.now_ns + _RECHECK_NS)
+        return True
+
+    def _apply(self, host: Host, answers: Iterable[Answer], failures: Iterable[Failure]) -> None:
+        now_ns, turns = self._kernel.now_ns, self._turns
+        turns.answered(host, answers, now_ns=now_ns)
+        if failures:
+            turns.failed(host, failures, now_ns=now_ns)
+        if host.blocked:
+            turns.unblock(host, now_ns=now_ns)
+        if turns.drained:
+            self._lifecycle.settle_drained(now_ns=now_ns)
+
+    # --- time
+
+    def tick(self, *, now_ns: int) -> None:
+        """Continues the requests and answers that wait."""
+        waiting, self._waiting = self._waiting, []
+        self._waiting += [(turn, step) for turn, step in waiting if turn.phase is TurnPhase.QUEUED and not step()]
+        if self._held and self.is_ready:
+            held, self._held = self._held, {}
+            for activation, answers in held.items():
+                for answer in answers:
+                    if len(answer) == 4:
+                        self._apply(activation.host, [answer], ())
+                    else:
+                        self._apply(activation.host, (), [answer])
+
+    def next_ns(self) -> int | None:
+        """Returns when `tick` is needed."""
+        return self._kernel.now_ns + _RECHECK_NS if self._waiting or self._held else None
+
+
+def _publishes(did: Operations) -> bool:
+    workflow = did.workflow if isinstance(did, TurnEffects) else None
+    return workflow is not None and workflow.broadcast is not None and workflow.broadcast.is_kept
