@@ -21,7 +21,7 @@ from reference.evidence import evidence  # noqa: E402
 from reference.http import http  # noqa: E402
 from reference.membership import membership  # noqa: E402
 from reference.metrics import metrics  # noqa: E402
-from reference.python_sdk import python_sdk  # noqa: E402
+from reference.python_sdk import python_sdk, python_states  # noqa: E402
 from reference.rules import rules  # noqa: E402
 from reference.services import services  # noqa: E402
 from reference.simulator import simulator  # noqa: E402
@@ -36,14 +36,15 @@ def pages() -> dict[str, str]:
         "settings.md": ("Settings", settings),
         "commands.md": ("Commands", commands),
         "python.md": ("Python SDK", python_sdk),
+        "python-states.md": ("Python state classes", python_states),
         "grpc.md": ("gRPC services", services),
         "http.md": ("JSON over HTTP", http),
-        "membership.md": ("Membership alone", membership),
+        "membership.md": ("Gossip library API", membership),
         "warnings.md": ("Warnings in the log", warnings),
         "metrics.md": ("Metrics", metrics),
-        "rules.md": ("Where a rule stands", rules),
-        "simulator.md": ("Faults and promises of the simulator", simulator),
-        "evidence.md": ("Record, attacks, anomalies", evidence),
+        "rules.md": ("Protocol rules", rules),
+        "simulator.md": ("Simulator faults and checks", simulator),
+        "evidence.md": ("Simulation record, attacks and anomalies", evidence),
     }
     note = "Generated from the code by `scripts/generate_reference.py`.\n"
     return {name: f"# {title}\n\n{note}\n{text().strip()}\n" for name, (title, text) in made.items()} | {

@@ -15,8 +15,11 @@ if TYPE_CHECKING:
 
     # With a default, a caller who names no class of the answer gets Any.
     R = DefaultTypeVar("R", default=Any)
+    # Lets users annotate with `Job` alone, for either client.
+    AnyMode = DefaultTypeVar("AnyMode", default=Any)
 else:
     R = TypeVar("R")
+    AnyMode = TypeVar("AnyMode")
 
 ANY_CLASS: Final[Any] = Any
 """As the class of an answer or a value: any class will do. Type checkers take `Any` itself for no class."""
@@ -26,11 +29,11 @@ Mode = TypeVar("Mode")
 
 
 class Awaited:
-    """The mode of the asyncio client: its methods are awaited."""
+    """Type argument for objects of the asyncio client, whose methods are awaited: `CounterHandle[Awaited]`."""
 
 
 class Blocking:
-    """The mode of the client for scripts: its methods return when they are done."""
+    """Type argument for objects of the blocking client: `CounterHandle[Blocking]`."""
 
 
 class Runner(Protocol):

@@ -50,7 +50,7 @@ def commands() -> str:
         ]
         if path in {"crdtmesh up", "crdtmesh config show"}:
             rows = [row for row in rows if row[0].startswith(("`--config", "`--format"))]
-            parts.append("All of [settings.md](settings.md), and:\n")
+            parts.append("Accepts a flag for every [setting](settings.md), and:\n")
         parts.append(table(("option", "meaning", "default"), rows))
     return "\n".join(parts)
 

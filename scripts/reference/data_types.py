@@ -17,9 +17,9 @@ def data_types() -> dict[str, str]:
         found[page] = f"# {name}\n\n{text}\n"
         rows.append((f"[{name}]({page})", " ".join(text.partition("\n\n")[0].split())))
     names = (
-        'Each has one name everywhere: `registry.get("ORSet")` in the library, `ORSet` in the SDKs, `--type ORSet` in '
-        "the shell, `crdtmesh.v1.ORSet` in `ActorSettings.state_type`.\n"
+        'Each CRDT has the same name everywhere: `registry.get("ORSet")` in the library, `ORSet` in the SDKs, '
+        "`--type ORSet` in the shell, `crdtmesh.v1.ORSet` in `ActorSettings.state_type`.\n"
     )
     more = doc_of("crdtmesh/crdts/__init__.py").partition("\n## ")[2]
-    found["README.md"] = f"# Replicated data types\n\n{names}\n{table(('type', 'is'), rows)}\n## {more}\n"
+    found["README.md"] = f"# Replicated data types\n\n{names}\n{table(('type', 'description'), rows)}\n## {more}\n"
     return found

@@ -12,6 +12,8 @@ from typing import Final, NamedTuple
 
 ROOT: Final = Path(__file__).resolve().parents[2]
 
+Function: Final = ast.FunctionDef | ast.AsyncFunctionDef
+
 _FIELD: Final = re.compile(r"^(?P<head>Args|Returns|Yields|Raises|Attributes):$")
 
 
@@ -30,8 +32,17 @@ class Callable(NamedTuple):
     """A public function or method, as its source has it."""
 
     name: str
-    arguments: str
+    parameters: tuple[str, ...]
+    returns: str
     doc: str
+
+    def signature(self, owner: str = "", *, width: int = 100) -> str:
+        """Returns the annotated signature, with one parameter per line if it is longer than `width`."""
+        returns = f" -> {self.returns}" if self.returns else ""
+        line = f"{owner}{self.name}({', '.join(self.parameters)}){returns}"
+        if len(line) <= width:
+            return line
+        return "\n".join((f"{owner}{self.name}(", *(f"    {each}," for each in self.parameters), f"){returns}"))
 
     @property
     def summary(self) -> str:
@@ -45,31 +56,9 @@ def methods(path: str, owner: str) -> Iterator[Callable]:
     return _callables(found.body)
 
 
-def constructor(path: str, owner: str) -> Callable:
-    """How a class is called, with the docstring of the class."""
-    (found,) = (node for node in _tree(path).body if isinstance(node, ast.ClassDef) and node.name == owner)
-    (made,) = (node for node in found.body if isinstance(node, ast.FunctionDef) and node.name == "__init__")
-    return Callable(owner, _arguments(made.args), ast.get_docstring(found) or "")
-
-
-def properties(path: str, owner: str) -> Iterator[Callable]:
-    """The public properties of a class."""
-    (found,) = (node for node in _tree(path).body if isinstance(node, ast.ClassDef) and node.name == owner)
-    for node in found.body:
-        if isinstance(node, ast.FunctionDef) and _is_property(node) and (doc := ast.get_docstring(node)):
-            yield Callable(node.name, "", doc)
-
-
 def callables(path: str) -> Iterator[Callable]:
     """The public functions of a module."""
     return _callables(_tree(path).body)
-
-
-def classes(path: str) -> Iterator[tuple[str, str]]:
-    """The public classes of a module, with their docstrings."""
-    for node in _tree(path).body:
-        if isinstance(node, ast.ClassDef) and not node.name.startswith("_"):
-            yield node.name, ast.get_docstring(node) or ""
 
 
 def attributes(path: str, owner: str) -> Iterator[tuple[str, ast.expr | None, str]]:
@@ -81,10 +70,9 @@ def attributes(path: str, owner: str) -> Iterator[tuple[str, ast.expr | None, st
 
 
 def described(owner: str, found: Iterable[Callable]) -> Iterator[str]:
-    """Each under a heading, with its arguments."""
+    """Yields a section for each function, with its signature and docstring."""
     for each in found:
-        name = f"{owner}{each.name}"
-        yield f"### {name}\n\n`{name}({each.arguments})`\n\n{as_page(each.doc)}\n"
+        yield f"### {owner}{each.name}\n\n```python\n{each.signature(owner)}\n```\n\n{as_page(each.doc)}\n"
 
 
 def doc_of(path: str) -> str:
@@ -99,7 +87,7 @@ def as_page(doc: str) -> str:
     for line in inspect.cleandoc(doc).splitlines():
         if found := _FIELD.match(line):
             field = found["head"]
-            lines += [f"**{field}**", ""]
+            lines += [f"**{field}**", ""] if not lines or not lines[-1] else ["", f"**{field}**", ""]
         elif not field or not line.strip():
             lines.append(line)
         elif field in {"Returns", "Yields"}:
@@ -113,36 +101,42 @@ def as_page(doc: str) -> str:
 
 
 def _callables(body: list[ast.stmt]) -> Iterator[Callable]:
-    """Those that have a docstring: overloads have none."""
+    """Yields the public functions that have a docstring, which leaves out overloads."""
     for node in body:
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and not node.name.startswith("_"):
+        if isinstance(node, Function) and not node.name.startswith("_"):
             doc = ast.get_docstring(node)
-            if doc and not _is_property(node):
-                yield Callable(node.name, _arguments(node.args), doc)
+            if doc and not is_property(node):
+                yield callable_of(node, doc)
 
 
-def _is_property(node: ast.FunctionDef | ast.AsyncFunctionDef) -> bool:
-    return any(isinstance(by, ast.Name) and by.id == "property" for by in node.decorator_list)
+def callable_of(node: ast.FunctionDef | ast.AsyncFunctionDef, doc: str) -> Callable:
+    """Returns the name and annotated signature of a function, with the given docstring."""
+    return Callable(node.name, _parameters(node.args), ast.unparse(node.returns) if node.returns else "", doc)
+
+
+def is_property(node: ast.FunctionDef | ast.AsyncFunctionDef) -> bool:
+    """Returns whether a method is the getter of a property."""
+    return any(ast.unparse(by).endswith("property") for by in node.decorator_list)
 
 
 def _tree(path: str) -> ast.Module:
     return ast.parse((ROOT / path).read_text())
 
 
-def _arguments(given: ast.arguments) -> str:
-    """Names and defaults, without annotations."""
+def _parameters(given: ast.arguments) -> tuple[str, ...]:
+    """Returns each parameter except `self`, with its annotation and default."""
     positional = [*given.posonlyargs, *given.args]
     defaults = [None] * (len(positional) - len(given.defaults)) + given.defaults
-    words = [_argument(name.arg, default) for name, default in zip(positional, defaults, strict=True)]
+    words = [_parameter(arg, default) for arg, default in zip(positional, defaults, strict=True) if arg.arg != "self"]
     if given.vararg:
-        words.append(f"*{given.vararg.arg}")
+        words.append(f"*{_parameter(given.vararg, None)}")
     elif given.kwonlyargs:
         words.append("*")
-    words += [_argument(name.arg, default) for name, default in zip(given.kwonlyargs, given.kw_defaults, strict=True)]
+    words += [_parameter(arg, default) for arg, default in zip(given.kwonlyargs, given.kw_defaults, strict=True)]
     if given.kwarg:
-        words.append(f"**{given.kwarg.arg}")
-    return ", ".join(word for word in words if word != "self")
+        words.append(f"**{_parameter(given.kwarg, None)}")
+    return tuple(words)
 
 
-def _argument(name: str, default: ast.expr | None) -> str:
-    return name if default is None else f"{name}={ast.unparse(default)}"
+def _parameter(arg: ast.arg, default: ast.expr | None) -> str:
+    return ast.unparse(arg) if default is None else f"{ast.unparse(arg)} = {ast.unparse(default)}"

@@ -16,7 +16,7 @@ def membership() -> str:
             "## The agent\n",
             *described("agent.", agent),
             "## `AgentConfig`\n",
-            table(("option", "default", "is"), _options()),
+            table(("option", "default", "meaning"), _options()),
         )
     )
 

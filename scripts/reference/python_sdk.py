@@ -1,101 +1,194 @@
-"""The SDK for Python, as its docstrings tell it."""
+"""The reference of the Python SDK. It follows `crdtmesh.sdk.__all__`, so a new public name appears by itself."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import Final
+import ast
+import functools
+import inspect
+import textwrap
+from collections.abc import Iterable, Iterator
+from typing import Any, Final
 
-from reference.markdown import as_page, callables, classes, constructor, described, methods, properties, table
-
-METHODS: Final = "crdtmesh/sdk/client/methods.py"
-CLIENT: Final = "crdtmesh/sdk/client/client.py"
-STATE: Final = "crdtmesh/sdk/state.py"
-MAKERS: Final = "crdtmesh/sdk/handles/makers.py"
-HANDLES: Final = "crdtmesh/sdk/handles/types.py"
-ERRORS: Final = "crdtmesh/sdk/errors.py"
-ACTORS: Final = "crdtmesh/sdk/actors"
-KIT: Final = "crdtmesh/testing/actors.py"
-
-RESULTS: Final = {
-    "crdtmesh/sdk/client/watch.py": ("WatchEvent", "SetChange", "MapChange"),
-    "crdtmesh/sdk/client/subscriptions.py": ("ChannelMessage",),
-    "crdtmesh/sdk/client/tickets.py": ("TicketTerms",),
-    STATE: ("StateEntry", "EntryUpdate"),
-    "crdtmesh/sdk/entries/swaps.py": ("Swapped",),
-    "crdtmesh/sdk/handles/base.py": ("HandleOptions",),
-    "crdtmesh/sdk/client/cluster.py": ("NodeStatus", "MajorityStatus", "PeerStatus", "PeerLag", "Member", "ActorInfo"),
-}
-"""What the methods take and give."""
+import crdtmesh
+from crdtmesh import sdk, testing
+from crdtmesh.sdk.state import StateClient
+from crdtmesh.testing.actors import Asked
+from reference.markdown import Callable, Function, as_page, callable_of, described, is_property, table
 
 _HEAD: Final = """
-[Actors](#actors) · [In a handler](#in-a-handler) · [The client](#the-client) · [State](#state) · [Handles](#handles) ·
-[Tests of actors](#tests-of-actors) · [What comes back](#what-comes-back) · [Errors](#errors)
+Import all names from `crdtmesh.sdk`, unless a heading shows another module. The classes of `ctx.state`, such as
+`ORSet`, are described in [Python state classes](python-states.md).
 
-`crdtmesh.sdk.Client` is for asyncio: its methods are awaited, and what follows something is read by `async for`.
-`crdtmesh.sdk.sync.Client` has the same ones for scripts and notebooks, without `async`.
+`crdtmesh.sdk.Client` is the asyncio client: await its methods, and read its streams with `async for`.
+`crdtmesh.sdk.sync.Client` has the same methods as blocking calls. Signatures show the result after `await`. The type
+argument `Mode` is `Awaited` or `Blocking`, depending on the client that created the object.
 """
 
-_HANDLES: Final = """A handle is one state with the operations of its type; each returns what the state reads as
-afterwards. Every handle also has `get()` and `delete()`.
+_HANDLES: Final = """
+A handle is a typed client for one entry, created by a client method such as `client.counter`. Each operation returns
+the entry's new value.
 """
+
+_STATES: Final = """
+These are the classes of `ctx.state` in an actor with [CRDT state](../guides/actors.md#crdt-state). Import them from
+`crdtmesh.sdk`. [Data types](types/README.md) explains how each type merges.
+"""
+
+# The usual name of an instance, for the headings of its methods. Other classes use their own name.
+_INSTANCES: Final = {
+    "ActorTestKit": "kit",
+    "ChannelMessage": "message",
+    "Client": "client",
+    "Context": "ctx",
+    "Host": "host",
+    "Job": "job",
+    "Lock": "lock",
+    "Session": "session",
+    "StateClient": "client.state",
+    "System": "@system",
+}
 
 
 def python_sdk() -> str:
-    """All that programs use, with arguments and errors."""
-    makers = {method.name: method for method in methods(MAKERS, "Handles")}
-    client = [*methods(METHODS, "ClientMethods"), *methods(CLIENT, "Client"), makers.pop("lock")]
-    (context,) = (doc for name, doc in classes(f"{ACTORS}/context.py") if name == "Context")
-    marks = [each for each in callables(f"{ACTORS}/decorators.py") if each.name in {"action", "timer", "listens"}]
-    embedded = [each for each in callables("crdtmesh/embedding/mesh.py") if each.name == "embedded"]
-    return "\n".join(
+    """Returns the page with all public names except the state classes."""
+    public = {name: getattr(sdk, name) for name in sdk.__all__}
+    functions = [each for each in public.values() if inspect.isfunction(each)]
+    classes = [each for each in public.values() if inspect.isclass(each) and not _is_state(each)]
+    errors = [each for each in classes if issubclass(each, sdk.SdkError)]
+    handles = [each for each in classes if each.__name__.endswith("Handle")]
+    placed = {sdk.System, sdk.Host, sdk.Context, sdk.Client, sdk.Job, sdk.Lock, *errors, *handles}
+    sections = {
+        "Actors": (*_classes(sdk.System), *described("@", map(_function, functions)), *_classes(sdk.Host)),
+        "In a handler": _classes(sdk.Context),
+        "The client": (*described("crdtmesh.", [_function(crdtmesh.embedded)]), *_classes(sdk.Client)),
+        "Jobs and locks": _classes(sdk.Job, sdk.Lock),
+        "State": _methods(StateClient),
+        "Handles": (_HANDLES.lstrip(), *map(_compact, handles)),
+        "Testing": _classes(testing.ActorTestKit, Asked, module="crdtmesh.testing."),
+        "Results and options": _classes(*(each for each in classes if each not in placed)),
+        "Errors": (_errors(errors), *_classes(sdk.CallError, sdk.Refused)),
+    }
+    return "\n".join((_HEAD, *(part for title, parts in sections.items() for part in (f"## {title}\n", *parts))))
+
+
+def python_states() -> str:
+    """Returns the page with the classes of `ctx.state`."""
+    states = [each for name in sdk.__all__ if _is_state(each := getattr(sdk, name))]
+    return "\n".join((_STATES, *(_compact(each, level="##") for each in states)))
+
+
+def _is_state(public: Any) -> bool:
+    return bool(public.__module__.startswith("crdtmesh.sdk.live."))
+
+
+def _classes(*classes: type, module: str = "") -> Iterator[str]:
+    """Yields a section for each class, followed by a section for each of its methods."""
+    for each in classes:
+        prefix = module if each.__name__ in _INSTANCES else ""
+        lines = [*_constructor(each), *_attributes(each)]
+        declaration = "```python\n" + "\n".join(lines) + "\n```\n\n" if lines else ""
+        yield f"### `{prefix}{each.__name__}`\n\n{declaration}{as_page(each.__doc__ or '')}\n"
+        properties = [(node.name, _summary(node)) for node in _functions(each) if is_property(node)]
+        if properties:
+            yield "**Properties**\n\n" + "".join(f"- `{name}`: {summary}\n" for name, summary in properties)
+        yield from _methods(each)
+
+
+def _methods(owner: type) -> Iterator[str]:
+    found = (callable_of(node, _doc(owner, node)) for node in _functions(owner) if not is_property(node))
+    return described(f"{_INSTANCES.get(owner.__name__, owner.__name__)}.", found)
+
+
+def _compact(owner: type, *, level: str = "###") -> str:
+    """Returns a section for a class with one table row for each member."""
+    rows = []
+    for node in _functions(owner):
+        member = callable_of(node, _doc(owner, node))
+        shown = f"{member.name}: {member.returns}" if is_property(node) else member.signature(width=1_000)
+        rows.append((f"`{shown}`".replace("|", "\\|"), member.summary))
+    return f"{level} `{owner.__name__}`\n\n{as_page(owner.__doc__ or '')}\n\n{table(('member', 'meaning'), rows)}"
+
+
+def _errors(errors: Iterable[type]) -> str:
+    rows = (
         (
-            _HEAD,
-            "## Actors\n",
-            *described("@system.", methods(f"{ACTORS}/system.py", "System")),
-            *described("@", marks),
-            "## In a handler\n",
-            as_page(context),
-            *(f"- `{name}`: {_in_line(doc)}" for name, _, doc in properties(f"{ACTORS}/context.py", "Context")),
-            "",
-            *described("ctx.", methods(f"{ACTORS}/context.py", "Context")),
-            "## The client\n",
-            *described("crdtmesh.sdk.", [constructor(CLIENT, "Client")]),
-            *described("crdtmesh.", embedded),
-            *described("client.", client),
-            "## State\n",
-            *described("client.state.", [*methods(STATE, "StateMethods"), *methods(STATE, "StateClient")]),
-            f"## Handles\n\n{_HANDLES}",
-            table(("made by", "is"), ((f"`client.{name}`", each.summary) for name, each in makers.items())),
-            table(("handle of", "method", "does"), _handles()),
-            "## Tests of actors\n",
-            *described("crdtmesh.testing.", [constructor(KIT, "ActorTestKit")]),
-            *described("kit.", (each for each in methods(KIT, "ActorTestKit") if each.name != "call")),
-            "## What comes back\n",
-            *_results(),
-            "## Errors\n",
-            table(("error", "means"), ((f"`{name}`", _first(doc)) for name, doc in classes(ERRORS))),
+            f"`{each.__name__}`",
+            f"`{each.__bases__[0].__name__}`",
+            f"`{code}`" if (code := getattr(each, "code", "")) else "",
+            _summary(_tree(each)),
         )
+        for each in sorted(errors, key=lambda each: inspect.getsourcelines(each)[1])
     )
+    return table(("exception", "base class", "`code`", "meaning"), rows)
 
 
-def _handles() -> Iterator[tuple[str, ...]]:
-    for name, doc in classes(HANDLES):
-        of = " ".join(doc.split())
-        for method in methods(HANDLES, name):
-            yield of, f"`{method.name}({method.arguments})`", method.summary
-            of = ""
+def _constructor(owner: type) -> Iterator[str]:
+    """Yields the constructor's signature, if the class documents its arguments and so is meant to be called."""
+    if "Args:" in (owner.__doc__ or ""):
+        for node in _members(owner):
+            if isinstance(node, Function) and node.name == "__init__":
+                yield callable_of(node, "")._replace(name=owner.__name__, returns="").signature()
+                return
 
 
-def _results() -> Iterator[str]:
-    for path, names in RESULTS.items():
-        docs = dict(classes(path))
-        for name in names:
-            yield f"### `{name}`\n\n{as_page(docs[name])}\n"
+def _attributes(owner: type) -> Iterator[str]:
+    """Yields `name: type` for each annotated field and each property."""
+    for node in _members(owner):
+        if isinstance(node, ast.AnnAssign) and not (name := ast.unparse(node.target)).startswith("_"):
+            yield f"{name}: {ast.unparse(node.annotation)}"
+        elif isinstance(node, Function) and node.name == "__init__":
+            yield from _assigned(node)
+    for node in _functions(owner):
+        if is_property(node) and node.returns:
+            yield f"{node.name}: {ast.unparse(node.returns)}"
 
 
-def _in_line(doc: str) -> str:
-    return doc[0].lower() + " ".join(doc[1:].split())
+def _assigned(constructor: ast.FunctionDef | ast.AsyncFunctionDef) -> Iterator[str]:
+    """Yields `name: type` for the public attributes that a constructor annotates or copies from its parameters."""
+    parameters = {each.arg: each.annotation for each in (*constructor.args.args, *constructor.args.kwonlyargs)}
+    for node in constructor.body:
+        if isinstance(node, ast.AnnAssign):
+            target, annotation = ast.unparse(node.target), node.annotation
+        elif isinstance(node, ast.Assign) and (given := parameters.get(ast.unparse(node.value))):
+            target, annotation = ast.unparse(node.targets[0]), given
+        else:
+            continue
+        if target.startswith("self.") and not target.startswith("self._"):
+            yield f"{target.removeprefix('self.')}: {ast.unparse(annotation)}"
 
 
-def _first(doc: str) -> str:
-    return " ".join(doc.partition("\n\n")[0].split())
+def _functions(owner: type) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef]:
+    """Yields the public methods and properties, including inherited ones, without overloads and setters."""
+    seen = set()
+    for node in _members(owner):
+        if isinstance(node, Function) and not node.name.startswith("_") and node.name not in seen:
+            decorators = [ast.unparse(by) for by in node.decorator_list]
+            if "overload" not in decorators and _doc(owner, node):
+                seen.add(node.name)
+                yield node
+
+
+def _members(owner: type) -> Iterator[ast.stmt]:
+    for each in owner.__mro__:
+        if each.__module__.startswith("crdtmesh."):
+            yield from _tree(each).body
+
+
+def _function(function: Any) -> Callable:
+    node = _tree(function)
+    return callable_of(node, ast.get_docstring(node) or "")
+
+
+def _doc(owner: type, node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:
+    """Returns the docstring of a method, or that of the method which it overrides."""
+    same = (each for each in (node, *_members(owner)) if isinstance(each, Function) and each.name == node.name)
+    return next(filter(None, map(ast.get_docstring, same)), "")
+
+
+def _summary(node: Any) -> str:
+    return " ".join((ast.get_docstring(node) or "").partition("\n\n")[0].split())
+
+
+@functools.cache
+def _tree(defined: Any) -> Any:
+    return ast.parse(textwrap.dedent(inspect.getsource(defined))).body[0]

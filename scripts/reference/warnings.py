@@ -10,9 +10,9 @@ from crdtmesh.observability.meanings import meanings
 from reference.markdown import code, table
 
 _HEAD: Final = """
-Each line of the log begins with an event. These are the ones at the levels `warning`, `error` and `critical`.
-`crdtmesh warnings EVENT` says the same in a terminal, and `crdtmesh status` repeats those that still hold. Lines that a
-peer or a stranger can cause come a few times a second at most; [counters](metrics.md) have all of them.
+Each log line has an event name. This page lists the events at the levels `warning`, `error` and `critical`.
+`crdtmesh warnings EVENT` prints the same text, and `crdtmesh status` shows the warnings that still apply. Events that
+a peer or a client can trigger are logged at most a few times per second, but the [metrics](metrics.md) count them all.
 """
 
 
@@ -21,7 +21,7 @@ def warnings() -> str:
     parts = [_HEAD]
     for group, found in itertools.groupby(meanings(), lambda each: each.group):
         rows = ((code(each.events), _linked(each.means), _linked(each.do)) for each in found)
-        parts.append(f"## {group}\n\n{table(('event', 'means', 'do'), rows)}")
+        parts.append(f"## {group}\n\n{table(('event', 'meaning', 'what to do'), rows)}")
     return "\n".join(parts)
 
 

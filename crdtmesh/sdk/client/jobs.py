@@ -6,7 +6,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import AsyncGenerator
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from crdtmesh.common.call_metadata import JOB_NEW_METADATA
 from crdtmesh.sdk.actors.call_options import answer_as
@@ -20,14 +20,12 @@ from crdtmesh.sdk.errors import (
     UnknownJob,
     error_for,
 )
-from crdtmesh.sdk.modes import OfBoth, Runner, method, stream
+from crdtmesh.sdk.modes import AnyMode, OfBoth, Runner, method, stream
 from crdtmesh.sdk.transport.calls import error_code, outcome_of
 from crdtmesh.sdk.transport.connection import Backoff
 from crdtmesh.sdk.transport.times import seconds
 from crdtmesh.sdk.transport.unary import Unary
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, kept_calls_pb2
-
-Mode = TypeVar("Mode")
 
 _WAIT_S: Final = 20.0
 """A node answers a waiting client at least this often, so that the client notices a dead node."""
@@ -75,7 +73,7 @@ class JobStatus(NamedTuple):
     error: CallError | None
 
 
-class Job(OfBoth[Mode]):
+class Job(OfBoth[AnyMode]):
     """A durable call whose result is stored. Any program can look it up with `client.job(id)`.
 
     Every method raises `UnknownJob` if the id is unknown, and another `CallError` if no node answers within the
