@@ -15,6 +15,7 @@ Clocks count UTF-16 code units, as the library does.
 from typing import Final, NamedTuple
 
 from crdtmesh.crdts.errors import CodecError
+from crdtmesh.crdts.yjs.varint import read_varint
 
 CLOCK_MAX: Final = (1 << 31) - 1
 """Greatest clock: the library counts with 32 bits, and a writer who types ten characters a second gets there in seven
@@ -144,20 +145,9 @@ class _Reader:
 
     def number(self, most: int, *, least: int = 0) -> int:
         """A number within bounds, in its shortest form."""
-        number = shift = 0
-        data, at = self._data, self.at
-        while True:
-            if at >= len(data):
-                raise CodecError("update of a text ends early")
-            byte = data[at]
-            at += 1
-            number |= (byte & 0x7F) << shift
-            if byte < 0x80:
-                break
-            shift += 7
-            if shift > 63:
-                raise CodecError("expected a number of at most 64 bits in a text's update")
-        if not least <= number <= most or (not byte and shift):
+        number, at = read_varint(self._data, self.at, 64, "an update of a text")
+        is_padded = at - self.at > 1 and not self._data[at - 1]
+        if is_padded or not least <= number <= most:
             raise CodecError(f"expected a number in {least} .. {most} in a text's update, got {number}")
         self.at = at
         return number

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from typing import Any, Final, NoReturn
 
 from crdtmesh.crdts.errors import CodecError
+from crdtmesh.crdts.yjs.varint import read_varint
 
 DELETED: Final = 1
 BINARY: Final = 3
@@ -66,18 +67,7 @@ class ContentReader:
         if at < len(data) and least <= (number := data[at]) <= most and number < 0x80:  # nearly all
             self.at = at + 1
             return number
-        number = shift = 0
-        while True:
-            if at >= len(data):
-                raise CodecError("update of a document ends early")
-            byte = data[at]
-            at += 1
-            number |= (byte & 0x7F) << shift
-            if byte < 0x80:
-                break
-            shift += 7
-            if shift > 56:
-                raise CodecError("expected a number of at most 63 bits in a document's update")
+        number, at = read_varint(data, at, 63, "an update of a document")
         if not least <= number <= most:
             raise CodecError(f"expected a number in {least} .. {most} in a document's update, got {number}")
         self.at = at

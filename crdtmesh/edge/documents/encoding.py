@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
+from crdtmesh.crdts.errors import CodecError
 from crdtmesh.crdts.yjs.text_updates import pack_number
+from crdtmesh.crdts.yjs.varint import read_varint
 from crdtmesh.errors import MeshError
 
 __all__ = ["NUMBER_MAX", "Malformed", "Reader", "pack_bytes", "pack_number", "pack_text"]
@@ -41,17 +43,13 @@ class Reader:
         if at < len(self._data) and self._data[at] < 0x80:  # nearly all
             self._at = at + 1
             return self._data[at]
-        number = shift = 0
-        while self._at < len(self._data):
-            byte = self._data[self._at]
-            self._at += 1
-            number |= (byte & 0x7F) << shift
-            if number > NUMBER_MAX or shift > 53:
-                break
-            if byte < 0x80:
-                return number
-            shift += 7
-        raise Malformed("a number of at most 53 bits expected in an editor's message")
+        try:
+            number, self._at = read_varint(self._data, at, 53, "an editor's message")
+        except CodecError as error:
+            raise Malformed(str(error)) from None
+        if number > NUMBER_MAX:
+            raise Malformed("a number of at most 53 bits expected in an editor's message")
+        return number
 
     def binary(self) -> bytes:
         """Bytes behind their length.

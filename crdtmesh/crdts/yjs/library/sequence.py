@@ -16,6 +16,7 @@ from typing import Any, Final
 from pycrdt import Doc, Text, get_state, merge_updates
 
 from crdtmesh.crdts.yjs.text_updates import Block, pack, pack_number, parse
+from crdtmesh.crdts.yjs.varint import read_varint
 
 _ROOT: Final = "text"
 """The name of the text within the library's document, in every update."""
@@ -206,17 +207,12 @@ def _bytes_before(text: str, index: int) -> int:
 
 
 def _numbers(data: bytes, count: int) -> list[int]:
-    """The first numbers in the library's encoding: in base 128 with the low digits first."""
+    """Returns the first `count` numbers of an encoded value, or all if it has fewer."""
     numbers: list[int] = []
-    number = shift = 0
-    for byte in data:
-        number |= (byte & 0x7F) << shift
-        shift += 7
-        if byte < 0x80:
-            numbers.append(number)
-            number = shift = 0
-            if len(numbers) == count:
-                break
+    at = 0
+    while len(numbers) < count and at < len(data):
+        number, at = read_varint(data, at, 64, "a value of the Yjs library")
+        numbers.append(number)
     return numbers
 
 
