@@ -16,14 +16,18 @@ endef
 
 ##@ Use
 
-install: $(USABLE)  ## install crdtmesh into .venv
+install: $(USABLE)  ## install crdtmesh into .venv; COMPILE=1 compiles its cores, which saves CPU time
+ifneq ($(filter-out 0,$(COMPILE)),)
+	@scripts/install_compiled.sh $(BIN)/python
+	@rm -f $(STAMP)  # so that `make setup` returns to the sources
+endif
 
 $(USABLE): pyproject.toml
 	$(make_venv)
 	$(BIN)/python -m pip install --no-compile --editable '.[uvloop,text]'
 	@$(BIN)/python -c 'import crdtmesh.cli.node.up, crdtmesh.node.node, uvloop'  # caches the byte code for a quick start
 	@touch $@
-	@echo "crdtmesh has plain cores here; compiled ones take less processor time: make wheel && $(BIN)/python -m pip install --force-reinstall --no-deps dist/*.whl"
+	$(if $(COMPILE),,@echo "crdtmesh is installed in plain Python. For compiled cores, which save CPU time: make install COMPILE=1")
 
 trial: install  ## run three nodes and their web UI until Ctrl-C
 	$(BIN)/crdtmesh trial

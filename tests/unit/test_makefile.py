@@ -1,5 +1,6 @@
 """`make install`, with scripts in the place of Python."""
 
+import os
 import shutil
 import subprocess
 from pathlib import Path
@@ -24,3 +25,17 @@ def test_an_environment_that_was_left_without_pip_is_made_whole(tmp_path: Path) 
     subprocess.run(["make", "install", "PYTHON=./python3"], cwd=tmp_path, check=True, capture_output=True)
 
     assert (tmp_path / ".venv" / ".usable").exists()
+
+
+def test_failed_compilation_says_that_plain_python_stays(tmp_path):
+    python = tmp_path / "python"
+    python.write_text("#!/bin/sh\necho '  compiling the cores: 10 % after 3 s'\necho 'cc: not found'\nexit 1\n")
+    python.chmod(0o755)
+
+    script = [ROOT / "scripts/install_compiled.sh", python]
+    environment = {**os.environ, "TMPDIR": str(tmp_path)}
+    said = subprocess.run(script, env=environment, check=True, capture_output=True, text=True).stdout
+
+    assert "compiling the cores: 10 %" in said
+    assert "stays in plain Python" in said
+    assert ["cc: not found"] == [log.read_text().splitlines()[-1] for log in tmp_path.glob("tmp.*")]
