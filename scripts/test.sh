@@ -8,8 +8,8 @@ stage "ruff" "$BIN/ruff" check .
 stage "ruff format" "$BIN/ruff" format --check .
 stage "mypy" "$BIN/mypy"
 stage "import contracts" "$BIN/lint-imports"
-stage "unit" pytest -n "$(nproc)" --dist worksteal tests/unit
-background computing "${PYTEST[@]}" -n "$(nproc)" --dist worksteal tests/property "${QUICK_SIMULATIONS[@]}"
+stage "unit" pytest -n logical --dist worksteal tests/unit
+background computing "${PYTEST[@]}" -n logical --dist worksteal tests/property "${QUICK_SIMULATIONS[@]}"
 stage "real nodes" e2e "${QUICK_E2E[@]}"
 stage "property, simulator seeds" finish computing
 passed "make test"

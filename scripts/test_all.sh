@@ -78,7 +78,7 @@ install_oldest
 build_go
 scripts/test.sh
 build_wheel
-background computing "${PYTEST[@]}" -n "$(nproc)" --dist worksteal tests/simulation tests/attacks \
+background computing "${PYTEST[@]}" -n logical --dist worksteal tests/simulation tests/attacks \
     "${QUICK_SIMULATIONS[@]/#/--ignore=}"
 # The interop tests mostly wait for real agents, so they come first and overlap with the rest.
 stage "contract, conformance, interop" \

@@ -14,23 +14,32 @@ QUICK_E2E=(tests/e2e/test_{crashes,levels,readme}.py)
 
 # `background NAME COMMAND...` starts a command, and `finish NAME` waits for it and prints its output. The command has
 # the lowest priority, also as a scheduler autogroup, so that it does not starve tests with timeouts.
-declare -A running=()
+# The quick command also runs on macOS, which has bash 3 and no setsid.
+LOWEST_PRIORITY='
+import contextlib, os, sys
+os.setsid()
+os.nice(19)
+with contextlib.suppress(OSError), open("/proc/self/autogroup", "w") as group:
+    group.write("19")
+os.execvp(sys.argv[1], sys.argv[1:])'
 background() {
     local name=$1
     shift
-    setsid bash -c 'echo 19 2>/dev/null >/proc/self/autogroup; exec nice -n 19 "$@"' - "$@" >"$work/$name.log" 2>&1 &
-    running[$name]=$!
+    "$PYTHON" -c "$LOWEST_PRIORITY" "$@" >"$work/$name.log" 2>&1 &
+    echo $! >"$work/$name.pid"
 }
 finish() {
     local code=0
-    wait "${running[$1]}" || code=$?
-    unset "running[$1]"
+    wait "$(cat "$work/$1.pid")" || code=$?
+    rm "$work/$1.pid"
     cat "$work/$1.log"
     return "$code"
 }
 clean_up() {
-    local group
-    for group in "${running[@]}"; do kill -- "-$group" 2>/dev/null || true; done
+    local file
+    for file in "$work"/*.pid; do
+        if [ -e "$file" ]; then kill -- "-$(cat "$file")" 2>/dev/null || true; fi
+    done
     rm -rf "$work"
 }
 trap clean_up EXIT
@@ -52,6 +61,6 @@ pytest() { "${PYTEST[@]}" "$@"; }
 # is short because the path of a Unix socket is limited to 107 bytes. After a failure it stays, with the nodes' logs.
 e2e() {
     local folder
-    folder=$(mktemp -d)
+    folder=$(mktemp -d /tmp/tests.XXXXXX)
     pytest -n 3 --dist worksteal --basetemp "$folder/e2e" "$@" && rm -rf "$folder"
 }

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from crdtmesh.version import __version__
 from tests.sdks.programs import install_package
 from tests.sdks.toolchains import SDKS, require, run
 
@@ -28,7 +29,7 @@ def go_module(tmp_path: Path) -> Path:
     folder.mkdir()
     run("go", "mod", "init", "home", folder=folder)
     run(
-        *("go", "mod", "edit", "-require", "example.com/crdtmesh@v0.1.0"),
+        *("go", "mod", "edit", "-require", f"example.com/crdtmesh@v{__version__}"),
         *("-replace", f"example.com/crdtmesh={SDKS / 'go'}"),
         folder=folder,
     )
