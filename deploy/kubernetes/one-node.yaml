@@ -31,6 +31,7 @@ spec:
         runAsNonRoot: true
         runAsUser: 10001
         fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch # otherwise every mount opens all files to the group
         seccompProfile:
           type: RuntimeDefault
       containers:

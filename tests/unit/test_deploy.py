@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from crdtmesh.config.sources import load
+from crdtmesh.identity.files import IdentityFolder, read_secret, write_secret
 
 yaml = pytest.importorskip("yaml")
 kubernetes_validate = pytest.importorskip("kubernetes_validate")
@@ -106,3 +107,26 @@ def test_systemd_understands_the_unit_and_finds_it_well_confined(tmp_path: Path)
     assert "" == verified.stderr
     # In tenths, of 100: `systemd-analyze security` calls up to 20 "OK".
     subprocess.run(["systemd-analyze", "security", "--offline=true", "--threshold=20", unit], check=True)
+
+
+@pytest.mark.parametrize("name", MANIFESTS)
+def test_a_mount_does_not_open_the_files_of_a_volume_to_the_group_again(name: str) -> None:
+    objects = yaml.safe_load_all((DEPLOY / "kubernetes" / name).read_text())
+    (nodes,) = [each for each in objects if each["kind"] in {"Deployment", "StatefulSet"}]
+
+    assert "OnRootMismatch" == nodes["spec"]["template"]["spec"]["securityContext"]["fsGroupChangePolicy"]
+
+
+def test_the_start_script_closes_keys_that_a_mount_has_opened_to_the_group(tmp_path: Path) -> None:
+    (tmp_path / "crdtmesh").write_text("#!/bin/sh\n")
+    (tmp_path / "crdtmesh").chmod(0o755)
+    identity = IdentityFolder(tmp_path / "identity")
+    write_secret(identity.certificate("a"), b"key")
+    for path in (identity.path, *identity.path.rglob("*")):  # as the kubelet does for `fsGroup`
+        path.chmod(path.stat().st_mode | (0o2770 if path.is_dir() else 0o660))
+    given = {"CRDTMESH_IDENTITY_DIR": str(identity.path), "CRDTMESH_NAME": "a", "CRDTMESH_BIND": "127.0.0.1"}
+
+    environment = {"PATH": f"{tmp_path}:{os.environ['PATH']}", **given}
+    subprocess.run([DEPLOY / "container" / "start", "up"], env=environment, cwd=tmp_path, check=True)
+
+    assert b"key" == read_secret(identity.certificate("a"))
