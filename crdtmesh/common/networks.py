@@ -13,6 +13,7 @@ Address: TypeAlias = ipaddress.IPv4Address | ipaddress.IPv6Address
 Network: TypeAlias = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 PORT_MAX: Final = 65_535
+LOOPBACK: Final = "127.0.0.1"
 
 _ENTRY: Final = re.compile(
     r"(?:\[(?P<v6>[0-9A-Fa-f:./]+)\]|(?P<v4>[0-9./]+))(?::(?P<first>\d{1,5})(?:-(?P<last>\d{1,5}))?)?"

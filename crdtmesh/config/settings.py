@@ -94,6 +94,7 @@ class NodeConfig:
         bind: address of gossip and peer links. Beyond loopback it needs certificate and gossip keys, or `insecure`.
         advertise: the address others should use; needed only when `bind` is 0.0.0.0 or ::, and then guessed if absent.
         api_bind: address of the gRPC and HTTP endpoints. Default: `bind` if it is loopback, else 127.0.0.1.
+        api_loopback: also serve both endpoints on 127.0.0.1, without TLS or a token, when `api_bind` is beyond it.
         api_auth: what clients show when `api_bind` is beyond loopback: a `token`, or a client `certificate`.
         api_rate_max: requests and calls a second of one client beyond this machine; 0 for any number.
         gossip_port: UDP and TCP; 0 takes a free one. Likewise `link_port`, `grpc_port` and `http_port` (TCP).
@@ -188,6 +189,7 @@ class NodeConfig:
     document_gc: bool = True
     push_interval_ms: int = 0
     drain_timeout_s: float = 5.0
+    api_loopback: bool = False
 
     def __post_init__(self) -> None:
         for key in ("name", "cluster", "system"):
@@ -199,6 +201,11 @@ class NodeConfig:
                 )
         for key in ("bind", "advertise", "api_bind"):
             _check_address(key, getattr(self, key))
+        if self.api_loopback and ipaddress.ip_address(self.api_address).is_unspecified:
+            raise ConfigError(
+                f"api_loopback: api_bind {self.api_address} includes loopback; name one address by "
+                f"{how_to_set('api_bind')}"
+            )
         for key, (least, most) in COUNTS.items():
             if not least <= getattr(self, key) <= most:
                 raise ConfigError(

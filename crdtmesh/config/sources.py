@@ -305,6 +305,7 @@ _CONVERTERS: Final[Mapping[str, Any]] = {
     "api_auth": _choice(*get_args(ApiAuth)),
     **dict.fromkeys(("insecure", "reload", "votes", "document_gc"), _guarded_boolean),
     "drain_timeout_s": _number,
+    "api_loopback": _guarded_boolean,
 }
 _EXPECTED: Final[Mapping[str, str]] = {
     **dict.fromkeys((*PORTS, "user_function_port"), "expected a port number"),
@@ -319,6 +320,7 @@ _EXPECTED: Final[Mapping[str, str]] = {
     "log_level": f"expected one of {', '.join(get_args(LogLevel))}",
     "api_auth": f"expected one of {', '.join(get_args(ApiAuth))}",
     **dict.fromkeys(("insecure", "reload", "votes", "document_gc"), "expected true or false"),
+    "api_loopback": "expected true or false",
     "expected_nodes": "expected a number of nodes",
     "activations_max": "expected a number of actors",
     **dict.fromkeys(("memory_mb_max", "document_mb_max"), "expected a number of megabytes"),

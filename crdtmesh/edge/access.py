@@ -205,6 +205,7 @@ class Access:
 
     Attributes:
         needs_certificate: whether each client beyond this machine shows a certificate, even with other credentials.
+        has_loopback: whether guarded endpoints also listen on 127.0.0.1 without TLS, where every caller is local.
         ticket_keys: finds the keys of tickets: the first one signs, all count.
     """
 
@@ -225,6 +226,7 @@ class Access:
         self.is_open = is_open
         self.is_public = is_public
         self.needs_certificate = False
+        self.has_loopback = False
         self.ticket_keys: Callable[[], Sequence[bytes]] = tuple
         self._cluster = cluster
         self._tokens = tokens
@@ -250,7 +252,7 @@ class Access:
 
         Args:
             method: as in `METHODS`.
-            is_local: whether it came over a Unix socket.
+            is_local: whether it came over a Unix socket, or over the listener of `has_loopback`.
             authorization: the header of that name; empty without one.
             uris: names in the client's verified certificate.
             host: from where, for the log.

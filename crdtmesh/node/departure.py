@@ -30,6 +30,7 @@ from crdtmesh.replication.levels import MAJORITY, MESH_SYSTEM, voters_key
 from crdtmesh.runtime.announcements import entry_key
 
 Lacking = Callable[[], Awaitable[Mapping[str, int]]]
+Linked = Callable[[], Collection[str]]
 
 _LOG: Final = logging.getLogger(__name__)
 
@@ -41,6 +42,12 @@ REPAIR_PERIOD_S: Final = 0.1
 SHARD_TIMEOUT_S: Final = 20.0
 # So many events may be on their way between nodes that are written to all the time: no reason to wait for long.
 EVENTS_IN_FLIGHT_MAX: Final = 1_000
+
+# How long a handover over a live link may show no progress. Progress is counted in whole events, and a single event
+# of 3 MiB takes 25 s at 1 Mbit/s.
+LINKED_STALL_S_MAX: Final = 60.0
+# How long a linked peer has for its first response. Requests travel by UDP, and each attempt takes up to a second.
+LINKED_RESPONSE_TIMEOUT_S: Final = 5.0
 
 # A wait that takes longer is for a peer that has no link, or for a majority that is not there.
 RESPONSE_TIMEOUT_S: Final = 2.0
@@ -78,14 +85,16 @@ def heirs(voters: Voters, peers: Collection[str]) -> Collection[str]:
     return [peer for peer in peers if peer in known] or peers
 
 
-async def leave(removals: Removals, peers: Collection[str], *, lacking: Lacking | None = None) -> None:
+async def leave(
+    removals: Removals, peers: Collection[str], *, lacking: Lacking | None = None, linked: Linked = tuple
+) -> None:
     """Takes this node off the lists for good. Where no majority answers it goes on counting, and the log says so.
 
     Its machine may be given back as soon as it has stopped, so `handed_over` comes first, if `lacking` is given.
     """
     voters = removals.voters
     if lacking is not None:
-        await handed_over(lacking, heirs(voters, peers))
+        await handed_over(lacking, heirs(voters, peers), linked=linked)
     await _heard(voters, peers)
     await spread(removals.engine)
     voters.leave()
@@ -97,15 +106,16 @@ async def leave(removals: Removals, peers: Collection[str], *, lacking: Lacking 
         logs.event(_LOG, logging.WARNING, "voters.not_departed", staying=len(voters.of(MESH_SYSTEM)) - 1)
 
 
-async def handed_over(lacking: Lacking, peers: Collection[str]) -> bool:
-    """Waits until a peer has all events of this node, as long as one comes closer to that; whether one has.
+async def handed_over(lacking: Lacking, peers: Collection[str], *, linked: Linked = tuple) -> bool:
+    """Waits until a peer has all events of this node, for as long as there is progress. Returns True if one has them.
 
-    Containers without volumes are replaced one after the other, each as soon as the one before it runs. With a large
-    state the new nodes hold parts of it when the last old one is stopped.
+    Containers without volumes are replaced one after the other, each as soon as the previous one runs. With a large
+    state, the new nodes hold only parts of it when the last old node is stopped.
 
     Args:
-        lacking: asks the peers how many events each one lacks; those that don't say are left out.
-        peers: names of the others.
+        lacking: asks the peers how many events each of them lacks. Peers that don't respond are left out.
+        peers: names of the nodes that may take over the state.
+        linked: returns the peers that have a link now. While one of `peers` has, a stall may last much longer.
     """
     clock = asyncio.get_running_loop().time
     least, since_s = sys.maxsize, clock()
@@ -117,9 +127,13 @@ async def handed_over(lacking: Lacking, peers: Collection[str]) -> bool:
             if least == sys.maxsize:
                 logs.event(_LOG, logging.INFO, "state.handing_over", events=fewest)
             least, since_s = fewest, clock()
-        is_large = EVENTS_IN_FLIGHT_MAX < least < sys.maxsize
-        if clock() - since_s > (SHARD_TIMEOUT_S if is_large else RESPONSE_TIMEOUT_S):
-            if is_large:
+        has_response, is_linked = least < sys.maxsize, any(peer in peers for peer in linked())
+        if is_linked:
+            stall_s_max = LINKED_STALL_S_MAX if has_response else LINKED_RESPONSE_TIMEOUT_S
+        else:
+            stall_s_max = SHARD_TIMEOUT_S if has_response and least > EVENTS_IN_FLIGHT_MAX else RESPONSE_TIMEOUT_S
+        if clock() - since_s > stall_s_max:
+            if has_response and (is_linked or least > EVENTS_IN_FLIGHT_MAX):
                 logs.event(_LOG, logging.WARNING, "state.not_handed_over", events=least)
             return False
         await asyncio.sleep(REPAIR_PERIOD_S)

@@ -46,7 +46,7 @@ from crdtmesh.node.actors.own_actors import OwnActors
 from crdtmesh.node.cores import make_replica, make_runtime
 from crdtmesh.node.data import document_compaction
 from crdtmesh.node.data.location import free_bytes_at, goes_with_node, missed_data, open_store, warnings_of_room
-from crdtmesh.node.departure import depart, heirs, leave, remove_member
+from crdtmesh.node.departure import depart, handed_over, heirs, leave, remove_member
 from crdtmesh.node.entry_changes import changes_of
 from crdtmesh.node.members.injected_partitions import InjectedPartitions
 from crdtmesh.node.members.membership import Membership
@@ -109,6 +109,7 @@ class Node:
         # Done with this node when it has joined, and serves: nobody asks it before all of its parts are there.
         self._whole: asyncio.Future[ClusterView] = asyncio.get_running_loop().create_future()
         self._actors = OwnActors(config, on_refused=self._host_refused)
+        self._leaving = asyncio.Lock()
         self._stop_requested = asyncio.Event()
         self._grace = GracePeriod(config.drain_timeout_s)
         self._stalls = StallWatch()
@@ -149,11 +150,19 @@ class Node:
         self._actors.hurry()
 
     async def stop(self) -> None:
-        """Drains, leaves and closes; in a few seconds, unless another node still takes over data that goes with it."""
-        await self.drain()
-        place = self.config.data_path.resolve()
-        if self._phase is Phase.DRAINING and not self.failure and goes_with_node(place):
-            await depart(self._removals, self._membership.peers(), lacking=self._membership.lacking)
+        """Drains and closes. Takes a few seconds, unless this node's state is still being handed over.
+
+        A `leave` in progress is finished first, because Kubernetes sends SIGTERM as soon as its hook stops waiting.
+        A non-voter hands over at every stop, because nothing guarantees that it is ever started again.
+        """
+        async with self._leaving:
+            await self.drain()
+        if self._phase is Phase.DRAINING and not self.failure:
+            peers, lacking = self._membership.peers(), self._membership.lacking
+            if not self.config.votes:
+                await handed_over(lacking, heirs(self._voters, peers), linked=self._linked)
+            if goes_with_node(self.config.data_path.resolve()):
+                await depart(self._removals, peers, lacking=lacking)
         await self._closing.aclose()
         logs.event(_LOG, logging.INFO, "node.stopped", node=self.config.name)
 
@@ -216,6 +225,8 @@ class Node:
         """Health, peers and lags."""
         engine = self._engine
         counters = engine.counters
+        majority = views.majority_view(engine.replica, views.reached(engine, self.name))
+        majority.votes, majority.expected_nodes = self.config.votes, self.config.expected_nodes
         return StatusResponse(
             name=self.config.name,
             cluster=self.config.cluster,
@@ -224,7 +235,7 @@ class Node:
             start_id=self.start_id.hex(),
             uptime_s=time.monotonic() - self._started_s,
             security=self._security.view(),
-            majority=views.majority_view(engine.replica, views.reached(engine, self.name)),
+            majority=majority,
             state=self._state(),
             hosts=engine.hosts,
             calls=counters.calls,
@@ -266,13 +277,18 @@ class Node:
 
     async def leave(self) -> None:
         """Announces the leave, then asks the owner to stop the node."""
-        await self.drain()
-        self._step(phases.DEPARTED)
-        await leave(self._removals, self._membership.peers(), lacking=self._membership.lacking)
-        with contextlib.suppress(CommitLost):
-            await self._engine.committed()
-        await self._membership.leave()
+        async with self._leaving:
+            await self.drain()
+            self._step(phases.DEPARTED)
+            members = self._membership
+            await leave(self._removals, members.peers(), lacking=members.lacking, linked=self._linked)
+            with contextlib.suppress(CommitLost):
+                await self._engine.committed()
+            await members.leave()
         self.request_stop()
+
+    def _linked(self) -> list[str]:
+        return [link.peer for link in self._links.links()]
 
     # --- start, step by step
 
@@ -474,6 +490,8 @@ class Node:
             host=config.api_address, port=config.http_port, socket_path=config.http_socket_path, context=context
         )
         self._closing.push_async_callback(self._http.stop)
+        if access.has_loopback:
+            await self._http.add_loopback()
         self._closing.callback(documents.close)
         self._server.serve_http(self._http.connection)
         await hosts.restore()

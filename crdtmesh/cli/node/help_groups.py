@@ -15,7 +15,7 @@ GROUPS: Final[Mapping[str, tuple[str, ...]]] = {
     "Finding other nodes": ("join", "discovery", "expected_nodes", "votes"),
     "Addresses": (
         *("bind", "advertise", "gossip_port", "link_port", "join_port"),
-        *("api_bind", "grpc_port", "http_port", "socket", "http_socket"),
+        *("api_bind", "api_loopback", "grpc_port", "http_port", "socket", "http_socket"),
     ),
     "Security": (
         *("insecure", "api_auth", "api_rate_max", "identity_dir", "authority", "certificate", "certificate_key"),

@@ -37,6 +37,7 @@ _SETTINGS: Final[Mapping[str, str]] = {
     "bind": "Address of gossip and peer links.",
     "advertise": "Address for others, when --bind is 0.0.0.0 or ::. Default: guessed.",
     "api_bind": "Address of the gRPC and HTTP endpoints. Default: --bind if loopback, else 127.0.0.1.",
+    "api_loopback": "Also serve both endpoints on 127.0.0.1, without TLS or a token, beside another --api-bind.",
     "api_auth": "What clients show when --api-bind is beyond loopback.",
     "api_rate_max": "Requests and calls a second of one client beyond this machine, 0 for any number.",
     "gossip_port": "UDP and TCP; 0 takes a free one.",

@@ -163,12 +163,16 @@ class GuardedServer:
 
     async def _enter(self, method: str, context: CallerContext, authorization: str, foreign: str) -> None:
         host = context.peer()
-        names = context.auth_context().get("x509_subject_alternative_name", ())
+        security = context.auth_context()
+        names = security.get("x509_subject_alternative_name", ())
+        # A proxy in the same pod also connects from loopback, but to the port with TLS.
+        is_plain = b"insecure" in security.get("transport_security_type", ())
+        is_loopback = self._access.has_loopback and is_plain and host.startswith("ipv4:127.")
         uris = [name.decode(errors="replace") for name in names if name.startswith(b"spiffe://")]
         try:
             self._access.enter(
                 method,
-                is_local=host.startswith("unix:"),
+                is_local=is_loopback or host.startswith("unix:"),
                 authorization=authorization,
                 uris=uris,
                 host=host,

@@ -21,7 +21,7 @@ from google.protobuf.descriptor_pool import DescriptorPool
 from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection, reflection_pb2, reflection_pb2_grpc
 
-from crdtmesh.common.networks import address_failure, joined, listening
+from crdtmesh.common.networks import LOOPBACK, address_failure, joined, listening
 from crdtmesh.edge.access import Access
 from crdtmesh.edge.grpc_api import spawn_health
 from crdtmesh.edge.grpc_api.call_guard import GuardedServer, OnRejected, ServerByPath
@@ -196,6 +196,7 @@ class GrpcServer:
         self._server = grpc.aio.server(options=_OPTIONS)
         self._health = _Health()
         self._services = services
+        self._access = access
         self._names = [service.name for service in services]
         self._shortcuts = Shortcuts()
         self._guarded = guarded = GuardedServer(self._server, on_rejected, access, self._shortcuts)
@@ -246,6 +247,10 @@ class GrpcServer:
                 self.port = self._server.add_insecure_port(joined(host, port))
             else:
                 self.port = self._server.add_secure_port(joined(host, port), credentials)
+            if self._access.has_loopback:
+                host, port = LOOPBACK, self.port
+                listening(host, port).close()
+                self._server.add_insecure_port(joined(host, port))
         except (OSError, RuntimeError) as error:
             reason = address_failure(error) if isinstance(error, OSError) else "another process may hold it"
             second = "; a second node on this machine may --api-bind 127.0.0.2" if host == "127.0.0.1" else ""

@@ -15,7 +15,7 @@ import ipaddress
 from typing import Final
 from urllib.parse import urlsplit
 
-from crdtmesh.common.networks import is_loopback_peer
+from crdtmesh.common.networks import LOOPBACK, is_loopback_peer
 from crdtmesh.edge.access import PROXY_FIELDS, Access
 from crdtmesh.edge.http_api.request import Request
 from crdtmesh.identity.names import name_in
@@ -76,7 +76,7 @@ def is_certified(access: Access, request: Request) -> bool:
     Raises:
         ConnectionError: the connection has ended.
     """
-    if not access.needs_certificate or not _place(request):
+    if not access.needs_certificate or _is_local(access, request):
         return True
     return request.transport is not None and bool(request.transport.get_extra_info("peercert"))
 
@@ -114,12 +114,18 @@ def enter_as(access: Access, method: str, request: Request, *, foreign: str, sho
     name = name_in(certificate)
     access.enter(
         method,
-        is_local=not _place(request),
+        is_local=_is_local(access, request),
         foreign=foreign,
         authorization=f"Bearer {shown}" if shown else request.headers.get("Authorization", ""),
         uris=() if name is None else (name.uri,),
         host=_peer(request) or "",
     )
+
+
+def _is_local(access: Access, request: Request) -> bool:
+    """Returns True if the request came in at the Unix socket, or at the additional listener on loopback."""
+    place = _place(request)
+    return not place or (access.has_loopback and place == LOOPBACK)
 
 
 def _is_same(origin: str, host: str) -> bool:

@@ -17,7 +17,7 @@ from aiohttp import HttpVersion11, web
 from aiohttp.http_exceptions import HttpProcessingError
 from aiohttp.web_request import BaseRequest
 
-from crdtmesh.common.networks import address_failure, listening
+from crdtmesh.common.networks import LOOPBACK, address_failure, listening
 from crdtmesh.edge.grpc_api.call_guard import MALFORMED, OnRejected
 from crdtmesh.edge.grpc_api.server import prepare_socket
 from crdtmesh.edge.http_api.api import HttpApi
@@ -235,6 +235,18 @@ class HttpServer:
             ) from None
         self._socket = socket_path
         socket_path.chmod(0o600)
+
+    async def add_loopback(self) -> None:
+        """Also serves the port on 127.0.0.1, without TLS.
+
+        Raises:
+            StartError: the port is taken there.
+        """
+        assert self._runner is not None
+        try:
+            await web.SockSite(self._runner, listening(LOOPBACK, self.port)).start()
+        except OSError as error:
+            raise StartError(f"HTTP port {self.port} on {LOOPBACK} can't be had: {address_failure(error)}") from None
 
     def connection(self) -> asyncio.Protocol:
         """The protocol for a connection that came in at another port."""

@@ -69,6 +69,7 @@ class EndpointSecurity:
             rate_max=config.api_rate_max,
         )
         self.access.needs_certificate = self._is_guarded and self._asks_for_certificates
+        self.access.has_loopback = config.api_loopback and is_exposed
         if self._is_guarded:
             self._tokens = read_tokens(config.identity.tokens)
             self.http_context = self._newest = self._http_context()

@@ -517,7 +517,10 @@ type MajorityStatus struct {
 	// Voters that are out of reach.
 	Missing []string `protobuf:"bytes,3,rep,name=missing,proto3" json:"missing,omitempty"`
 	// So many voters may be away at once, the missing ones included, before what asks a majority waits.
-	MayBeAway     uint32 `protobuf:"varint,4,opt,name=may_be_away,json=mayBeAway,proto3" json:"may_be_away,omitempty"`
+	MayBeAway uint32 `protobuf:"varint,4,opt,name=may_be_away,json=mayBeAway,proto3" json:"may_be_away,omitempty"`
+	// The settings `votes` and `expected_nodes` that this node was started with.
+	Votes         bool   `protobuf:"varint,5,opt,name=votes,proto3" json:"votes,omitempty"`
+	ExpectedNodes uint32 `protobuf:"varint,6,opt,name=expected_nodes,json=expectedNodes,proto3" json:"expected_nodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -576,6 +579,20 @@ func (x *MajorityStatus) GetMissing() []string {
 func (x *MajorityStatus) GetMayBeAway() uint32 {
 	if x != nil {
 		return x.MayBeAway
+	}
+	return 0
+}
+
+func (x *MajorityStatus) GetVotes() bool {
+	if x != nil {
+		return x.Votes
+	}
+	return false
+}
+
+func (x *MajorityStatus) GetExpectedNodes() uint32 {
+	if x != nil {
+		return x.ExpectedNodes
 	}
 	return 0
 }
@@ -1622,12 +1639,14 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\aPeerLag\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06events\x18\x02 \x01(\x04R\x06events\x12\x0e\n" +
-	"\x02ms\x18\x03 \x01(\x04R\x02ms\"v\n" +
+	"\x02ms\x18\x03 \x01(\x04R\x02ms\"\xb3\x01\n" +
 	"\x0eMajorityStatus\x12\x12\n" +
 	"\x04list\x18\x01 \x01(\tR\x04list\x12\x16\n" +
 	"\x06voters\x18\x02 \x03(\tR\x06voters\x12\x18\n" +
 	"\amissing\x18\x03 \x03(\tR\amissing\x12\x1e\n" +
-	"\vmay_be_away\x18\x04 \x01(\rR\tmayBeAway\"\xb4\x01\n" +
+	"\vmay_be_away\x18\x04 \x01(\rR\tmayBeAway\x12\x14\n" +
+	"\x05votes\x18\x05 \x01(\bR\x05votes\x12%\n" +
+	"\x0eexpected_nodes\x18\x06 \x01(\rR\rexpectedNodes\"\xb4\x01\n" +
 	"\x0eSecurityStatus\x12'\n" +
 	"\x0flinks_encrypted\x18\x01 \x01(\bR\x0elinksEncrypted\x12)\n" +
 	"\x10gossip_encrypted\x18\x02 \x01(\bR\x0fgossipEncrypted\x12 \n" +

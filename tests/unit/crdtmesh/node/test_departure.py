@@ -170,3 +170,27 @@ async def test_who_leaves_for_good_hands_its_state_over_first(monkeypatch: pytes
     await departure.leave(Removals(nodes["a"], voters, older=lambda: (), wall_ms=lambda: 1_000), ["b"], lacking=lacking)
     assert [] == told
     assert ["b"] == voters.of(MESH_SYSTEM)
+
+
+async def test_handover_of_a_few_large_events_continues_while_the_link_is_up(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("SHARD_TIMEOUT_S", "RESPONSE_TIMEOUT_S", "REPAIR_PERIOD_S"):
+        monkeypatch.setattr(departure, name, 0.001)
+    responses = [2] * 20 + [1] * 20 + [0]
+
+    async def lacking() -> dict[str, int]:
+        return {"b": responses.pop(0)}
+
+    assert await departure.handed_over(lacking, ["b"], linked=lambda: ["b"])
+
+
+async def test_stalled_handover_over_a_live_link_ends_with_a_warning(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    for name in ("LINKED_STALL_S_MAX", "REPAIR_PERIOD_S"):
+        monkeypatch.setattr(departure, name, 0.001)
+
+    async def lacking() -> dict[str, int]:
+        return {"b": 2}
+
+    assert not await departure.handed_over(lacking, ["b"], linked=lambda: ["b"])
+    assert "state.not_handed_over" in caplog.text
