@@ -36,6 +36,7 @@ COMMANDS: Final = {
     "join": ("security.join", "Get this machine's certificate and keys by a token of invite."),
     "backup": ("node.backup", "Write all that a node's disk holds into FILE, while the node runs or not."),
     "restore": ("node.restore", "Make the data directory of a node that does not run from a backup."),
+    "controller": ("node.controller", "Run the Kubernetes controller, or print the objects that it would create."),
     "config": ("node.config", "Show the settings in force."),
     "types": ("actors.types", "Print TypeScript types of a Python actor system."),
     "openapi": ("actors.openapi", "Print the OpenAPI document of a contract."),

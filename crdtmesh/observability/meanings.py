@@ -189,6 +189,11 @@ state.not_handed_over
     had most.
   > Start it again if its disk is still there; else see what is missing.
 
+controller.pass_failed
+    The Kubernetes controller could not finish reconciling `subject`, a system or the activators. Running pods are not
+    affected.
+  > It retries. If the failure lasts, check the API server and the controller's RBAC rules.
+
 voters.not_departed
     The node left, or stopped with its data, and no majority answered to take it off the voter list.
   > `crdtmesh members remove NAME` on another one.

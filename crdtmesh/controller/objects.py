@@ -1,0 +1,136 @@
+"""Translates resources to Kubernetes objects. Pure: the controller and `crdtmesh controller render` share it."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import json
+from collections.abc import Mapping
+
+from crdtmesh.controller import names
+from crdtmesh.controller.names import Json
+from crdtmesh.controller.pods import pod_template
+from crdtmesh.controller.resources import ActorHost, Autoscaler
+from crdtmesh.controller.scaling import VoterPlan
+
+
+def content_hash(value: object) -> str:
+    """Returns a short hash of a JSON value."""
+    return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()[:16]
+
+
+def store_hash(variables: Mapping[str, bytes]) -> str:
+    """Returns a hash of the store settings. It does not reveal the password, because the storage key salts it."""
+    return content_hash({name: value.hex() for name, value in variables.items()})
+
+
+def namespace(system: str) -> Json:
+    """Returns a system's namespace."""
+    return {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": system, "labels": names.labels(system)}}
+
+
+def system_objects(system: str) -> list[Json]:
+    """Returns the objects that all hosts of a system share, except Secrets and the voter plan."""
+    pods = names.labels(system)
+    discovery = {
+        "clusterIP": "None",
+        "publishNotReadyAddresses": True,  # nodes look for each other before they are ready
+        "selector": pods,
+        "ports": [{"name": "gossip", "port": names.GOSSIP_PORT, "protocol": "TCP"}],
+    }
+    # One budget covers all hosts. With a budget for each host, two voters could be evicted at the same time.
+    budget = {"maxUnavailable": 1, "selector": {"matchLabels": pods}}
+    return [
+        _object("v1", "ServiceAccount", names.service_account(system), system),
+        _object("v1", "Service", names.discovery_service(system), system, spec=discovery),
+        _object("policy/v1", "PodDisruptionBudget", system, system, spec=budget),
+    ]
+
+
+def host_objects(host: ActorHost, replicas: int, *, node_image: str, store: str, is_managed: bool = True) -> list[Json]:
+    """Returns a host's StatefulSet, then its Service and, if it has one, its autoscaler.
+
+    Args:
+        replicas: the size of the StatefulSet, which lags behind that of the host while voters are retired.
+        node_image: used unless the host names its own.
+        store: the result of `store_hash`.
+        is_managed: False if no controller runs. Kubernetes then replaces the pods and scales the StatefulSet itself.
+
+    Raises:
+        Rejected: see `pod_template`.
+    """
+    claim: Json = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": host.storage_size}}}
+    if host.storage_class:
+        claim["storageClassName"] = host.storage_class
+    pods = names.labels(host.system, host.name)
+    stateful_set = {
+        "replicas": replicas,
+        "serviceName": names.discovery_service(host.system),
+        "podManagementPolicy": "Parallel",
+        # The controller replaces pods itself, because rolling updates of two hosts could stop two voters at once.
+        "updateStrategy": {"type": "OnDelete" if is_managed else "RollingUpdate"},
+        "selector": {"matchLabels": pods},
+        "template": pod_template(host, node_image=node_image, store_hash=store),
+        "volumeClaimTemplates": [{"metadata": {"name": names.DATA_VOLUME}, "spec": claim}],
+    }
+    found = [
+        _object("apps/v1", "StatefulSet", host.name, host.system, host.name, spec=stateful_set),
+        _object("v1", "Service", host.name, host.system, host.name, spec={"selector": pods, "ports": _ports(host)}),
+    ]
+    if host.autoscaler is not None:
+        version, kind = (names.API_VERSION, "ActorHost") if is_managed else ("apps/v1", "StatefulSet")
+        spec = _autoscaler(host.autoscaler, {"apiVersion": version, "kind": kind, "name": host.name})
+        found.append(_object("autoscaling/v2", "HorizontalPodAutoscaler", host.name, host.system, host.name, spec=spec))
+    return found
+
+
+def voters_config(system: str, plan: VoterPlan) -> Json:
+    """Returns the ConfigMap that stores a voter plan."""
+    data = {"voters": " ".join(plan.voters), "sole": plan.sole, "retiring": plan.retiring}
+    return _object("v1", "ConfigMap", names.voters_config(system), system, data=data)
+
+
+def plan_in(config_map: Json | None) -> VoterPlan:
+    """Returns the voter plan that `voters_config` stored, or an empty plan."""
+    data = (config_map or {}).get("data", {})
+    return VoterPlan(tuple(data.get("voters", "").split()), data.get("sole", ""), data.get("retiring", ""))
+
+
+def secret(name: str, system: str, files: Mapping[str, bytes], host: str = "") -> Json:
+    """Returns a Secret with these entries."""
+    data = {key: base64.b64encode(value).decode() for key, value in sorted(files.items())}
+    return _object("v1", "Secret", name, system, host, data=data)
+
+
+def files_in(found: Json | None) -> dict[str, bytes]:
+    """Returns the entries of a Secret, or none if there is no Secret."""
+    return {key: base64.b64decode(value) for key, value in ((found or {}).get("data") or {}).items()}
+
+
+def _object(version: str, kind: str, name: str, system: str, host: str = "", **content: Json) -> Json:
+    metadata = {"name": name, "namespace": system, "labels": names.labels(system, host)}
+    return {"apiVersion": version, "kind": kind, "metadata": metadata, **content}
+
+
+def _ports(host: ActorHost) -> list[Json]:
+    found = [
+        {"name": "proxy-grpc", "port": names.GRPC_PORT, "protocol": "TCP"},
+        {"name": "proxy-http", "port": host.http_port, "protocol": "TCP"},
+    ]
+    for port in host.container.get("ports", ()):
+        number, protocol = port["containerPort"], port["protocol"]
+        found.append({"name": port.get("name") or f"{protocol.lower()}-{number}", "port": number, "protocol": protocol})
+    return found
+
+
+def _autoscaler(autoscaler: Autoscaler, target: Json) -> Json:
+    targets: Json = {"cpu": {"type": "Utilization", "averageUtilization": autoscaler.cpu_percent}}
+    if autoscaler.memory_mib:
+        targets["memory"] = {"type": "AverageValue", "averageValue": f"{autoscaler.memory_mib}Mi"}
+    return {
+        "scaleTargetRef": target,
+        "minReplicas": autoscaler.least,
+        "maxReplicas": autoscaler.most,
+        "metrics": [{"type": "Resource", "resource": {"name": key, "target": each}} for key, each in targets.items()],
+        "behavior": {"scaleDown": {"policies": [{"type": "Pods", "value": 1, "periodSeconds": 60}]}},
+    }

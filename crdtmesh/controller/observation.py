@@ -1,0 +1,72 @@
+"""Reads the state of pods from their Kubernetes objects. Pure."""
+
+from __future__ import annotations
+
+import datetime as dt
+from typing import Final
+
+from crdtmesh.controller import names
+from crdtmesh.controller.names import Json
+from crdtmesh.controller.scaling import NodeReport, Pod
+
+_STARTING: Final = ("ContainerCreating", "PodInitializing")
+
+
+def time_in(text: str) -> dt.datetime:
+    """Parses a timestamp of the Kubernetes API."""
+    return dt.datetime.fromisoformat(text)
+
+
+def is_deleted(found: Json) -> bool:
+    """Returns True if the object's deletion has begun."""
+    return "deletionTimestamp" in found["metadata"]
+
+
+def is_observed(stateful_set: Json) -> bool:
+    """Returns True if the status of a StatefulSet refers to its latest spec."""
+    return bool(stateful_set.get("status", {}).get("observedGeneration") == stateful_set["metadata"]["generation"])
+
+
+def node_status(pod: Json) -> Json:
+    """Returns the status of the container that runs the node: the sidecar, or the only container."""
+    status = pod.get("status", {})
+    containers = [*status.get("initContainerStatuses", ()), *status.get("containerStatuses", ())]
+    by_name = {container["name"]: container for container in containers}
+    found: Json = by_name.get(names.NODE_CONTAINER) or by_name.get(names.APPLICATION_CONTAINER, {})
+    return found
+
+
+def pod_state(pod: Json, stateful_set: Json | None, report: NodeReport | None, *, now: dt.datetime) -> Pod:
+    """Returns a pod as `scaling` sees it."""
+    metadata, ready = pod["metadata"], _condition(pod, "Ready")
+    is_ready = ready.get("status") == "True"
+    since = time_in(ready.get("lastTransitionTime") or metadata["creationTimestamp"])
+    is_outdated = False
+    if stateful_set is not None and is_observed(stateful_set):
+        is_outdated = metadata["labels"].get("controller-revision-hash") != stateful_set["status"].get("updateRevision")
+    return Pod(
+        name=metadata["name"],
+        is_ready=is_ready,
+        is_node_ready=bool(node_status(pod).get("ready")),
+        is_terminating=is_deleted(pod),
+        is_outdated=is_outdated,
+        unready_s=0.0 if is_ready else (now - since).total_seconds(),
+        node=report,
+    )
+
+
+def pod_problem(pod: Json) -> str:
+    """Returns why a pod cannot start, or an empty string if it runs or is merely starting."""
+    name, status, scheduled = pod["metadata"]["name"], pod.get("status", {}), _condition(pod, "PodScheduled")
+    # A new pod is unschedulable for a moment while its volume is provisioned.
+    if scheduled.get("status") == "False" and "unbound immediate" not in scheduled.get("message", ""):
+        return f"pod {name} cannot be scheduled: {scheduled.get('message', '')}"
+    for container in (*status.get("initContainerStatuses", ()), *status.get("containerStatuses", ())):
+        reason = container.get("state", {}).get("waiting", {}).get("reason")
+        if reason and reason not in _STARTING:
+            return f"container {container['name']} of pod {name} (image {container.get('image')}): {reason}"
+    return ""
+
+
+def _condition(pod: Json, kind: str) -> Json:
+    return next((each for each in pod.get("status", {}).get("conditions", ()) if each["type"] == kind), {})

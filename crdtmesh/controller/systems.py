@@ -1,0 +1,292 @@
+"""One reconciliation pass over a system and all of its hosts.
+
+A pass reads everything from the API server and from the nodes, and keeps nothing in memory. Every write may be the last
+before the controller is killed, so the order matters: keys before pods, the voter plan before the step that it allows,
+and finalizers last.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import datetime as dt
+from typing import Final
+
+from crdtmesh.controller import conditions, hosts, managed, names, nodes, objects, observation, scaling, shared
+from crdtmesh.controller.api import Api, ApiError
+from crdtmesh.controller.conditions import DELETING, Condition, conditions_of, ready
+from crdtmesh.controller.fields import Rejected
+from crdtmesh.controller.hosts import Host, HostWriter
+from crdtmesh.controller.names import Json
+from crdtmesh.controller.observation import is_deleted
+from crdtmesh.controller.resources import ActorSystem, read_system, system_name
+from crdtmesh.controller.scaling import Action, Decision, NodeReport, Pod, Step
+
+# `kubectl apply -f FOLDER` may create a host just before its system. A default system must not get in between.
+DEFAULT_SYSTEM_DELAY: Final = dt.timedelta(seconds=3)
+# A node that is ready and does not respond for this long is behind a NetworkPolicy, or has other keys.
+UNREACHABLE_AFTER: Final = dt.timedelta(seconds=60)
+
+
+class SystemPass:
+    """One pass.
+
+    Args:
+        name: of the system, unchecked.
+        node_image: the default image of nodes.
+    """
+
+    def __init__(self, api: Api, name: str, *, node_image: str) -> None:
+        self._api = api
+        self._name = name
+        self._node_image = node_image
+        self._now = dt.datetime.now(dt.UTC)
+        self._system: Json | None = None
+        self._hosts: dict[str, Host] = {}
+        self._pods: dict[str, Json] = {}
+        self._states: list[Pod] = []
+        self._errors: dict[str, str] = {}
+        self._ignored: tuple[str, ...] = ()
+        self._rejection: Rejected | None = None
+        self._refusal = ""
+
+    async def run(self) -> bool:
+        """Brings the system one step closer to its resources. Returns True if there is nothing left to wait for.
+
+        Raises:
+            ApiError: a request failed. The next pass continues from whatever was written.
+        """
+        await self._read_resources()
+        try:
+            system_name(self._name, "metadata.name" if self._system else f"annotation {names.GROUP}/actor-system")
+        except Rejected as rejection:
+            await self._report_rejection(rejection, has_objects=False)
+            return True
+        await self._read_workloads()
+        if self._system is None:
+            if not self._hosts:
+                return True
+            if any(host.is_wanted for host in self._hosts.values()):
+                await self._create_default_system()
+                return False
+        try:
+            return await self._reconcile()
+        except Rejected as rejection:
+            await self._report_rejection(rejection)
+        except ApiError as error:
+            if not error.is_refusal:
+                raise
+            await self._report_rejection(Rejected(f"the API server refuses a request: {error}", "Refused"))
+        return False
+
+    async def _read_resources(self) -> None:
+        systems = await self._api.list("ActorSystem")
+        self._system = next((each for each in systems if each["metadata"]["name"] == self._name), None)
+        own = [each for each in await self._api.list("ActorHost") if hosts.system_of(each) == self._name]
+        for resource in sorted(own, key=lambda each: (each["metadata"]["creationTimestamp"], each["metadata"]["name"])):
+            self._host(resource["metadata"]["name"]).resource = resource
+
+    async def _read_workloads(self) -> None:
+        selector = names.selector(self._name)
+        for each in await self._api.list("StatefulSet", self._name, selector):
+            self._host(each["metadata"]["name"]).stateful_set = each
+        self._pods = {each["metadata"]["name"]: each for each in await self._api.list("Pod", self._name, selector)}
+
+    def _host(self, name: str) -> Host:
+        return self._hosts.setdefault(name, Host(name, self._name))
+
+    async def _create_default_system(self) -> None:
+        resources = (host.resource for host in self._hosts.values() if host.resource is not None)
+        first = min(observation.time_in(each["metadata"]["creationTimestamp"]) for each in resources)
+        if abs(self._now - first) >= DEFAULT_SYSTEM_DELAY:
+            metadata = {"name": self._name, "labels": {names.MANAGER_LABEL: names.MANAGER}}
+            await self._api.create(
+                {"apiVersion": names.API_VERSION, "kind": "ActorSystem", "metadata": metadata, "spec": {}}
+            )
+
+    async def _reconcile(self) -> bool:
+        api, name = self._api, self._name
+        is_wanted = self._system is not None and not is_deleted(self._system)
+        await self._remove_finished_hosts()
+        if not is_wanted and not self._hosts:
+            await shared.remove(api, name)
+            if self._system is not None:
+                await managed.set_finalizer(api, self._system, is_set=False)
+            return True
+        if self._system is not None and is_wanted:
+            await managed.set_finalizer(api, self._system, is_set=True)
+        await shared.ensure_namespace(api, name)
+        volumes = await self._volumes()
+        keys = await shared.ensure_keys(api, name, has_data=bool(volumes), now=self._now)
+        writer = await self._admit(has_data=bool(volumes))
+
+        await self._observe(keys)
+        stored = await managed.read(api, "ConfigMap", name, names.voters_config(name))
+        sizes = [host.size for host in self._hosts.values()]
+        decision = scaling.decide(sizes, self._states, volumes, objects.plan_in(stored))
+        await managed.write(api, objects.voters_config(name, decision.plan), stored)
+        for host, replicas in decision.replicas.items():
+            if self._rejection is None or self._host(host).stateful_set is not None:
+                await writer.write(self._host(host), replicas, keys, now=self._now)
+        # A pod that is deleted before its StatefulSet has seen a new template would return with the old one.
+        if decision.step is not None and (decision.step.action is not Action.RESTART or self._is_observed()):
+            await self._take(decision.step, decision, keys)
+        return await self._report(decision)
+
+    async def _remove_finished_hosts(self) -> None:
+        with_pods = {names.split_pod_name(pod)[0] for pod in self._pods}
+        for host in list(self._hosts.values()):
+            if not host.is_wanted and not host.size.current and host.name not in with_pods:
+                await hosts.remove(self._api, host)
+                del self._hosts[host.name]
+
+    async def _volumes(self) -> set[str]:
+        """Returns the names of the pods that have a bound volume."""
+        claims = await self._api.list("PersistentVolumeClaim", self._name, names.selector(self._name))
+        bound = (each for each in claims if each.get("spec", {}).get("volumeName"))
+        return {each["metadata"]["name"].removeprefix(f"{names.DATA_VOLUME}-") for each in bound}
+
+    async def _admit(self, *, has_data: bool) -> HostWriter:
+        """Checks the system and its hosts. If the system is rejected, so are all of its hosts."""
+        store = ""
+        try:
+            system = self._read_system()
+            store = await shared.ensure_store(self._api, system, has_data=has_data)
+            self._ignored = system.ignored
+            for each in objects.system_objects(self._name):
+                await managed.ensure(self._api, each)
+        except Rejected as rejection:
+            self._rejection = rejection
+        writer = HostWriter(self._api, node_image=self._node_image, store=store)
+        for host in self._hosts.values():
+            if host.resource is None or not host.is_wanted:
+                continue
+            if self._rejection is not None:
+                host.rejection = self._inherited(self._rejection)
+                continue
+            await writer.admit(host)
+            if host.spec is not None:
+                await managed.set_finalizer(self._api, host.resource, is_set=True)
+        return writer
+
+    def _read_system(self) -> ActorSystem:
+        if self._system is None:
+            raise Rejected(f"the ActorSystem {self._name} does not exist")
+        return read_system(self._system)
+
+    def _inherited(self, rejection: Rejected) -> Rejected:
+        return Rejected(f"ActorSystem {self._name}: {rejection}", rejection.reason)
+
+    async def _observe(self, keys: shared.Keys) -> None:
+        async def report_of(name: str, pod: Json) -> NodeReport | None:
+            if "running" not in observation.node_status(pod).get("state", {}):
+                return None
+            try:
+                return await nodes.report_of(pod, keys.authority)
+            except nodes.NodeError as error:
+                self._errors[name] = str(error)
+                return None
+
+        reports = await asyncio.gather(*(report_of(name, pod) for name, pod in self._pods.items()))
+        for (name, pod), report in zip(self._pods.items(), reports, strict=True):
+            host = self._hosts.get(names.split_pod_name(name)[0])
+            stateful_set = None if host is None else host.stateful_set
+            self._states.append(observation.pod_state(pod, stateful_set, report, now=self._now))
+
+    def _is_observed(self) -> bool:
+        return all(
+            host.stateful_set is None or observation.is_observed(host.stateful_set) for host in self._hosts.values()
+        )
+
+    async def _take(self, step: Step, decision: Decision, keys: shared.Keys) -> None:
+        try:
+            if step.action is Action.RESTART:
+                await self._api.delete(self._pods[step.pod])
+            elif step.action is Action.LEAVE:
+                await nodes.leave(self._pods[step.pod], keys.authority)
+            else:
+                voter = next(pod.name for pod in self._states if pod.name in decision.voters and pod.node is not None)
+                await nodes.remove_member(self._pods[voter], keys.authority, step.pod)
+        except nodes.NodeError as error:
+            self._refusal = f"the voter {step.pod} cannot be retired: {error}"
+            return
+        host = self._hosts.get(names.split_pod_name(step.pod)[0])
+        if subject := (host and host.resource) or self._system:
+            await conditions.event(self._api, subject, step.action.value, f"pod {step.pod}: {step.why}")
+
+    # --- status
+
+    async def _report(self, decision: Decision) -> bool:
+        voting = ready(self._refusal, "RemovalRefused") if self._refusal else ready(decision.waiting)
+        results = [await self._report_host(host, decision, voting) for host in self._hosts.values()]
+        if self._system is not None:
+            if is_deleted(self._system):
+                voting = ready(f"waiting for the deletion of the hosts {', '.join(self._hosts)}", DELETING)
+            await conditions.report(
+                self._api,
+                self._system,
+                conditions_of(self._rejection, self._ignored, voting),
+                readyNodes=sum(pod.is_ready for pod in self._states),
+                voters=len(decision.voters),
+                voterNames=sorted(decision.voters),
+            )
+        return all(results) and voting.is_true and self._rejection is None and decision.step is None
+
+    async def _report_host(self, host: Host, decision: Decision, voting: Condition) -> bool:
+        if host.resource is None:
+            return False
+        pods = [pod for pod in self._states if names.split_pod_name(pod.name)[0] == host.name]
+        readiness = self._readiness(host, pods, voting)
+        await conditions.report(
+            self._api,
+            host.resource,
+            conditions_of(host.rejection, host.spec.ignored if host.spec else (), readiness),
+            **({"system": self._name} if host.stateful_set is not None else {}),
+            selector=names.selector(self._name, host.name),
+            replicas=len(pods),
+            readyNodes=sum(pod.is_ready and not pod.is_terminating for pod in pods),
+            voters=sum(names.split_pod_name(name)[0] == host.name for name in decision.voters),
+        )
+        return readiness.is_true and host.rejection is None
+
+    def _readiness(self, host: Host, pods: list[Pod], voting: Condition) -> Condition:
+        if not host.is_wanted:
+            return ready(voting.message or "waiting for the pods to end", DELETING)
+        for pod in pods:
+            if problem := observation.pod_problem(self._pods[pod.name]):
+                is_embedded = host.spec is not None and host.spec.is_embedded
+                hint = "; with embedded: true the image must be built FROM the crdtmesh image" * is_embedded
+                return ready(problem + hint, "PodFailing")
+            if pod.name in self._errors and pod.is_node_ready and not pod.is_terminating:
+                started = observation.node_status(self._pods[pod.name])["state"]["running"].get("startedAt")
+                if started and self._now - observation.time_in(started) > UNREACHABLE_AFTER:
+                    return ready(f"the controller cannot reach {self._errors[pod.name]}", "NodeUnreachable")
+        if voting.is_problem:
+            return voting
+        wanted = host.size.wanted
+        current = sum(
+            pod.is_ready and bool(pod.node) and not pod.is_outdated and not pod.is_terminating for pod in pods
+        )
+        if host.stateful_set is None or not observation.is_observed(host.stateful_set):
+            return ready("waiting for the StatefulSet")
+        if current < wanted:
+            return ready(f"{current} of {wanted} pods are ready and up to date")
+        if voting.is_true and (len(pods) > wanted or host.size.current != wanted):
+            return ready(f"waiting for the pods beyond {wanted} to end")
+        return voting
+
+    async def _report_rejection(self, rejection: Rejected, *, has_objects: bool = True) -> None:
+        """Reports a problem that stopped the pass."""
+        if self._system is not None:
+            await conditions.report(self._api, self._system, conditions_of(rejection, (), ready()))
+        for host in self._hosts.values():
+            if host.resource is None:
+                continue
+            if has_objects and not host.is_wanted and host.size.current and not self._has_wanted_hosts():
+                # Nothing is to stay, so no voter needs a successor, and no keys are needed to stop the pods.
+                assert host.stateful_set is not None
+                await self._api.patch(host.stateful_set, {"spec": {"replicas": 0}})
+            own = self._inherited(rejection) if self._system is not None else rejection
+            await conditions.report(self._api, host.resource, conditions_of(own, (), ready()))
+
+    def _has_wanted_hosts(self) -> bool:
+        return any(host.is_wanted for host in self._hosts.values())
