@@ -16,7 +16,8 @@ const (
 	// with all turns on it.
 	answerSizeMax = 8 << 20
 
-	failureSizeMax = 2_000 // of a message: the last line of a trace fits; a dumped state doesn't
+	failureSizeMax   = 2_000 // of a message: the last line of a trace fits; a dumped state doesn't
+	tracebackSizeMax = 8_000 // the node keeps no more
 )
 
 // finished is a turn that is done.
@@ -69,9 +70,10 @@ func (a *answers) fail(failure *wire.TurnFailure) {
 		failure.Message = failure.Message[:failureSizeMax] + "…"
 	}
 	failure.Message = strings.ToValidUTF8(failure.Message, "\ufffd")
+	failure.Traceback = strings.ToValidUTF8(failure.Traceback[:min(len(failure.Traceback), tracebackSizeMax)], "")
 	a.mutex.Lock()
 	defer a.mutex.Unlock()
-	batch := a.last(len(failure.Message))
+	batch := a.last(len(failure.Message) + len(failure.Traceback))
 	batch.Failures = append(batch.Failures, failure)
 }
 

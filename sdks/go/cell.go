@@ -115,7 +115,11 @@ func (c *cell) run(next *task) {
 	defer func() {
 		if reason := recover(); reason != nil || !hasReturned {
 			slog.Error("crdtmesh: a handler panicked", "actor", c.id.GetName(), "action", next.action, "reason", reason, "stack", string(debug.Stack()))
-			c.fail(next, &wire.TurnFailure{Message: describe(reason)})
+			failure := &wire.TurnFailure{Message: describe(reason)}
+			if next.context.tell != nil { // a job
+				failure.Traceback = string(debug.Stack())
+			}
+			c.fail(next, failure)
 		}
 	}()
 	var handle *handler

@@ -19,13 +19,14 @@ type Host struct {
 	actors   map[string]*definition
 	life     context.Context
 	stop     context.CancelFunc
-	leaving  chan struct{} // closed by Leave
-	leave    sync.Once
+	leaving  *latch        // closed by Leave
 	ended    chan struct{} // closed when the host has ended
 	endedBy  error
 	absence  error         // why there is no node; for who waits for the end
 	accepted chan struct{} // closed when a node has taken the actors
 	accept   sync.Once
+
+	jobsOverdue *latch // closed when the drain timeout is over
 }
 
 // Serve hosts actors of a system, and returns when the node has taken them; the context is for that alone. From then on the host
@@ -33,7 +34,7 @@ type Host struct {
 func (m *Mesh) Serve(ctx context.Context, system string, actors ...Hosted) (*Host, error) {
 	host := &Host{
 		mesh: m, system: system, actors: map[string]*definition{},
-		leaving: make(chan struct{}), ended: make(chan struct{}), accepted: make(chan struct{}),
+		leaving: newLatch(), jobsOverdue: newLatch(), ended: make(chan struct{}), accepted: make(chan struct{}),
 	}
 	for _, actor := range actors {
 		defined, err := actor.definition(system)
@@ -61,20 +62,6 @@ func (m *Mesh) Serve(ctx context.Context, system string, actors ...Hosted) (*Hos
 	}
 }
 
-// Leave ends the host without losing a turn: it takes no further ones, and answers those that it has. When the context ends
-// before, the rest is given up.
-func (h *Host) Leave(ctx context.Context) error {
-	h.leave.Do(func() { close(h.leaving) })
-	select {
-	case <-h.ended:
-		return h.endedBy
-	case <-ctx.Done():
-		h.stop()
-		<-h.ended
-		return ctx.Err()
-	}
-}
-
 // Wait returns when the host has ended: nil after [Host.Leave], and an error when the node refuses its actors.
 func (h *Host) Wait() error {
 	<-h.ended
@@ -93,10 +80,8 @@ func (h *Host) run() {
 	pause, warnedAt := backoff{}, time.Time{}
 	for attempt := 0; h.life.Err() == nil; attempt++ {
 		hasServed, err := h.serve(h.mesh.nodes[attempt%len(h.mesh.nodes)])
-		select {
-		case <-h.leaving:
+		if h.leaving.isClosed() {
 			return
-		default:
 		}
 		if errors.Is(err, errRefused) {
 			h.endedBy = err

@@ -23,6 +23,7 @@ type Turn struct {
 	keeps              bool
 	answers, messageID string
 	tell               func(float64, string) // of a job; nil for other calls
+	shutdown           <-chan struct{}
 }
 
 type turnKey struct{}

@@ -27,6 +27,8 @@ type turns struct {
 	busy    chan *cell     // actors with something to do, for goroutines that wait
 	idle    atomic.Int32   // how many wait
 
+	shutdown *latch // closed when the host or its node begins to shut down
+
 	// What the node has bound, by its numbers. Only the reader has these.
 	cells   map[uint32]*cell
 	actions map[uint32]string
@@ -34,13 +36,14 @@ type turns struct {
 
 	mutex sync.Mutex
 	taken map[uint64]*turnContext // turns that may be cancelled
+	jobs  map[uint64]bool         // turns of jobs that are running and not cancelled
 }
 
 func newTurns(ctx context.Context, host *Host, stream stream[wire.HostBatch, wire.TurnBatch]) *turns {
 	return &turns{
 		host: host, stream: stream, life: ctx, room: make(chan struct{}, turnsMax), busy: make(chan *cell),
-		answers: answers{hasWork: make(chan struct{}, 1)},
-		cells:   map[uint32]*cell{}, actions: map[uint32]string{}, types: map[uint32]string{}, taken: map[uint64]*turnContext{},
+		answers: answers{hasWork: make(chan struct{}, 1)}, shutdown: newLatch(), jobs: map[uint64]bool{},
+		cells: map[uint32]*cell{}, actions: map[uint32]string{}, types: map[uint32]string{}, taken: map[uint64]*turnContext{},
 	}
 }
 
@@ -66,10 +69,19 @@ func (t *turns) run(batch *wire.TurnBatch) error {
 }
 
 func (t *turns) write(hasLeft <-chan struct{}) {
-	leaving, allAnswered := t.host.leaving, make(chan struct{})
+	leaving, allAnswered := t.host.leaving.closed, make(chan struct{})
+	var overdue <-chan struct{} // not nil while the host waits for its jobs
+	isFinishing := false
 	for {
+		// Decided before the answers are sent: on `leaving` the node restarts jobs whose answer it lacks.
+		mayLeave := overdue != nil && (t.host.jobsOverdue.isClosed() || !t.hasJobs())
 		t.sending.Lock()
 		err := t.send()
+		if err == nil && mayLeave {
+			overdue, err = nil, t.leave()
+		} else if err == nil && overdue != nil && !isFinishing {
+			isFinishing, err = true, t.stream.send(&wire.HostBatch{Finishing: true})
+		}
 		t.sending.Unlock()
 		if err != nil {
 			return // the reader has the reason, or gets it now
@@ -77,10 +89,9 @@ func (t *turns) write(hasLeft <-chan struct{}) {
 		select {
 		case <-t.answers.hasWork:
 		case <-leaving:
-			leaving = nil
-			t.sending.Lock()
-			_ = t.stream.send(&wire.HostBatch{Leaving: true})
-			t.sending.Unlock()
+			leaving, overdue = nil, t.host.jobsOverdue.closed
+			t.shutdown.close()
+		case <-overdue:
 		case <-hasLeft:
 			hasLeft = nil
 			go func() {
@@ -94,6 +105,20 @@ func (t *turns) write(hasLeft <-chan struct{}) {
 			return
 		}
 	}
+}
+
+func (t *turns) hasJobs() bool {
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
+	return len(t.jobs) > 0
+}
+
+// leave asks for no further turns. The node cancels the jobs that still run; a handler that ignores this does not hold the host.
+func (t *turns) leave() error {
+	if t.hasJobs() {
+		time.AfterFunc(returnTime, t.host.stop)
+	}
+	return t.stream.send(&wire.HostBatch{Leaving: true})
 }
 
 // send writes the answers that have gathered.
@@ -139,6 +164,9 @@ func (t *turns) end() {
 
 // take works a message off: bindings, releases, states, turns, cancellations.
 func (t *turns) take(batch *wire.TurnBatch) error {
+	if batch.GetShuttingDown() {
+		t.shutdown.close()
+	}
 	for _, notice := range batch.GetNotices() {
 		slog.Warn("crdtmesh: " + notice)
 	}
@@ -182,6 +210,10 @@ func (t *turns) take(batch *wire.TurnBatch) error {
 		if context := t.taken[turn]; context != nil {
 			context.end()
 		}
+		if t.jobs[turn] {
+			delete(t.jobs, turn)
+			t.answers.wake()
+		}
 	}
 	return nil
 }
@@ -200,6 +232,7 @@ func (t *turns) start(batch *wire.TurnBatch, i int, extra *wire.TurnExtra) error
 	mesh := t.host.mesh
 	next := task{turn: batch.Turn[i], action: action, typeURL: t.types[at(batch.TypeUrl, i)], payload: at(batch.Payload, i)}
 	next.context = &turnContext{life: t.life, Turn: Turn{self: mesh.named(cell.id), caller: mesh.named(extra.GetCaller()), metadata: extra.GetMetadata()}}
+	next.context.shutdown = t.shutdown.closed
 	if extra.GetMetadata()[jobMetadata] != "" && cell.definition != nil && !cell.definition.declared.GetSettings().GetStateful() {
 		cell = newCell(t, cell.id) // it may take days, and the others of its actor go on
 		next.context.tell = t.progress(next.turn)
@@ -211,6 +244,9 @@ func (t *turns) start(batch *wire.TurnBatch, i int, extra *wire.TurnExtra) error
 	}
 	t.mutex.Lock()
 	t.taken[next.turn] = next.context
+	if next.context.tell != nil {
+		t.jobs[next.turn] = true
+	}
 	t.mutex.Unlock()
 	cell.add(next)
 	return nil
@@ -221,6 +257,10 @@ func (t *turns) forget(next *task) {
 	next.context.end()
 	t.mutex.Lock()
 	delete(t.taken, next.turn)
+	if next.context.tell != nil {
+		delete(t.jobs, next.turn)
+		t.answers.wake() // a host that is leaving waits for this
+	}
 	t.mutex.Unlock()
 }
 

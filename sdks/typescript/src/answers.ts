@@ -17,6 +17,7 @@ import type { Workflow } from './wire/spawn/actors/protocol_pb.js'
 const ANSWER_SIZE_MAX = 8 * 1024 * 1024
 const BATCH_SIZE_MAX = 1024 * 1024
 const FAILURE_CHARS_MAX = 2_000
+const TRACEBACK_CHARS_MAX = 8_000
 const STEP_PERIOD_MS = 250
 const NOTHING = new Uint8Array()
 
@@ -77,9 +78,21 @@ export class Answers {
     }
   }
 
-  /** Tells the node that no further turn is wanted. */
+  /** Adds a stack trace to the failure that was queued last. */
+  trace(stack: string): void {
+    const failure = this.#batches.at(-1)?.failures.at(-1)
+    if (failure) failure.traceback = stack.slice(0, TRACEBACK_CHARS_MAX).toWellFormed()
+    this.#size += failure?.traceback.length ?? 0
+  }
+
+  /** Tells the node that no new jobs are wanted. */
+  finish(): void {
+    this.#last(0).finishing = true
+  }
+
+  /** Tells the node that no further turn is wanted. It follows the queued answers: the node restarts unanswered jobs. */
   leave(): void {
-    void this.stream.send(create(HostBatchSchema, { leaving: true }))
+    this.#last(0).leaving = true
   }
 
   /** No turn comes any more: our side ends behind the last answer. */

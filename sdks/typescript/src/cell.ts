@@ -16,6 +16,7 @@ export interface Task {
   typeUrl: string
   payload: Uint8Array
   context: Turn
+  isJob?: boolean
   onEnd(): void
 }
 
@@ -78,6 +79,7 @@ export class Cell {
     const handler = this.hosted && Object.hasOwn(this.hosted.handlers, task.action) && this.hosted.handlers[task.action]
     if (!handler) {
       this.answers.fail(task.turn, `${this.actor.name} has no action ${JSON.stringify(task.action)}`, true)
+      task.onEnd()
       return undefined
     }
     try {
@@ -125,6 +127,7 @@ export class Cell {
     if (this.#state instanceof Replicated || this.#state instanceof Opaque) this.#state.rollBack()
     if (reason instanceof Refused) this.answers.fail(task.turn, reason.message, false, reason.refusal)
     else this.answers.fail(task.turn, describe(reason), false)
+    if (task.isJob) this.answers.trace(stackOf(reason))
   }
 }
 
@@ -135,6 +138,14 @@ function describe(reason: unknown): string {
     return `the handler threw ${typeof reason === 'object' ? JSON.stringify(reason) : String(reason)}`
   } catch {
     return 'the handler threw something that has no text'
+  }
+}
+
+function stackOf(reason: unknown): string {
+  try {
+    return reason instanceof Error && typeof reason.stack === 'string' ? reason.stack : ''
+  } catch {
+    return ''
   }
 }
 

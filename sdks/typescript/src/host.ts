@@ -15,6 +15,15 @@ import { ChannelSchema, Kind } from './wire/spawn/actors/actor_pb.js'
 import { Status } from './wire/spawn/actors/protocol_pb.js'
 
 const WARNING_PERIOD_MS = 10_000
+const DRAIN_TIMEOUT_S = 5
+/** A repeated signal within this time counts as one: a launcher such as npm forwards what the terminal has sent already. */
+const SAME_SIGNAL_MS = 500
+const RETURN_MS = 1_000
+
+export interface LeaveOptions {
+  /** How long running jobs may go on, in seconds; 5 by default. */
+  drainTimeout?: number
+}
 
 export class Host {
   /** Resolves when a node has taken the actors; rejects when it refuses them. */
@@ -39,11 +48,39 @@ export class Host {
     this.ended = this.#run()
   }
 
-  /** Ends the host without losing a turn: it takes no further ones, and answers those that it has. */
-  leave(): Promise<void> {
+  /**
+   * Shuts the host down gracefully. It takes no new jobs and waits for the running jobs, while it still serves other calls. Then it
+   * takes no further turns and answers those that it has. A job that outlasts the drain timeout is aborted, and starts again on
+   * another host.
+   */
+  leave(options?: LeaveOptions): Promise<void> {
+    const drainTimeout = drainTimeoutOf(options)
     this.#isLeaving = true
-    this.#turns?.leave()
+    this.#turns?.leave(drainTimeout * 1_000)
     return this.ended
+  }
+
+  /**
+   * Serves until SIGTERM or SIGINT, and then leaves. A second signal aborts the jobs at once. Exit the process afterwards, because
+   * a handler that ignores its signal may still be running.
+   */
+  async leaveOnSignal(options?: LeaveOptions): Promise<void> {
+    const drainTimeout = drainTimeoutOf(options)
+    let first: number | undefined
+    let timer: NodeJS.Timeout | undefined
+    const onSignal = () => {
+      if (first !== undefined && performance.now() < first + SAME_SIGNAL_MS) return
+      const seconds = first === undefined ? drainTimeout : 0
+      first ??= performance.now()
+      void this.leave({ drainTimeout: seconds })
+      clearTimeout(timer)
+      const cancel = () => this.#turns?.answers.stream.cancel()
+      timer = setTimeout(cancel, Math.min(seconds * 1_000 + RETURN_MS, 2 ** 31 - 1))
+    }
+    process.on('SIGTERM', onSignal).on('SIGINT', onSignal)
+    await this.ended
+    clearTimeout(timer)
+    process.off('SIGTERM', onSignal).off('SIGINT', onSignal)
   }
 
   async #run(): Promise<void> {
@@ -99,7 +136,7 @@ export class Host {
     const closing = setInterval(() => this.mesh.refusal && stream.cancel(), 1_000)
     const schemas = schemasOf(this.actors)
     await stream.send(create(HostBatchSchema, { register: this.#registration() as never, schemas }))
-    if (this.#isLeaving) turns.leave()
+    if (this.#isLeaving) turns.leave(0)
     const end = await stream.ended
     clearInterval(closing)
     turns.close()
@@ -145,6 +182,12 @@ export class Host {
       },
     }
   }
+}
+
+function drainTimeoutOf(options: LeaveOptions | undefined): number {
+  const seconds = options?.drainTimeout ?? DRAIN_TIMEOUT_S
+  if (!(seconds >= 0)) throw new RangeError(`drainTimeout: expected seconds from 0 on, got ${seconds}`)
+  return seconds
 }
 
 function channel([topic, action]: [string, string]): Uint8Array {

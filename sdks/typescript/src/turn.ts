@@ -37,6 +37,7 @@ export class Turn {
     private readonly self: ActorName,
     extra?: { metadata: Record<string, string>; caller?: ActorId | undefined },
     private readonly tell?: (fraction: number, text: string) => void,
+    private readonly shutdown?: AbortSignal,
   ) {
     this.metadata = extra?.metadata ?? {}
     this.caller = extra?.caller?.name ? fullName(extra.caller) : undefined
@@ -65,6 +66,14 @@ export class Turn {
     this.#aborter ??= new AbortController()
     if (this.#isAborted) this.#aborter.abort()
     return this.#aborter.signal
+  }
+
+  /**
+   * Aborted when the host or its node begins to shut down. A job then has the drain timeout to finish. After that `signal` is
+   * aborted and the job starts again on another host, so a long job should save its progress.
+   */
+  get shutdownSignal(): AbortSignal {
+    return this.shutdown ?? new AbortController().signal
   }
 
   /**

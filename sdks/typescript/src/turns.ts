@@ -1,4 +1,5 @@
 /** The turns of one host stream: those of one actor one after the other, different actors at once. */
+import { setMaxListeners } from 'node:events'
 import { type Hosted, Stateless } from './actors.js'
 import { Answers } from './answers.js'
 import { Cell, type Task } from './cell.js'
@@ -8,10 +9,18 @@ import type { Stream } from './stream.js'
 import { Turn } from './turn.js'
 import type { HostBatchSchema, TurnBatch } from './wire/crdtmesh/v1/actors_pb.js'
 
+/** The time in which a host gives unfinished jobs back to its node, and answers its last calls. */
+const RETURN_MS = 1_000
+
 export class Turns {
   readonly answers: Answers
   readonly #actors: Map<string, Hosted>
   readonly #open = new Map<bigint, Turn>()
+  /** The turns of jobs that are running and not cancelled. */
+  readonly #jobs = new Set<bigint>()
+  readonly #shutdown = new AbortController()
+  #stage: 'serving' | 'finishing' | 'leaving' = 'serving'
+  #timer: NodeJS.Timeout | undefined
   // What the node has bound, by its numbers.
   readonly #cells = new Map<number, Cell>()
   readonly #actions = new Map<number, string>()
@@ -20,20 +29,46 @@ export class Turns {
   constructor(actors: readonly Hosted[], stream: Stream<typeof HostBatchSchema>) {
     this.#actors = new Map(actors.map((actor) => [actor.name, actor]))
     this.answers = new Answers(stream)
+    setMaxListeners(0, this.#shutdown.signal) // every running handler may listen
   }
 
-  /** Asks for no further turns. */
-  leave(): void {
+  /** Asks for no new jobs, and for no further turns once the running jobs have ended or their time is over. */
+  leave(drainTimeoutMs: number): void {
+    if (this.#stage === 'leaving') return
+    if (this.#stage === 'serving' && this.#jobs.size) this.answers.finish()
+    this.#stage = 'finishing'
+    clearTimeout(this.#timer)
+    this.#timer = setTimeout(() => this.#leaveNow(), Math.min(drainTimeoutMs, 2 ** 31 - 1))
+    this.#shutdown.abort()
+    this.#leaveAfterJobs()
+  }
+
+  #leaveAfterJobs(): void {
+    if (this.#stage === 'finishing' && !this.#jobs.size) this.#leaveNow()
+  }
+
+  #leaveNow(): void {
+    this.#stage = 'leaving'
+    clearTimeout(this.#timer)
     this.answers.leave()
+    // The node cancels the jobs that still run. A handler that ignores this does not hold the host.
+    if (this.#jobs.size) this.#timer = setTimeout(() => this.answers.stream.cancel(), RETURN_MS)
+  }
+
+  #jobEnded(turn: bigint): void {
+    if (this.#jobs.delete(turn)) this.#leaveAfterJobs()
   }
 
   /** The stream is gone: nobody waits for what still runs. */
   close(): void {
+    this.#stage = 'leaving'
+    clearTimeout(this.#timer)
     for (const turn of this.#open.values()) turn.abort()
   }
 
   /** Works a message off: bindings, releases, states, turns, cancellations. */
   take(batch: TurnBatch): void {
+    if (batch.shuttingDown) this.#shutdown.abort()
     for (const notice of batch.notices) process.emitWarning(notice, 'crdtmesh')
     for (const { handle, target } of batch.bindings) {
       if (target.case === 'actor') this.#bind(handle, target.value)
@@ -52,7 +87,9 @@ export class Turns {
       const isJob = JOB_METADATA in (extra?.metadata ?? {}) && cell.hosted?.State === Stateless
       // It may take days, and the others of its actor go on.
       if (isJob) cell = new Cell(cell.actor, cell.hosted, this.answers)
-      const context = new Turn(cell.actor, extra, isJob ? this.answers.progress(turn) : undefined)
+      if (isJob) this.#jobs.add(turn)
+      const progress = isJob ? this.answers.progress(turn) : undefined
+      const context = new Turn(cell.actor, extra, progress, this.#shutdown.signal)
       this.#open.set(turn, context)
       cell.add({
         turn,
@@ -60,10 +97,17 @@ export class Turns {
         typeUrl: this.#types.get(batch.typeUrl[index] ?? 0) ?? '',
         payload: batch.payload[index] ?? new Uint8Array(),
         context,
-        onEnd: () => this.#open.delete(turn),
+        isJob,
+        onEnd: () => {
+          this.#open.delete(turn)
+          if (isJob) this.#jobEnded(turn)
+        },
       } satisfies Task)
     }
-    for (const turn of batch.cancelled) this.#open.get(turn)?.abort()
+    for (const turn of batch.cancelled) {
+      this.#open.get(turn)?.abort()
+      this.#jobEnded(turn)
+    }
     if (batch.left) this.answers.end()
   }
 
