@@ -41,153 +41,154 @@ _TEXT: Final = """
 
 storage.failed
     The disk refused a write. The node is [read-only](operations/storage.md#read-only) from then on.
-  > Make room, restart it.
+  > Free space or fix the disk, then restart the node.
 
 data.elsewhere
-    The node starts empty, and another node's state lies beside its directory: the host was renamed.
-  > To go on with that state: `--name OLDNAME`.
+    The node starts empty, but another node's data is next to its directory. The machine was probably renamed.
+  > To continue with that data, start the node with `--name OLDNAME`.
 
 engine.failed
-    A fault of the node itself; it ends. Its data are as of the last commit.
-  > Restart it, report the traceback.
+    The node hit an internal error and exits. Its data is as of the last commit.
+  > Restart the node, and report the traceback.
 
 link.callback_failed http.failed callback.failed editor.failed document.failed
-    Likewise, and the node goes on: one link, request, call or editor's connection has ended, or all connections
+    The node hit an internal error and continues. One link, request, call or editor session was ended, or all sessions
     of one [document](guides/editors.md).
   > Report the traceback.
 
 loop.stalled
-    The node stood still for half a second or more. With little `cpu_s` the machine gave it no time.
-  > Fewer neighbours, more processors; below a second nothing else happens.
+    The event loop stalled for half a second or more. A low `cpu_s` means that the machine gave the node no processor
+    time.
+  > Reduce other load on the machine, or add processors. A stall below one second has no further effect.
 
 memory.short
-    The process is above `memory_mb_max`: idle actors are put out of memory.
-  > More memory, or a higher limit.
+    The process uses more than `memory_mb_max`, so idle actors are evicted.
+  > Add memory, or raise the limit.
 
 peers.unreadable runs.unreadable registrations.unreadable
-    A file beside the state is damaged, and is passed over.
-  > Nothing: it is written anew. Hosts that had registered by HTTP may have to do so again.
+    An auxiliary file in the data directory is damaged and is ignored.
+  > Nothing; the file is rewritten. Hosts that registered by HTTP may have to register again.
 
 peers.not_written runs.not_written registrations.not_written
-    Such a file can't be written.
-  > See to the disk and its permissions.
+    An auxiliary file in the data directory cannot be written.
+  > Check the disk and its permissions.
 
 shortcuts.unavailable
-    A Unix socket for faster local calls can't be made.
-  > Nothing: calls go by gRPC.
+    The Unix socket for faster local calls cannot be created.
+  > Nothing; calls use gRPC.
 
 supervisor.not_told
-    systemd could not be told how the node is doing.
-  > Look at `NOTIFY_SOCKET` and the unit's `Type`.
+    The node could not report its state to systemd.
+  > Check `NOTIFY_SOCKET` and the unit's `Type`.
 
 tracing.not_sent
-    The collector of traces did not take the last spans within two seconds; the process has ended without it.
-  > See to the collector, or to `OTEL_EXPORTER_OTLP_ENDPOINT`.
+    The trace collector did not accept the last spans within two seconds, so the process exited without sending them.
+  > Check the collector and `OTEL_EXPORTER_OTLP_ENDPOINT`.
 
 tracing.not_heeded
-    A variable of OpenTelemetry has a value that means nothing to the mesh; the usual one counts.
-  > Set one that is expected, or see to a collector that takes OTLP over HTTP.
+    An OpenTelemetry variable has an unsupported value, so the default applies.
+  > Set a supported value, or use a collector that accepts OTLP over HTTP.
 
 tracing.not_installed
-    A variable asks for traces, and OpenTelemetry is missing.
+    A variable enables tracing, but OpenTelemetry is not installed.
   > `pip install 'crdtmesh[otel]'`.
 
 # Other nodes
 
 member.died
-    A node did not answer and did not refute that.
-  > See to it. If it won't come back: `crdtmesh members remove NAME`.
+    A node did not answer probes and did not refute the suspicion.
+  > Check that node. If it will not come back, run `crdtmesh members remove NAME`.
 
 member.name_conflict
-    Two nodes have one name; the second one is ignored.
-  > Give one of them `--name`.
+    Two nodes have the same name. The second node is ignored.
+  > Start one of them with another `--name`.
 
 member.other_keys
-    A machine seals gossip with other keys.
-  > `crdtmesh keys list` on both; [rotation](operations/security.md#renewal-and-rotation).
+    A machine encrypts gossip with different keys.
+  > Compare `crdtmesh keys list` on both machines; see [rotation](operations/security.md#renewal-and-rotation).
 
 member.other_cluster
-    A member is of another cluster, and shares no state.
-  > `--cluster` and `cluster.secret`, or leave it off `--join`.
+    A member belongs to another cluster and shares no state with this node.
+  > Give it the same `--cluster` and `cluster.secret`, or remove it from `--join`.
 
 member.apart
-    A node announces an address that leads nowhere from here.
-  > Start it with `--bind` or `--advertise` and its own address in this network.
+    A node announces an address that is unreachable from here.
+  > Start it with `--bind` or `--advertise` set to its address in this network.
 
 address.changed address.lost
-    The machine has another address, or none.
-  > Nothing: the others are told, and it looks on.
+    The machine's address has changed, or it has no address.
+  > Nothing; the node announces a new address as soon as it has one.
 
 link.closed
-    A link ended for a reason that is no matter of course; `reason` and `detail` say which.
-  > Mostly a certificate, or something else at port 7947.
+    A link closed unexpectedly. `reason` and `detail` say why.
+  > Check the certificates, and that no other program listens on port 7947.
 
 discovery.mute
-    This network takes no multicast.
-  > Name a member by `--join`.
+    This network does not support multicast.
+  > Name a member with `--join`.
 
 discovery.other_ip_version
-    A node was found that speaks the other IP version.
-  > Start all with IPv4 or all with IPv6 addresses.
+    A discovered node uses the other IP version.
+  > Start all nodes with IPv4 addresses, or all with IPv6 addresses.
 
 discovery.unregistered
-    The node can't announce itself by mDNS.
-  > As with `discovery.mute`.
+    The node cannot announce itself by mDNS.
+  > Name a member with `--join`.
 
 discovery.unanswered
-    The node is alone: for ten seconds nobody has let it in at the addresses that it knows. What it acknowledges
-    is on it only.
-  > See that a node runs there, that the address is right, and that port 7946 is open by TCP and UDP.
+    The node is alone: for ten seconds, it could not join at any known address. Writes that it acknowledges are stored
+    only on this node.
+  > Check that a node runs there, that the address is right, and that port 7946 is open for TCP and UDP.
 
 discovery.unresolved
-    A name in `join` has no address now.
-  > Nothing, if it is to have one later.
+    A name in `join` does not resolve at the moment.
+  > Nothing, if the name will resolve later.
 
 packet.rejected
-    A gossip packet was dropped: not sealed, damaged, or of strangers.
-  > If it goes on, look who sends it.
+    A gossip packet was dropped because it was unencrypted, damaged or from an unknown sender.
+  > If this continues, find out who sends the packets.
 
 # State
 
 replication.rejected invocation.rejected
-    A peer sent what this node doesn't understand; nothing changed.
-  > Nodes of versions that don't fit together: finish the upgrade.
+    A peer sent a message that this node cannot parse. Nothing was changed.
+  > The versions are probably incompatible. Finish the upgrade.
 
 replication.clock_drift
-    A peer's clock is far ahead of this one's, so its values win over others of the same time.
-  > Set the clocks by NTP. It lasts for as long as that clock was ahead, or until that node, linked to the others,
-    is stopped and starts on an empty directory.
+    A peer's clock is far ahead of this node's clock, so the peer's writes win over concurrent writes.
+  > Synchronise the clocks by NTP. The effect lasts as long as the clock was ahead, or until that node is stopped while
+    linked to the others and started on an empty directory.
 
 replication.entry_large replication.entry_refused
-    An entry is above 256 KiB, a Yjs document above three quarters of its limit; or it is too large to be sent.
+    An entry exceeds 256 KiB, a Yjs document exceeds three quarters of its limit, or an entry is too large to send.
   > Split it over several keys.
 
 replication.identity_doubled
-    Another process wrote under this node's replica id, as from a copied disk. A fresh one was taken.
-  > Never copy a data directory: take a [backup](operations/storage.md#backups).
+    Another process wrote under this node's replica id, for example from a copied disk. The node took a new id.
+  > Never copy a data directory; take a [backup](operations/storage.md#backups) instead.
 
 replication.event_forged replication.audit_mismatch
-    A peer has other content for the same event, or other bytes after the same events. Nothing is removed for that:
-    what either has lost comes back from the other.
-  > Report it, with `crdtmesh state explain KEY --peer NODE`. If one of the two runs an earlier version, upgrade it: it
-    can't take back what it lost.
+    A peer has different content for the same replication event, or different bytes after the same events. Nothing is
+    removed: each node restores what it lost from the other.
+  > Report it with the output of `crdtmesh state explain KEY --peer NODE`. If one of the nodes runs an earlier version,
+    upgrade it, because it cannot restore what it lost.
 
 replication.entry_restored
-    Something was missing here that no update had removed. A peer had it, and it is back.
-  > Test the machine's memory and disk. If they are well, report it.
+    Data was missing on this node although no update had removed it. It was restored from a peer.
+  > Test the machine's memory and disk. If they are healthy, report it.
 
 mesh.not_founded mesh.not_joined
-    A new node could not begin a mesh of its own, or go over to the mesh that it has met.
-  > See to the disk, and start the node again.
+    A new node could not bootstrap a mesh, or could not join the mesh that it found.
+  > Check the disk, and start the node again.
 
 voters.not_changed
-    The node could not put itself on, or take itself off, the list of who counts.
-  > It tries again; else look for `storage.failed`.
+    The node could not add itself to the voter list, or remove itself from it.
+  > The node retries. If that fails, look for `storage.failed`.
 
 state.not_handed_over
-    The node stopped, its data goes with it, and no other node had all of it. `events` are missing at the one that
-    had most.
-  > Start it again if its disk is still there; else see what is missing.
+    The node stopped, its data is deleted with it, and no other node had all of that data. `events` is the number of
+    replication events that the most complete peer lacks.
+  > Start the node again if its disk still exists. Otherwise check what is missing.
 
 controller.pass_failed
     The Kubernetes controller could not finish reconciling `subject`, a system or the activators. Running pods are not
@@ -195,38 +196,38 @@ controller.pass_failed
   > It retries. If the failure lasts, check the API server and the controller's RBAC rules.
 
 voters.not_departed
-    The node left, or stopped with its data, and no majority answered to take it off the voter list.
-  > `crdtmesh members remove NAME` on another one.
+    The node left, or stopped and lost its data, and could not reach a majority to remove it from the voter list.
+  > Run `crdtmesh members remove NAME` on another node.
 
 rights.stranded rights.not_handed_on
-    The node stopped with [rights of bounded counters](reference/types/counter_bounded.md) that no peer took.
-  > Start it again: it takes them back.
+    The node stopped with [rights of bounded counters](reference/types/counter_bounded.md) that no peer accepted.
+  > Start the node again; it reclaims the rights.
 
 rights.claimed_elsewhere rights.not_requested
-    Rights of an earlier run, or of a peer, could not be had.
-  > Nothing, if the counter has enough on other nodes.
+    The node could not obtain the rights of an earlier run or of a peer.
+  > Nothing, if the counter has enough rights on other nodes.
 
 # Actors and their hosts
 
 turn.failed
-    A handler raised; the traceback follows. The caller got the words.
-  > Mend the handler.
+    A handler raised an exception; the traceback follows. The caller received the message.
+  > Fix the handler.
 
 turn.stray_operations
-    A handler changed its state after its turn; that was undone.
-  > Change `ctx.state` within the turn alone.
+    A handler changed its state after its turn had ended. The change was undone.
+  > Change `ctx.state` only within the turn.
 
 turn.not_cancelled
     Handlers did not end when they were cancelled.
   > Don't swallow `CancelledError`.
 
 call.failed
-    A call that nobody waits for has failed: a timer, an effect, a broadcast.
-  > As `code` says ([errors](guides/errors.md#codes)).
+    A one-way call failed, such as a timer, an effect or a broadcast.
+  > Look up its `code` under [errors](guides/errors.md#codes).
 
 actor.definition_conflict
-    Two hosts declare one actor differently.
-  > Bring all of them to one version.
+    Two hosts declare the same actor differently.
+  > Deploy the same version to all hosts.
 
 actor.given_up
     A handler hung: it did not end long after its deadline. Its turn was abandoned and the actor starts again. This is
@@ -234,110 +235,108 @@ actor.given_up
   > Let handlers end when they are cancelled, and run blocking code in threads.
 
 actor.state_conflict
-    Several nodes wrote one opaque state at once; one of them has won.
-  > A [replicated type](guides/state.md), where both should count.
+    Several nodes wrote the same opaque state concurrently, and one write won.
+  > Use a [replicated type](guides/state.md) if all writes should take effect.
 
 contract.not_reloaded
-    Changed `.proto` files can't be used; the [contract](guides/contracts.md) before them stays in force.
-  > Mend the file: the reason names it.
+    The changed `.proto` files are invalid. The previous [contract](guides/contracts.md) stays in force.
+  > Fix the file that `reason` names.
 
 contract.left_out
-    `.proto` files below a folder `google` can't be compiled. The others are served.
-  > `reason` says what is wrong with them. Copies of Google's own files may be deleted.
+    `.proto` files below a folder named `google` cannot be compiled. The other files are served.
+  > See `reason`. You can delete copies of Google's own files.
 
 method.not_served
-    A method of a `.proto` file can't be called in this way.
-  > [Streams](guides/contracts.md#streams).
+    A method of a `.proto` file cannot be called in this way.
+  > See [streams](guides/contracts.md#streams).
 
 watch.on_cancel_failed
-    The action for the end of a watch has failed.
-  > As `reason` says.
+    The action that runs at the end of a watch failed.
+  > See `reason`.
 
 host.ended host.killed host.not_started
-    The process of `--actors` ended, did not end in time, or could not be started. It is started again.
-  > The lines before it say why.
-
-host.finishing_jobs
-    A host is shutting down and waits for its running jobs, at most for the drain timeout.
-  > Nothing. A second signal ends the jobs at once.
+    The host of `--actors` exited, was killed because it did not stop in time, or could not be started. A running node
+    starts it again.
+  > The preceding log lines say why.
 
 host.children_unguarded
     The process that ends the children of a host could not be started, so they may outlive the host.
   > Check the limits on processes and memory.
 
 host.not_reloaded
-    Changed actors can't be used; those before the change go on.
-  > Mend the file that the lines before it name, and save it.
+    The changed actors cannot be loaded. The previous version keeps running.
+  > Fix and save the file that the preceding log lines name.
 
 host.late
-    The actors were not there in time; the node went on without them.
-  > Look for `host.*` and tracebacks above.
+    The actors were not registered in time, so the node continued without them.
+  > Look for `host.*` events and tracebacks earlier in the log.
 
 host.disconnected host.parent_gone
-    A host lost its node; it connects again, or ends with it.
+    A host lost its node. It reconnects, or exits if the node had started it.
   > Nothing, if the node was stopped.
 
 host.away host.not_restored
-    A process that had registered by HTTP can't be reached; its actors are offered no more until it can.
-  > Start it.
+    A host that registered by HTTP is unreachable. Its actors are not offered until it is reachable again.
+  > Start the host.
 
 host.refused
-    The node takes these actors from nobody, with the reason.
-  > As it says.
+    The node rejects these actor definitions.
+  > See `reason`.
 
 host.notice
-    Words of the node for the people behind a host.
-  > Read them.
+    The node sent a message for the operator of this host.
+  > See `text`.
 
 directory.not_announced
-    The other nodes don't learn what this one offers: there is too much of it.
-  > Fewer actors, or shorter names.
+    This node's list of actors is too large to announce to the other nodes.
+  > Declare fewer actors, or use shorter names.
 
 # Clients and identity
 
 access.refused
-    Somebody was not let in: who, what and why.
-  > Another role or policy, or nothing.
+    A request was denied. The event names the caller, the request and the reason.
+  > If the request should be allowed, change the role or the policy.
 
 client.rejected
-    A client sent what can't be read.
-  > See to its version.
+    A client sent a request that cannot be parsed.
+  > Check the client's version.
 
 identity.not_reloaded
-    A certificate, key, token or policy file can't be used; the old one stays in force.
-  > Mend the file: the reason names it.
+    A certificate, key, token or policy file is invalid. The previous version stays in force.
+  > Fix the file that `reason` names.
 
 identity.keys_not_kept
-    Gossip keys were changed by a query and can't be written.
-  > See to the file before the next restart.
+    A query changed the gossip keys, but they cannot be saved.
+  > Fix the key file before the next restart.
 
 invitation.not_removed
-    The file that says who let this machine in can't be deleted; the node waits for that one at each start.
+    The file that names the inviting node cannot be deleted, so this node waits for that node at each start.
   > Delete the file at `path`.
 
 identity.invitation_refused
-    A machine came with a token that is used up, over or wrong.
-  > `crdtmesh invite` again.
+    A machine presented an invitation that is used, expired or wrong.
+  > Run `crdtmesh invite` again.
 
 tickets.no_key
-    The key that signs [tickets](guides/contracts.md#cross-origin-requests) of web pages can't be read or made.
-  > See to the identity folder.
+    The key that signs [access tickets](guides/contracts.md#cross-origin-requests) for browsers cannot be read or
+    created.
+  > Check the identity folder.
 
 node.insecure node.open
-    `--insecure`: everyone on the network can join, or use the endpoints.
-  > [Certificates and tokens](operations/security.md).
+    With `--insecure`, anyone on the network can join the cluster or use the endpoints.
+  > Set up [certificates and tokens](operations/security.md).
 
 node.plain_links
-    There is an authority and no certificate for this node.
-  > `crdtmesh certs issue NAME`.
+    There is a certificate authority, but no certificate for this node.
+  > Run `crdtmesh certs issue NAME`.
 
 # A node beside your program
 
 embedded.shared
-    Another project started this node: both share its data.
-  > Another name, unless that is meant.
+    Another project started this node, so both projects share its data.
+  > Use another name, unless you intend this.
 
 embedded.not_started
-    The node ended and can't be started again; it is tried on.
-  > As `reason` says.
+    The node exited and cannot be restarted. Attempts continue.
+  > See `reason`.
 """

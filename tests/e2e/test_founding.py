@@ -52,7 +52,7 @@ async def test_of_two_machines_that_began_alone_the_older_one_decides_and_the_ot
     for node in (desktop, laptop):
         assert await eventually(lambda node=node: is_taken(node, "window", "anna"))
         assert await eventually(lambda node=node: is_taken(node, "door", "carl"))
-    assert "agreed on 2 values while it was alone" in await warnings(laptop)
+    assert "wrote 2 linearizable registers while it was alone" in await warnings(laptop)
     async with Client(desktop.grpc) as client:
         await client.state.swap("home", "window", "dora")
         aside = await client.state.get("home", "window", "LWWMap")

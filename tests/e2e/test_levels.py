@@ -101,7 +101,7 @@ async def test_member_that_is_gone_is_removed_from_the_majorities(trio: Trio) ->
             return any(member.name == "c" and member.state == "dead" for member in await client.members())
 
         assert await eventually(is_dead, timeout_s=40)
-        told = [warning for warning in (await client.status()).warnings if "counted in majorities: 'c'" in warning]
+        told = [warning for warning in (await client.status()).warnings if "unreachable voters: 'c'" in warning]
         assert 1 == len(told), "it counts, and nobody but the operator can know whether it comes back"
         removed = await crdtmesh("members", "remove", "c", "--format", "json", endpoint=trio.a.grpc)
         assert "_mesh" in removed.json()["systems"]

@@ -99,7 +99,7 @@ async def test_what_the_latest_release_has_agreed_on_outlives_nodes_that_were_al
         await asyncio.gather(alone.start(), added.start())
 
         assert ["anna"] * 3 == [await take(node, "carl") for node in (added, alone, older)]
-        told = [each.split()[0] for each in (await status(added)).warnings if "a call for later" in each]
+        told = [each.split()[0] for each in (await status(added)).warnings if "a delayed call" in each]
         assert [repr("a")] == told, "an actor's calls for later are kept with its state once all nodes understand that"
     finally:
         await asyncio.gather(*(each.kill() for each in (older, alone, added)))
@@ -140,7 +140,7 @@ async def are_linked(nodes: dict[str, LocalNode]) -> bool:
 
 async def are_named(node: LocalNode, older: Sequence[str]) -> bool:
     """Whether `status` says which voters of the release may undo what is promised, and what that is."""
-    told = [each for each in (await status(node)).warnings if "whose life was prolonged" in each]
+    told = [each for each in (await status(node)).warnings if "whose TTL was extended" in each]
     return [repr(name) for name in older] == [each.split()[0] for each in told]
 
 

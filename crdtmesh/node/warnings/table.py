@@ -52,21 +52,23 @@ class Condition(Enum):
 
     # --- this node
 
-    READ_ONLY = _Row("the disk refused a write ({reason}); nothing is acknowledged: mend that, then restart", THIS_RUN)
-    COPIED = _Row("another process used this node's replica id; a fresh one was taken", THIS_RUN)
+    READ_ONLY = _Row(
+        "the disk refused a write ({reason}); nothing is acknowledged: fix the disk, then restart", THIS_RUN
+    )
+    COPIED = _Row("another process used this node's replica id; the node took a new id", THIS_RUN)
     EMPTY = _Row("this node starts empty; {elsewhere}", THIS_RUN, "data.elsewhere")
     DISK_NEARLY_FULL = _Row(
-        "the disk of {directory} has {mib} MiB left: make room, for once it refuses a write the node takes no more "
-        "updates until it is restarted",
+        "the disk of {directory} has {mib} MiB left: free some space, because after a refused write the node accepts "
+        "no updates until it is restarted",
     )
     DESCRIPTORS_USED = _Row(
-        "{used} of {most} file descriptors are used up: without one nobody can connect, and no file be opened; raise "
-        "LimitNOFILE of the service, or ulimit -Hn",
+        "{used} of {most} file descriptors are used up: at the limit, clients can't connect and files can't be "
+        "opened; raise LimitNOFILE of the service, or ulimit -Hn",
     )
     LISTENER_AWAY = _Row(
-        "{messages} kept messages wait for {actor!r:.128}, which no node has a host of, the oldest for {hours} h. The "
-        "oldest are dropped above 200,000 or 64 MiB, and after 30 days. If it is gone for good: crdtmesh actors delete "
-        "{actor:.128}",
+        "{messages} durable messages wait for {actor!r:.128}, which has no host on any node, the oldest for {hours} h. "
+        "The oldest are dropped above 200,000 or 64 MiB, and after 30 days. If the subscriber is gone permanently: "
+        "crdtmesh actors delete {actor:.128}",
     )
 
     # --- its security
@@ -87,12 +89,12 @@ class Condition(Enum):
         THIS_RUN,
     )
     CERTIFICATE_ENDS = _Row("{owner} certificate ends on {at}, in {days} days: {remedy}")
-    CERTIFICATE_ENDED = _Row("{owner} certificate ended on {at}, and links that break are not made again: {remedy}")
+    CERTIFICATE_ENDED = _Row("{owner} certificate ended on {at}, so broken links can't reconnect: {remedy}")
 
     # --- its address, and who is found
 
     ADDRESS_LOST = _Row(
-        "the address {address} is gone from this machine: nobody finds this node there",
+        "the address {address} is gone from this machine: other nodes can't reach this node there",
         THIS_RUN,
         "address.lost",
     )
@@ -103,13 +105,13 @@ class Condition(Enum):
         "member.name_conflict",
     )
     OTHER_KEYS = _Row(
-        "{host} and this node have different gossip keys, so they are no members of one cluster; a machine gets its "
+        "{host} and this node have different gossip keys, so they can't be in one cluster; a machine gets its "
         "keys by the command that crdtmesh invite prints on the first one, and crdtmesh keys list compares them",
         SHOWN_FOR_A_MINUTE,
         "member.other_keys",
     )
     HIDDEN = _Row(
-        "{announcement}, which leads nowhere from this machine (heard from {host}); start that node with --bind and "
+        "{announcement}, which is unreachable from this machine (heard from {host}); start that node with --bind and "
         "its own address in this network",
         SHOWN_FOR_A_MINUTE,
         "member.apart",
@@ -120,37 +122,37 @@ class Condition(Enum):
         event="member.apart",
     )
     OTHER_CLUSTER = _Row(
-        "{name} at {address} is of another cluster, and shares no state with this node; if it should, start it with "
+        "{name} at {address} is in another cluster and shares no state with this node; if it should, start it with "
         "--cluster {cluster} and the same cluster.secret, else leave it off --join",
         event="member.other_cluster",
     )
     ALONE = _Row(
-        "this node is alone, and nobody lets it in at {addresses}; see that a node runs there, and that its gossip "
+        "this node is alone, and could not join at {addresses}; check that a node runs there, and that its gossip "
         "port is open from here by TCP and UDP",
         SHOWN_FOR_A_MINUTE,
         "discovery.unanswered",
     )
     NO_LINK = _Row(
-        "{name!r} is a member, but no state passes: links to {trouble}; see that this port is open, and its log",
+        "{name!r} is a member, but nothing replicates: links to {trouble}; check that port, and the node's log",
     )
     CLOCK_AHEAD = _Row(
-        "the writes of {name!r} are stamped more than a minute ahead of this node's clock, and win over others of the "
-        "same time: set both clocks by NTP; it ends after as long as the clock was ahead, or when that node starts on "
+        "the writes of {name!r} are stamped more than a minute ahead of this node's clock, and win over concurrent "
+        "writes: set both clocks by NTP; this ends after as long as the clock was ahead, or when that node starts on "
         "an empty directory",
     )
 
     # --- majorities; `share` is how many voters it is about, and what that means for the majority
 
     VOTERS_AWAY = _Row(
-        "out of reach, and counted in majorities: {names}{share}; start them or mend the network, and take off only "
-        "who will never come back: crdtmesh members remove NAME",
+        "unreachable voters: {names}{share}; start them or fix the network, and remove only a node that will never "
+        "come back: crdtmesh members remove NAME",
     )
     VOTERS_BEHIND = _Row(
-        "started without the state that they once had: {names}{share}; if that lasts, crdtmesh status on them says "
+        "voters that started without their previous state: {names}{share}; if that lasts, crdtmesh status on them says "
         "what helps",
     )
     VOTERS_BROKEN = _Row(
-        "the disk refused a write, so no majority counts on it: {names}{share}; make room there, or mend the disk, and "
+        "the disk refused a write, so it does not count toward quorum: {names}{share}; free space or fix the disk, and "
         "restart the node",
     )
     VOTER_WITHOUT_DATA = _Row(
@@ -159,26 +161,26 @@ class Condition(Enum):
         "crdtmesh members remove {name:.64} --force",
     )
     PEER_AWAITED = _Row(
-        "this node is new, and what takes a majority waits until it has a link to {name!r:.64}: start that one, or go "
-        "on without it by crdtmesh members remove {name:.64}",
+        "this node is new, and requests that need a majority wait for a link to {name!r:.64}: start that node, "
+        "or continue without it by crdtmesh members remove {name:.64}",
     )
     VALUES_GIVEN = _Row(
-        "this node had agreed on {count} values while it was alone. They stand where the others had none; what lost is "
-        "kept beside the value that stands",
+        "this node wrote {count} linearizable registers while it was alone. Its values apply where the mesh had none; "
+        "the others are saved as losing siblings",
         THIS_RUN,
     )
 
     # --- older versions
 
     OLD_VOTER = _Row(
-        _UPGRADE + "the stop of a node or a cut of the network may lose acknowledged calls of actors with an opaque "
-        "state, and a cut also entries whose life was prolonged; and no other node is taken off the voter list",
+        _UPGRADE + "stopping a node or a network partition may lose acknowledged calls of actors with an opaque "
+        "state, and a partition also entries whose TTL was extended; no other node is removed from the voter list",
     )
     OLD_AND_FORGETFUL = _Row(
-        _UPGRADE + "a node that is killed may lose a call for later that an actor has just asked for",
+        _UPGRADE + "a node that is killed may lose a delayed call that an actor has just requested",
     )
     OLD_AND_IDLE = _Row(
-        _UPGRADE + "schedules, jobs, kept messages and histories wait, or are refused",
+        _UPGRADE + "schedules, jobs, durable messages and histories wait, or are refused",
     )
     OLD_AND_UNFENCED = _Row(
         _UPGRADE + "a pause, a restart or a partition may run a durable call, a message or a job twice, and a "

@@ -34,8 +34,8 @@ class _Unable(NamedTuple):
         """How far the cluster is from the loss of its majority, as a clause behind some names."""
         share = f"{len(named)} of {self.voters}"
         if self.spare < 0:
-            return f" ({share}: no majority is left, and what asks one waits)"
-        return f" ({share}: without one more no majority is left)" if self.spare == 0 else ""
+            return f" ({share}: no majority is left, so requests that need a majority wait)"
+        return f" ({share}: one more failure loses the majority)" if self.spare == 0 else ""
 
 
 def voter_warnings(node: str, present: Collection[gossip.Member], voters: Collection[str]) -> list[str]:
@@ -49,7 +49,7 @@ def voter_warnings(node: str, present: Collection[gossip.Member], voters: Collec
     unable = _sorted_out(present, voters)
     found = []
     if unable.absent:
-        lacking = f", and {_names(unable.behind)} can't count before more of the others are back"
+        lacking = f", and {_names(unable.behind)} can't count toward quorum until more voters are back"
         share = unable.consequence(unable.absent) + (lacking if unable.behind else "")
         found.append(Condition.VOTERS_AWAY.says(names=_names(unable.absent), share=share))
     elif unable.behind and unable.spare < 0 and node not in unable.behind:

@@ -49,10 +49,10 @@ async def test_a_node_that_knows_only_another_cluster_says_so() -> None:
 @pytest.mark.parametrize(
     ("uncounted", "words"),
     [
-        ("", "(2 of 5: without one more no majority is left)"),
+        ("", "(2 of 5: one more failure loses the majority)"),
         (
             ";u=1",
-            "(2 of 5: no majority is left, and what asks one waits), and 'e' can't count before more of the others",
+            "(2 of 5: no majority is left, so requests that need a majority wait), and 'e' can't count",
         ),
     ],
 )
@@ -61,18 +61,21 @@ async def test_a_node_that_has_not_caught_up_is_no_part_of_a_majority(uncounted:
         agent.set_tags({TAG: agent.local.tags[TAG] + uncounted})
         warnings = MemberWarnings("c", other, cluster="home", tagged=cluster_hash("home"))
         (text,) = warnings.shown([agent.local, other.local, third.local], ["a", "b", "c", "d", "e"])
-        assert text.startswith(f"out of reach, and counted in majorities: 'a', 'b' {words}")
+        assert text.startswith(f"unreachable voters: 'a', 'b' {words}")
 
 
 @pytest.mark.parametrize(
     ("voters", "words"),
     [
-        (["a", "b", "c"], ["the disk refused a write, so no majority counts on it: 'b' (1 of 3: without one more no"]),
+        (
+            ["a", "b", "c"],
+            ["the disk refused a write, so it does not count toward quorum: 'b' (1 of 3: one more failure"],
+        ),
         (
             ["a", "b", "gone"],
             [
-                "out of reach, and counted in majorities: 'gone' (1 of 3: no majority is left",
-                "the disk refused a write, so no majority counts on it: 'b' (1 of 3: no majority is left",
+                "unreachable voters: 'gone' (1 of 3: no majority is left",
+                "the disk refused a write, so it does not count toward quorum: 'b' (1 of 3: no majority is left",
             ],
         ),
     ],
@@ -96,7 +99,9 @@ async def test_who_kept_its_disk_is_told_that_majorities_wait_for_those_that_los
         (text,) = MemberWarnings("a", agent, cluster="home", tagged=cluster_hash("home")).shown(
             present, ["a", "b", "c"]
         )
-        assert text.startswith("started without the state that they once had: 'b', 'c' (2 of 3: no majority is left")
+        assert text.startswith(
+            "voters that started without their previous state: 'b', 'c' (2 of 3: no majority is left"
+        )
 
 
 async def test_a_voter_that_gossip_has_not_given_up_is_out_of_reach_when_its_link_is_gone() -> None:
@@ -104,7 +109,7 @@ async def test_a_voter_that_gossip_has_not_given_up_is_out_of_reach_when_its_lin
         warnings = MemberWarnings("a", agent, cluster="home", tagged=cluster_hash("home"))
         assert [] == warnings.shown([agent.local, other.local], ["a", "b"])
         (text,) = warnings.shown([agent.local, other.local], ["a", "b"], {"b"})
-        assert text.startswith("out of reach, and counted in majorities: 'b' (1 of 2: no majority is left")
+        assert text.startswith("unreachable voters: 'b' (1 of 2: no majority is left")
 
 
 async def test_who_has_other_keys_is_not_told_of_closed_ports_as_well() -> None:
