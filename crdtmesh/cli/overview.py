@@ -18,6 +18,8 @@ COMMANDS: Final = {
     "invoke": ("actors.invoke", "Call an action of an actor, and print its answer as JSON."),
     "submit": ("actors.submit", "Call an action whose answer is kept, however long it takes."),
     "job": ("actors.job", "Show how far a job is, or its answer; cancel it."),
+    "publish": ("actors.publish", "Publish a message to the subscribers of a topic."),
+    "subscriptions": ("actors.subscriptions", "Create, read and delete named subscriptions."),
     "calls": ("actors.calls", "List calls for later, schedules, and what was given up; retry or drop them."),
     "actors": (
         "actors.actors",

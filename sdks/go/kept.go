@@ -2,6 +2,7 @@ package crdtmesh
 
 import (
 	"context"
+	"log/slog"
 	"time"
 
 	"example.com/crdtmesh/internal/wire"
@@ -67,5 +68,8 @@ func Schedule(ctx context.Context, actor Actor, action string, argument any, tim
 	}
 	request := &wire.ScheduleRequest{Call: call, Cron: times, Zone: zone}
 	found, err := ask[wire.ScheduleRequest, wire.ScheduleResponse](ctx, actor.mesh, "crdtmesh.v1.Actors/Schedule", request)
+	for _, warning := range found.GetWarnings() {
+		slog.Warn("crdtmesh: " + warning)
+	}
 	return time.UnixMilli(found.GetNextMs()), err
 }

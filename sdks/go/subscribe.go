@@ -56,7 +56,16 @@ func (m *Mesh) Publish(ctx context.Context, system, topic string, message any, k
 	return err
 }
 
-// Unsubscribe ends a named subscription, and drops what waits for it; it reports whether there was one.
+// CreateSubscription creates a named subscription before its reader runs, so that durable messages wait for [Consume]. It returns false
+// if the subscription existed.
+func (m *Mesh) CreateSubscription(ctx context.Context, system, topic, name string) (bool, error) {
+	request := &wire.CreateSubscriptionRequest{System: system, Topic: topic, Name: name}
+	const method = "crdtmesh.v1.Actors/CreateSubscription"
+	found, err := ask[wire.CreateSubscriptionRequest, wire.CreateSubscriptionResponse](ctx, m, method, request)
+	return found.GetCreated(), err
+}
+
+// Unsubscribe ends a named subscription and drops its backlog. It reports whether the subscription existed.
 func (m *Mesh) Unsubscribe(ctx context.Context, system, topic, name string) (bool, error) {
 	request := &wire.UnsubscribeRequest{System: system, Topic: topic, Name: name}
 	found, err := ask[wire.UnsubscribeRequest, wire.UnsubscribeResponse](ctx, m, "crdtmesh.v1.Actors/Unsubscribe", request)
@@ -90,48 +99,67 @@ func (k KeptMessage[T]) Reject(reason string) { k.take(&wire.Taken{Id: k.id, Rej
 //
 //	for message, err := range crdtmesh.Consume[Order](ctx, mesh, "shop", "orders", "billing") { ... message.Accept(nil) }
 //
-// It begins with the first call, and outlives the program until [Mesh.Unsubscribe]: what is kept waits for it. Of several programs
-// one gets each message. A value that is no T comes as an error.
+// The subscription begins with the first call, and outlives the program until [Mesh.Unsubscribe]. All programs that read the same name
+// share its messages. A value that is not a T comes with an error; reject that message.
 func Consume[T any](ctx context.Context, mesh *Mesh, system, topic, name string) iter.Seq2[KeptMessage[T], error] {
+	return consume[T](ctx, mesh, &wire.ConsumeBatch{System: system, Topic: topic, Name: name, TakesBatches: true})
+}
+
+// ConsumeInOrder is like [Consume], but one program gets one message at a time, in the order of publishing, and the others stand by.
+func ConsumeInOrder[T any](ctx context.Context, mesh *Mesh, system, topic, name string) iter.Seq2[KeptMessage[T], error] {
+	return consume[T](ctx, mesh, &wire.ConsumeBatch{System: system, Topic: topic, Name: name, InOrder: true})
+}
+
+func consume[T any](ctx context.Context, mesh *Mesh, first *wire.ConsumeBatch) iter.Seq2[KeptMessage[T], error] {
 	return func(yield func(KeptMessage[T], error) bool) {
 		err := again(ctx, mesh, func(ctx context.Context, node *connection, reached func()) error {
 			ctx, cancel := context.WithCancel(ctx)
 			defer cancel()
 			stream := client[wire.ConsumeBatch, wire.KeptMessage](node, "crdtmesh.v1.Actors/Consume").CallBidiStream(ctx)
 			node.authorize(stream.RequestHeader())
-			if err := stream.Send(&wire.ConsumeBatch{System: system, Topic: topic, Name: name}); err != nil && !errors.Is(err, io.EOF) {
+			if err := stream.Send(first); err != nil && !errors.Is(err, io.EOF) {
 				return statusError(ctx, err)
 			}
-			defer func() { // what was accepted last is still on its way
-				if stream.CloseRequest() == nil {
+			var mutex sync.Mutex
+			unanswered := map[uint64]bool{}
+			defer func() { // the last acknowledgement may still be in flight
+				mutex.Lock()
+				_ = stream.Send(&wire.ConsumeBatch{HasAnsweredAll: len(unanswered) == 0})
+				err := stream.CloseRequest()
+				mutex.Unlock()
+				if err == nil {
 					defer time.AfterFunc(time.Second, cancel).Stop()
 					for _, err := stream.Receive(); err == nil; _, err = stream.Receive() {
 					}
 				}
 			}()
-			var mutex sync.Mutex
 			take := func(taken *wire.Taken) { // if the stream has ended the message comes again
 				mutex.Lock()
 				defer mutex.Unlock()
+				delete(unanswered, taken.GetId())
 				_ = stream.Send(&wire.ConsumeBatch{Taken: []*wire.Taken{taken}})
 			}
 			for {
-				came, err := stream.Receive()
+				batch, err := stream.Receive()
 				if err != nil {
 					return statusError(ctx, err)
 				}
 				reached()
-				message := KeptMessage[T]{OperationID: came.GetOperationId(), take: take, id: came.GetId()}
-				if publisher := came.GetPublisher(); publisher != nil {
-					message.Publisher = mesh.named(publisher)
-				}
-				if err := decodePayload(came.GetValue().GetTypeUrl(), came.GetValue().GetValue(), &message.Value); err != nil {
-					err = maybeApplied("unreadable_answer", "a message of %s can't be read: %v", topic, err)
+				for _, came := range append([]*wire.KeptMessage{batch}, batch.GetMore()...) {
+					message := KeptMessage[T]{OperationID: came.GetOperationId(), take: take, id: came.GetId()}
+					if publisher := came.GetPublisher(); publisher != nil {
+						message.Publisher = mesh.named(publisher)
+					}
+					err := decodePayload(came.GetValue().GetTypeUrl(), came.GetValue().GetValue(), &message.Value)
+					if err != nil {
+						err = maybeApplied("unreadable_answer", "a message of %s can't be read: %v", first.GetTopic(), err)
+					}
+					mutex.Lock()
+					unanswered[came.GetId()] = true
+					mutex.Unlock()
 					if !yield(message, err) {
 						return nil
 					}
-				} else if !yield(message, nil) {
-					return nil
 				}
 			}
 		})

@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 
+import pytest
+
 from crdtmesh.sdk.client.client import Client
-from crdtmesh.sdk.errors import Forbidden
-from tests.e2e.cli import eventually
+from crdtmesh.sdk.errors import Forbidden, UnreadableAnswer
+from tests.e2e.cli import crdtmesh, eventually
 from tests.e2e.conftest import Nodes, Trio
 
 
@@ -81,3 +83,35 @@ async def test_who_may_not_call_a_listening_action_may_not_publish_to_it(nodes: 
             assert await eventually(is_refused)
             first.cancel()
             await asyncio.wait([first])
+
+
+async def test_command_line_creates_a_subscription_publishes_and_reads(trio: Trio) -> None:
+    billing = ("test/parcels", "billing")
+    assert "created\n" == (await crdtmesh("subscriptions", "create", *billing, endpoint=trio.a.grpc)).out
+    assert "published\n" == (await crdtmesh("publish", billing[0], '{"n": 7}', "--keep", endpoint=trio.b.grpc)).out
+    read = await crdtmesh("subscriptions", "read", *billing, "--count", "1", "--format", "json", endpoint=trio.c.grpc)
+    assert {"n": 7} == read.json()["value"]
+    deletions = [await crdtmesh("subscriptions", "delete", *billing, endpoint=trio.a.grpc) for _ in range(2)]
+    assert [0, 1] == [ran.code for ran in deletions]
+
+
+async def test_unreadable_message_is_rejected_and_does_not_block_later_messages(trio: Trio) -> None:
+    async with Client(trio.a.grpc) as client:
+        await client.create_subscription("test", "numbers", "sums")
+        for value in ("seven", 8):
+            await client.publish("test", "numbers", value, keep=True)
+        with pytest.raises(UnreadableAnswer):
+            await anext(client.subscribe("test", "numbers", name="sums", returns=int))
+        async with contextlib.aclosing(client.subscribe("test", "numbers", name="sums", returns=int)) as messages:
+            assert 8 == (await anext(messages)).value
+        await client.unsubscribe("test", "numbers", "sums")
+
+
+async def test_schedule_that_replaces_another_says_so(trio: Trio) -> None:
+    invoke = ("invoke", "test/echo", "echo", "--cron", "CRON_TZ=Asia/Tokyo 0 6 ? * SAT-SUN", "--format", "json")
+    ran = [await crdtmesh(*invoke, argument, endpoint=trio.a.grpc) for argument in ("sales", "sales", "finance")]
+    assert [False, False, True] == [each.json()["replaced"] for each in ran]
+    assert ("", "Asia/Tokyo") == (ran[1].err, ran[1].json()["zone"])
+    assert "replaced a schedule" in ran[2].err
+    async with Client(trio.a.grpc) as client:
+        await client.drop_calls(*[call.id for call in await client.kept_calls() if "Tokyo" in call.times])

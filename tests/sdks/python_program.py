@@ -287,6 +287,9 @@ class Program:
             await message.accept()
             return {"value": message.value, "publisher": str(message.publisher) if message.publisher.name else ""}
 
+    async def _create_subscription(self, topic: str, name: str, **_: Any) -> bool:
+        return await self._client.create_subscription(SYSTEM, topic, name)
+
     async def _unsubscribe(self, topic: str, name: str, **_: Any) -> bool:
         return await self._client.unsubscribe(SYSTEM, topic, name)
 

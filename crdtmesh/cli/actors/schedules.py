@@ -1,15 +1,18 @@
-"""`--cron` of `crdtmesh invoke`: a person means the clock on the wall, so times are those of this machine's zone."""
+"""`crdtmesh invoke --cron`. The default zone is this machine's, because people mean the time on their own clock."""
 
 from __future__ import annotations
 
 import json
 import os
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from crdtmesh.cli.support.tables import echo
+from crdtmesh.common.cron_expressions import split_zone
 from crdtmesh.common.cron_times import CronInvalid, parse_cron
+from crdtmesh.common.terminal_text import visible
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client
@@ -18,23 +21,32 @@ if TYPE_CHECKING:
 async def schedule(
     client: Client, actor: tuple[str, str, str], action: str, value: Any, *, cron: str, zone: str | None, output: str
 ) -> None:
-    """Has a call made at the times of an expression."""
-    system, name, parent = actor
-    zone = zone or own_zone()
-    following = await client.schedule(system, name, action, value, cron=cron, zone=zone, parent=parent)
+    """Creates a schedule, and prints when it is due first."""
+    from crdtmesh.sdk.actors.effects import invocation
+    from crdtmesh.sdk.transport.messages import message_of
+    from crdtmesh.sdk.transport.refs import ActorRef
+    from crdtmesh.wire.gen.crdtmesh.v1.kept_calls_pb2 import ScheduleRequest
+
+    zone = zone or split_zone(cron)[0] or own_zone()
+    call = invocation(ActorRef(*actor), action, value, at=None, delay=None, metadata=None)
+    response = await client.unary("Actors.Schedule", message_of(ScheduleRequest, call=call, cron=cron, zone=zone), None)
+    following = datetime.fromtimestamp(response.next_ms / 1_000, UTC)
+    for warning in response.warnings:
+        click.echo(f"warning: {visible(warning)}", err=True)
     if output == "json":
-        click.echo(json.dumps({"scheduled": True, "zone": zone, "next": following.isoformat()}))
+        result = {"scheduled": True, "zone": zone, "next": following.isoformat(), "replaced": response.replaced}
+        click.echo(json.dumps(result))
     else:
         at = f"{following.astimezone():%Y-%m-%d %H:%M:%S}"
         echo(f"scheduled by the clock of {zone}, next at {at}; crdtmesh calls lists it, and ends it by drop")
 
 
 def own_zone() -> str:
-    """The zone of this machine's clock, as `TZ` or /etc/localtime names it; UTC where they name none."""
+    """Returns this machine's time zone, from `TZ` or /etc/localtime; UTC if neither names a zone."""
     named = os.environ.get("TZ", "").removeprefix(":")
     for name in (named, os.path.realpath("/etc/localtime").partition("zoneinfo/")[2]):
         try:
-            if name:
+            if name and name != "localtime":
                 return parse_cron("@daily", name).zone
         except CronInvalid:
             continue

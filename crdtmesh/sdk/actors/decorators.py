@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Concatenate, Final, NamedTuple, ParamSpec, TypeVar, overload
@@ -122,6 +123,8 @@ def _scheduled(every: Any, cron: str, zone: str) -> Callable[[F], F]:
         times = parse_cron(cron, zone)
     except CronInvalid as error:
         raise DefinitionError(f"timer: {error}") from None
+    if times.warning:
+        warnings.warn(f"timer: {times.warning}", stacklevel=3)
 
     def mark(method: F) -> F:
         marks = _marks(method)

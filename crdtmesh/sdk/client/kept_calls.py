@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -119,20 +120,21 @@ class KeptCallMethods(OfBoth[Mode]):
         timeout: float | None = None,
         metadata: Mapping[str, str] | None = None,
     ) -> datetime:
-        """Has an action called at the times of a cron expression, once in the mesh, until it is dropped; for operators.
+        """Schedules an action by a cron expression, once in the mesh, until it is dropped. For operators.
 
             client.schedule("shop", "report", "send", cron="0 6 * * *", zone="Europe/Berlin")
 
-        A schedule is known by its actor, action, expression and zone: made again, it has the new argument.
+        A schedule is identified by its actor, action, expression and zone. Scheduling it again with another argument
+        replaces it, and logs a warning.
 
         Args:
             system: name of the actor system.
             actor: name of the actor.
             action: name of the action.
-            argument: as of `send`.
-            cron: minute, hour, day, month and weekday, or a name such as `@daily`.
-            zone: of whose clock `cron` speaks.
-            parent: the template that the actor is an instance of; it is spawned if need be.
+            argument: as for `send`.
+            cron: minute, hour, day, month and weekday, or a name such as `@daily` or `@every 90s`.
+            zone: the time zone of `cron`.
+            parent: the template that the actor is an instance of; it is spawned if necessary.
             timeout: in seconds; the client's default if None.
             metadata: passed on to the handler.
 
@@ -147,6 +149,8 @@ class KeptCallMethods(OfBoth[Mode]):
         call = invocation(target, action, argument, at=None, delay=None, metadata=metadata)
         request = message_of(pb.ScheduleRequest, call=call, cron=cron, zone=zone)
         response = await self.unary("Actors.Schedule", request, timeout)
+        for warning in response.warnings:
+            logging.getLogger("crdtmesh.sdk").warning("%s", warning)
         return datetime.fromtimestamp(response.next_ms / 1_000, UTC)
 
 

@@ -7,13 +7,14 @@ import type { Transport } from './transport.js'
 
 /**
  * Yields the messages, and goes on when the node is back, or at the next one. Change the request to go on from elsewhere; a
- * function makes the requests of each call.
+ * function makes the requests of each call. No further call is made once `isOver` returns true.
  */
 export async function* follow<I extends DescMessage, O extends DescMessage>(
   mesh: Transport,
   method: DescMethodServerStreaming<I, O> | DescMethodBiDiStreaming<I, O>,
   request: MessageShape<I> | (() => AsyncIterable<MessageShape<I>>),
   signal: AbortSignal | undefined,
+  isOver = () => false,
 ): AsyncGenerator<MessageShape<O>, void> {
   const backoff = new Backoff()
   while (true) {
@@ -42,6 +43,7 @@ export async function* follow<I extends DescMessage, O extends DescMessage>(
       signal?.removeEventListener('abort', abort)
       aborter.abort()
     }
+    if (isOver()) return
     await sleep(backoff.next())
   }
 }

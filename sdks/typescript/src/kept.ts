@@ -55,5 +55,7 @@ export async function schedule(
 ): Promise<Date> {
   const call = invocation({ system, name, parent: template }, action, argument, {})
   const request = create(ScheduleRequestSchema, { call, cron, zone })
-  return new Date(Number((await mesh.ask(Actors.method.schedule, request)).nextMs))
+  const { nextMs, warnings } = await mesh.ask(Actors.method.schedule, request)
+  for (const warning of warnings) process.emitWarning(warning, 'CrdtmeshWarning')
+  return new Date(Number(nextMs))
 }

@@ -202,15 +202,22 @@ export class Mesh implements Transport {
    *
    * With a `name` nothing is missed that is kept: it waits while no program reads, and comes again until it was accepted:
    * `for await (const message of mesh.subscribe('shop/orders', { name: 'billing' })) message.accept()`. Such a subscription
-   * outlives the program, until `unsubscribe`. Of several programs one gets each message.
+   * outlives the program, until `unsubscribe`. All programs that read the same name share its messages. With `inOrder` one of them
+   * gets one message at a time, in the order of publishing.
    */
   subscribe<T = unknown>(
     path: string,
-    options: { name: string; signal?: AbortSignal },
+    options: { name: string; inOrder?: boolean; signal?: AbortSignal },
   ): AsyncGenerator<KeptMessage<T>, void>
   subscribe<T = unknown>(path: string, options?: { signal?: AbortSignal }): AsyncGenerator<Message<T>, void>
-  subscribe<T>(path: string, { name, signal }: { name?: string; signal?: AbortSignal } = {}) {
-    return name ? consume<T>(this, ...split(path), name, signal) : subscribe<T>(this, ...split(path), signal)
+  subscribe<T>(path: string, { name, ...options }: { name?: string; inOrder?: boolean; signal?: AbortSignal } = {}) {
+    return name ? consume<T>(this, ...split(path), name, options) : subscribe<T>(this, ...split(path), options.signal)
+  }
+
+  /** Creates a named subscription before its reader runs, so that durable messages wait. Resolves to false if it existed. */
+  async createSubscription(path: string, name: string): Promise<boolean> {
+    const [system, topic] = split(path)
+    return (await this.ask(Actors.method.createSubscription, { system, topic, name })).created
   }
 
   /** Ends a named subscription, and drops what waits for it; whether there was one. */

@@ -29,31 +29,57 @@ export interface KeptMessage<T> extends Message<T> {
   reject(reason?: string): void
 }
 
+/** How long a reader that leaves waits for the node to take its last acknowledgements. */
+const CLOSE_MS = 1000
+
 export async function* consume<T>(
   mesh: Transport,
   system: string,
   topic: string,
   name: string,
-  signal: AbortSignal | undefined,
+  { signal, inOrder = false }: { signal?: AbortSignal; inOrder?: boolean },
 ): AsyncGenerator<KeptMessage<T>, void> {
-  let taken = new Outgoing<MessageShape<typeof ConsumeBatchSchema>>()
+  const open = () => ({ sent: new Outgoing<MessageShape<typeof ConsumeBatchSchema>>(), unanswered: new Set<bigint>() })
+  let current = open()
+  let isClosing = false
   const requests = () => {
-    taken = new Outgoing() // what an earlier stream was told of comes again
-    taken.push(create(ConsumeBatchSchema, { system, topic, name }))
-    return taken
+    current = open() // the node redelivers the unanswered messages of an earlier stream
+    current.sent.push(create(ConsumeBatchSchema, { system, topic, name, inOrder, takesBatches: true }))
+    return current.sent
   }
-  for await (const { id, value, publisher, operationId } of follow(mesh, Actors.method.consume, requests, signal)) {
-    const stream = taken
-    const end = (told: { rejected?: string; answer?: Any | undefined }) =>
-      void stream.push(create(ConsumeBatchSchema, { taken: [{ id, ...told }] }))
-    yield {
-      value: read<T>(topic, value),
-      publisher: publisher ? fullName(publisher) : '',
-      lagged: 0,
-      operationId,
-      accept: (answer) => end({ answer: anyOf(answer).value }),
-      reject: (reason = 'rejected') => end({ rejected: reason }),
+  const closed = new AbortController()
+  const stopped = signal ? AbortSignal.any([signal, closed.signal]) : closed.signal
+  const batches = follow(mesh, Actors.method.consume, requests, stopped, () => isClosing)
+  try {
+    for (let batch = await batches.next(); !batch.done; batch = await batches.next()) {
+      const { sent, unanswered } = current
+      for (const { id, value, publisher, operationId } of [batch.value, ...batch.value.more]) {
+        const end = (told: { rejected?: string; answer?: Any | undefined }) => {
+          unanswered.delete(id)
+          void sent.push(create(ConsumeBatchSchema, { taken: [{ id, ...told }] }))
+        }
+        unanswered.add(id)
+        yield {
+          value: read<T>(topic, value),
+          publisher: publisher ? fullName(publisher) : '',
+          lagged: 0,
+          operationId,
+          accept: (answer) => end({ answer: anyOf(answer).value }),
+          reject: (reason = 'rejected') => end({ rejected: reason }),
+        }
+      }
     }
+  } finally {
+    isClosing = true
+    current.sent.push(create(ConsumeBatchSchema, { hasAnsweredAll: current.unanswered.size === 0 }))
+    current.sent.end()
+    const timer = setTimeout(() => closed.abort(), CLOSE_MS)
+    try {
+      while (!(await batches.next()).done);
+    } catch {
+      // The node redelivers all messages that it has no answer to.
+    }
+    clearTimeout(timer)
   }
 }
 

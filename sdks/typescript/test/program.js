@@ -218,6 +218,7 @@ const commands = {
       return { value: message.value, publisher: message.publisher }
     }
   },
+  create_subscription: ({ topic, name }) => mesh.createSubscription(`${SYSTEM}/${topic}`, name),
   unsubscribe: ({ topic, name }) => mesh.unsubscribe(`${SYSTEM}/${topic}`, name),
   async many({ actor: name, action, argument, count, at_once }) {
     const called = mesh.actor(`${SYSTEM}/${name}`)

@@ -203,6 +203,8 @@ func (p *program) do(asked command) (any, error) {
 			}
 			return map[string]any{"value": message.Value, "publisher": publisher}, err
 		}
+	case "create_subscription":
+		return p.mesh.CreateSubscription(ctx, system, asked.Topic, asked.Name)
 	case "unsubscribe":
 		return p.mesh.Unsubscribe(ctx, system, asked.Topic, asked.Name)
 	case "many":

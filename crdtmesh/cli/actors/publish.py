@@ -1,0 +1,45 @@
+"""`crdtmesh publish`: sends a message to a topic."""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING
+
+import click
+
+from crdtmesh.cli.support.client import JsonCommand, client_command, split_name
+from crdtmesh.cli.support.values import typed
+from crdtmesh.errors import ConfigError
+
+if TYPE_CHECKING:
+    from crdtmesh.sdk.client.client import Client
+
+
+@click.command(cls=JsonCommand)
+@click.argument("topic", metavar="[SYSTEM/]TOPIC")
+@click.argument("argument", metavar="[VALUE]", required=False)
+@click.option("--keep", is_flag=True, help="Store the message until each subscriber has acknowledged it.")
+@click.option(
+    "--operation-id", default="", metavar="ID", help="With --keep: stateful subscribers apply each ID only once."
+)
+@client_command
+async def command(
+    client: Client, *, output: str, topic: str, argument: str | None, keep: bool, operation_id: str
+) -> None:
+    """Publish a message to the subscribers of a topic.
+
+    Without --keep, only the subscribers that are connected now receive it.
+
+    crdtmesh publish shop/orders '{"number": 7}' --keep
+
+    VALUE is read as for crdtmesh invoke.
+    """
+    from crdtmesh.wire.payloads import NULL
+
+    if operation_id and not keep:
+        raise ConfigError("--operation-id identifies a durable message; add --keep")
+    value = None if argument is None else typed(argument)
+    if value is None and argument is not None:
+        value = NULL
+    await client.publish(*split_name(topic), value, keep=keep, operation_id=operation_id)
+    click.echo(json.dumps({"published": True}) if output == "json" else "published")
