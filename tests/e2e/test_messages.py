@@ -8,7 +8,8 @@ import contextlib
 import pytest
 
 from crdtmesh.sdk.client.client import Client
-from crdtmesh.sdk.errors import Forbidden, UnreadableAnswer
+from crdtmesh.sdk.errors import Forbidden
+from crdtmesh.wire.payloads import UnreadableAnswer
 from tests.e2e.cli import crdtmesh, eventually
 from tests.e2e.conftest import Nodes, Trio
 

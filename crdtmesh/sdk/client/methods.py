@@ -287,7 +287,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
                 async for message, take in waiting:
                     try:
                         value = answer_as(message.value.type_url, message.value.value, returns, topic)
-                    except CallError as error:
+                    except payloads.UnreadableAnswer as error:
                         take(None, str(error))
                         raise
                     sender = ActorRef(message.publisher.system, message.publisher.name, message.publisher.parent)
