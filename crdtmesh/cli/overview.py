@@ -7,58 +7,72 @@ from typing import Final
 HELP: Final = ("-h", "--help")
 WIDTH_MAX: Final = 110
 
-SUMMARY: Final = "Nodes that find each other and keep CRDT-typed actor state on every one of them."
+SUMMARY: Final = "A leaderless, replicated state store and actor runtime, built on CRDTs."
 
-COMMANDS: Final = {
-    "up": ("node.up", "Run a node, with an actor host beside it if asked."),
-    "members": ("node.members", "List the members of the mesh, or remove one that will not come back."),
-    "status": ("node.status", "Show this node's health, peers and lags."),
-    "leave": ("node.leave", "Leave the mesh gracefully and stop the node."),
-    "warnings": ("node.warnings", "Say what a warning in the log means, and what to do."),
-    "invoke": ("actors.invoke", "Call an action of an actor, and print its answer as JSON."),
-    "submit": ("actors.submit", "Call an action whose answer is kept, however long it takes."),
-    "job": ("actors.job", "Show how far a job is, or its answer; cancel it."),
-    "publish": ("actors.publish", "Publish a message to the subscribers of a topic."),
-    "subscriptions": ("actors.subscriptions", "Create, read and delete named subscriptions."),
-    "calls": ("actors.calls", "List calls for later, schedules, and what was given up; retry or drop them."),
-    "actors": (
-        "actors.actors",
-        "List the actors that live nodes offer; spawn, stop and delete them; follow their channels.",
-    ),
-    "state": ("state.state", "Read and change replicated state directly."),
-    "history": ("actors.history", "Show what an actor did, and who called it."),
-    "sql": ("state.sql", "Ask a system's state by SQL."),
-    "mirror": ("state.mirror", "Write the state of a system into a file of SQLite, for programs that read SQL."),
-    "lock": ("state.lock", "Run a command while holding a lock that the whole mesh knows."),
-    "once": ("state.once", "Run a command at most once in the whole mesh, also if a machine dies over it."),
-    "certs": ("security.certs", "Make a cluster's authority, and the certificates of its nodes and clients."),
-    "keys": ("security.keys", "Make and rotate the keys that seal gossip."),
-    "tokens": ("security.tokens", "Make and revoke the tokens of clients beyond this machine."),
-    "invite": ("security.invite", "Print a token by which a new machine joins the cluster."),
-    "join": ("security.join", "Get this machine's certificate and keys by a token of invite."),
-    "backup": ("node.backup", "Write all that a node's disk holds into FILE, while the node runs or not."),
-    "restore": ("node.restore", "Make the data directory of a node that does not run from a backup."),
-    "controller": ("node.controller", "Run the Kubernetes controller, or print the objects that it would create."),
-    "config": ("node.config", "Show the settings in force."),
-    "types": ("actors.types", "Print TypeScript types of a Python actor system."),
-    "openapi": ("actors.openapi", "Print the OpenAPI document of a contract."),
-    "ui": ("node.ui", "Show a node's page."),
-    "trial": ("node.trial", "Run a mesh on this machine, and a page to break and heal it."),
-    "demo": ("node.demo", "Run three nodes on this machine, kill one, and prove that all agree."),
+GROUPS: Final = {
+    "Run a node": {
+        "up": ("node.up", "Run a node, with an actor host beside it if asked."),
+        "trial": ("node.trial", "Run a local cluster with a web UI for injecting faults."),
+        "demo": ("node.demo", "Run a scripted three-node demo with a partition and a crash."),
+        "config": ("node.config", "Show the effective settings."),
+    },
+    "Actors, jobs and topics": {
+        "invoke": ("actors.invoke", "Call an action of an actor, and print its result as JSON."),
+        "actors": ("actors.actors", "List, spawn, stop, delete or rebuild actors; subscribe to a topic."),
+        "submit": ("actors.submit", "Submit a job: a call whose result is stored."),
+        "job": ("actors.job", "Show a job's progress or result; cancel or retry it."),
+        "publish": ("actors.publish", "Publish a message to the subscribers of a topic."),
+        "subscriptions": ("actors.subscriptions", "Create, read and delete named subscriptions."),
+        "calls": ("actors.calls", "List, retry or drop durable calls, schedules and dead letters."),
+        "history": ("actors.history", "Show what an actor did, and who called it."),
+    },
+    "State": {
+        "state": ("state.state", "Read, change and watch replicated state."),
+        "sql": ("state.sql", "Ask a system's state by SQL."),
+        "mirror": ("state.mirror", "Write the state of a system into a file of SQLite, for programs that read SQL."),
+        "lock": ("state.lock", "Run a command while holding a distributed lock."),
+        "once": ("state.once", "Run a command at most once in the whole cluster."),
+    },
+    "Operate a cluster": {
+        "status": ("node.status", "Show this node's health, peers and lags."),
+        "members": ("node.members", "List the cluster's members, or remove a member permanently."),
+        "warnings": ("node.warnings", "Explain a warning from the log, and what to do about it."),
+        "ui": ("node.ui", "Open the web UI of a local or remote node."),
+        "leave": ("node.leave", "Leave the mesh gracefully and stop the node."),
+        "backup": ("node.backup", "Write all that a node's disk holds into FILE, while the node runs or not."),
+        "restore": ("node.restore", "Make the data directory of a node that does not run from a backup."),
+        "controller": ("node.controller", "Run the Kubernetes controller, or print the objects that it would create."),
+    },
+    "Security": {
+        "certs": ("security.certs", "Create the certificate authority (CA) and issue certificates."),
+        "keys": ("security.keys", "Make and rotate the keys that seal gossip."),
+        "tokens": ("security.tokens", "Issue, list and revoke tokens for remote clients."),
+        "invite": ("security.invite", "Print a token with which a new machine can join the cluster."),
+        "join": ("security.join", "Fetch this machine's certificate and keys with an invitation token."),
+    },
+    "Generate code": {
+        "types": ("actors.types", "Print TypeScript types for a Python actor system."),
+        "openapi": ("actors.openapi", "Print an OpenAPI document for your .proto services."),
+    },
 }
-"""By command: its module, and its purpose."""
+"""The commands under each heading: their module, and the first line of their own help."""
+
+COMMANDS: Final = {name: entry for group in GROUPS.values() for name, entry in group.items()}
 
 
 def overview() -> str:
-    """The usage of the program as a whole, as wide as the terminal."""
+    """Returns the top-level help, wrapped to the width of the terminal."""
     width = min(shutil.get_terminal_size().columns, WIDTH_MAX) - 2
     indent = max(map(len, COMMANDS)) + 4
-    commands = [
-        textwrap.fill(
-            line, max(width, indent + 10), initial_indent=f"  {name:{indent - 2}}", subsequent_indent=" " * indent
-        )
-        for name, (_, line) in COMMANDS.items()
-    ]
+    commands = []
+    for title, group in GROUPS.items():
+        commands.append(f"\n {title}")
+        commands += [
+            textwrap.fill(
+                line, max(width, indent + 10), initial_indent=f"  {name:{indent - 2}}", subsequent_indent=" " * indent
+            )
+            for name, (_, line) in group.items()
+        ]
     summary = textwrap.fill(SUMMARY, max(width, 12), initial_indent="  ", subsequent_indent="  ")
     return "\n".join((_HEAD, summary, _OPTIONS, *commands))
 

@@ -25,15 +25,15 @@ if TYPE_CHECKING:
 
 @click.group(name="actors")
 def command() -> None:
-    """List the actors that live nodes offer; spawn, stop and delete them; follow their channels."""
+    """List, spawn, stop, delete or rebuild actors; subscribe to a topic."""
 
 
 @command.command(name="list")
 @click.argument("system", default="")
-@click.option("--instances", is_flag=True, help="The instances of templates instead, as they were spawned or called.")
+@click.option("--instances", is_flag=True, help="List the instances of templates instead.")
 @client_command
 async def list_actors(client: Client, *, output: str, system: str, instances: bool) -> None:
-    """The actors of a system, or of all."""
+    """List the actors of a system, or of all systems."""
     system = system.removesuffix("/")  # as `state list` names one
     if instances:
         found = await client.instances(system)
@@ -59,17 +59,24 @@ def _bare(context: click.Context, parameter: click.Parameter, names: tuple[str, 
     """Refuses `SYSTEM/NAME`: an instance of that whole name would come into being, and no call reach it."""
     for name in names:
         if "/" in name:
-            raise click.BadParameter(f"{name!r:.64} has a slash; the system is named with the template alone")
+            raise click.BadParameter(
+                f"{name!r:.64} has a slash; give the system with the template, as in SYSTEM/TEMPLATE NAME"
+            )
     return names
 
 
 @command.command(name="spawn")
 @click.argument("template", metavar="[SYSTEM/]TEMPLATE")
 @click.argument("names", metavar="NAME...", nargs=-1, required=True, callback=_bare)
-@click.option("--revision", type=click.IntRange(min=0), default=0, help="Start from this earlier state, once.")
+@click.option(
+    "--revision",
+    type=click.IntRange(min=0),
+    default=0,
+    help=("Start the instance from this earlier revision of its state."),
+)
 @client_command
 async def spawn(client: Client, *, output: str, template: str, names: tuple[str, ...], revision: int) -> None:
-    """Spawn instances of a template; later calls know them by their names alone."""
+    """Create instances of a template. Later calls can omit the template."""
     system, parent = split_name(template)
     await client.spawn(system, *names, parent=parent, revision=revision)
     click.echo(json.dumps({"spawned": list(names)}) if output == "json" else f"spawned {len(names)}")
@@ -77,10 +84,10 @@ async def spawn(client: Client, *, output: str, template: str, names: tuple[str,
 
 @command.command(name="delete")
 @click.argument("actor", metavar="[SYSTEM/]ACTOR")
-@click.option("--parent", default="", metavar="TEMPLATE", help="Of an instance that was not spawned.")
+@click.option("--parent", default="", metavar="TEMPLATE", help="The template, for an instance that was not spawned.")
 @client_command
 async def delete(client: Client, *, output: str, actor: str, parent: str) -> None:
-    """Delete an actor's state, and that it was spawned; called again, it begins anew."""
+    """Delete an actor's state. A later call starts with an empty state."""
     system, name = split_name(actor)
     (found,) = await client.delete(system, name, parent=parent)
     click.echo(json.dumps({"found": found}) if output == "json" else "deleted" if found else "nothing to delete")
@@ -88,10 +95,10 @@ async def delete(client: Client, *, output: str, actor: str, parent: str) -> Non
 
 @command.command(name="stop")
 @click.argument("actor", metavar="[SYSTEM/]ACTOR")
-@click.option("--parent", default="", metavar="TEMPLATE", help="Of an instance that was not spawned.")
+@click.option("--parent", default="", metavar="TEMPLATE", help="The template, for an instance that was not spawned.")
 @client_command
 async def stop(client: Client, *, output: str, actor: str, parent: str) -> None:
-    """Take an actor out of memory on all nodes; its timers rest until it is called again."""
+    """Passivate an actor on all nodes. Its timers pause until its next call."""
     system, name = split_name(actor)
     (stopped,) = await client.stop(system, name, parent=parent)
     click.echo(json.dumps({"stopped": stopped}) if output == "json" else "stopped" if stopped else "not in memory")
@@ -99,11 +106,11 @@ async def stop(client: Client, *, output: str, actor: str, parent: str) -> None:
 
 @command.command(name="rebuild")
 @click.argument("actor", metavar="[SYSTEM/]ACTOR")
-@click.option("--parent", default="", metavar="TEMPLATE", help="Of an instance that was not spawned.")
+@click.option("--parent", default="", metavar="TEMPLATE", help="The template, for an instance that was not spawned.")
 @click.option("--force", is_flag=True, help="Rebuild even if that loses changes which no stored event accounts for.")
 @client_command
 async def rebuild(client: Client, *, output: str, actor: str, parent: str, force: bool) -> None:
-    """Make an actor's state of its events again, after a mended @applies; of a template those of all instances."""
+    """Recompute an actor's state from its events. For a template, rebuild all instances."""
     from crdtmesh.sdk.actors.folding import REBUILD_ACTION
 
     system, name = split_name(actor)
@@ -127,10 +134,10 @@ async def rebuild(client: Client, *, output: str, actor: str, parent: str, force
 
 @command.command(name="subscribe")
 @click.argument("topic", metavar="[SYSTEM/]TOPIC")
-@click.option("--count", type=click.IntRange(min=1), default=None, help="End after so many messages.")
+@click.option("--count", type=click.IntRange(min=1), default=None, help="Exit after this many messages.")
 @client_command
 async def subscribe(client: Client, *, output: str, topic: str, count: int | None) -> None:
-    """Print what actors broadcast on a channel, until interrupted."""
+    """Print the messages of a topic until interrupted."""
     system, name = split_name(topic)
     async with contextlib.aclosing(client.subscribe(system, name)) as messages:
         async for message in messages:

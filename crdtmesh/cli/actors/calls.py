@@ -19,14 +19,16 @@ if TYPE_CHECKING:
 
 @click.group(cls=DefaultGroup, default="list", name="calls")
 def command() -> None:
-    """List calls for later, schedules, and what was given up; retry or drop them."""
+    """List, retry or drop durable calls, schedules and dead letters."""
 
 
 @command.command(name="list")
-@click.option("--limit", type=click.IntRange(1, 10_000), default=1_000, show_default=True, help="So many at most.")
+@click.option(
+    "--limit", type=click.IntRange(1, 10_000), default=1_000, show_default=True, help=("Maximum number of rows.")
+)
 @client_command
 async def list_calls(client: Client, *, output: str, limit: int) -> None:
-    """List what was given up in the last week, then what is due next; what `crdtmesh calls` alone does."""
+    """List dead letters (phase "given up"), then the calls that are due next. This is the default subcommand."""
     from crdtmesh.sdk.client.kept_calls import kept_calls_of
 
     calls, total, _ = await kept_calls_of(client.unary, limit, None)
@@ -55,7 +57,7 @@ def _row(call: KeptCall) -> tuple[str, ...]:
 @click.argument("ids", metavar="ID...", nargs=-1, required=True)
 @client_command
 async def retry(client: Client, *, output: str, ids: tuple[str, ...]) -> None:
-    """Have calls made again that were given up, or events told again that a follower fails at."""
+    """Retry dead letters, or the event at which a projection is stuck."""
     _tell("retried", ids, await client.retry_calls(*ids), output)
 
 
@@ -63,9 +65,9 @@ async def retry(client: Client, *, output: str, ids: tuple[str, ...]) -> None:
 @click.argument("ids", metavar="ID...", nargs=-1, required=True)
 @client_command
 async def drop(client: Client, *, output: str, ids: tuple[str, ...]) -> None:
-    """Have nobody make calls any more, or end schedules.
+    """Remove waiting calls, dead letters or schedules.
 
-    A schedule that an actor declares ends when its host declares it no more.
+    A schedule that an actor declares ends when you remove it from the actor's code.
     """
     _tell("dropped", ids, await client.drop_calls(*ids), output)
 

@@ -24,23 +24,23 @@ if TYPE_CHECKING:
 @click.argument("actor", metavar="[SYSTEM/]ACTOR")
 @click.argument("action")
 @click.argument("argument", metavar="[VALUE]", required=False)
-@click.option("--async", "is_async", is_flag=True, help="Return when the call is in the actor's queue.")
-@click.option("--at", metavar="TIME", help="Make the call then: ISO 8601, in local time unless it has a zone.")
-@click.option("--delay", metavar="TIME", help="Make the call so much later: 90 seconds, 15m, 12h, 7d.")
-@click.option("--cron", metavar="TIMES", help="Make the call again and again: '0 6 * * *' is at six each day.")
-@click.option("--zone", metavar="ZONE", help="Of whose clock --cron speaks. Default: this machine's.")
+@click.option("--async", "is_async", is_flag=True, help="Return as soon as the call is queued, without its result.")
+@click.option("--at", metavar="TIME", help="Run the call at this time: ISO 8601, in local time unless it has a zone.")
+@click.option("--delay", metavar="TIME", help="Run the call after this delay: 90 (seconds), 15m, 12h, 7d.")
+@click.option("--cron", metavar="TIMES", help="Run the call on a cron schedule: '0 6 * * *' is daily at six.")
+@click.option("--zone", metavar="ZONE", help="Time zone of --cron. Default: this machine's.")
 @click.option(
-    "--parent", default="", metavar="TEMPLATE", help="Which the actor is an instance of; spawns it if need be."
+    "--parent", default="", metavar="TEMPLATE", help="The actor's template. The instance is spawned if necessary."
 )
 @click.option(
     "--operation-id",
     default="",
     metavar="ID",
-    help="What was done under it is not done again; a repeat prints the same answer, or null if that was long.",
+    help="Idempotency key: a retry with the same ID prints the first result (null if over 256 bytes).",
 )
-@click.option("--node", default="", metavar="NAME", help="Whose host is to run it; any by default.")
-@click.option("--everywhere", is_flag=True, help="Call it on every node that has a host of the actor.")
-@click.option("--write", metavar="LEVEL", help="local, to(n), majority or all: what the answer waits for.")
+@click.option("--node", default="", metavar="NAME", help="Run the call on this node. Default: any node.")
+@click.option("--everywhere", is_flag=True, help="Run the call on every node that hosts the actor.")
+@click.option("--write", metavar="LEVEL", help="Consistency level: local, to(n), majority or all.")
 @client_command
 async def command(  # noqa: PLR0913 - one for each option
     client: Client,
@@ -60,15 +60,15 @@ async def command(  # noqa: PLR0913 - one for each option
     everywhere: bool,
     write: str | None,
 ) -> None:
-    """Call an action of an actor, and print its answer as JSON.
-
-    A protobuf message is printed with its type as "@type" beside its fields; where neither this command nor the node
-    knows its type, with "base64", its bytes. An answer of bytes is hexadecimal.
+    """Call an action of an actor, and print its result as JSON.
 
     crdtmesh invoke home/shopping add milk
 
-    VALUE is JSON, or else a text: milk, 5, true; the text 5 is '"5"'. An object is keyword arguments:
+    VALUE is JSON or plain text: milk, 5, true. For the string 5, write '"5"'. An object is passed as keyword arguments:
     crdtmesh invoke home/stock sell '{"amount": 3}'
+
+    A protobuf result is printed with its type in "@type". If neither this command nor the node knows the type, its
+    bytes are in "base64". A bytes result is printed in hexadecimal.
     """
     from crdtmesh.sdk.errors import UnknownActor
     from crdtmesh.wire.payloads import NULL, PayloadError
@@ -79,17 +79,17 @@ async def command(  # noqa: PLR0913 - one for each option
         value = NULL
     if everywhere:
         if is_async or at or delay or cron or operation_id or write or node:
-            raise ConfigError("--everywhere: calls that wait for their answers; leave out the other options of a call")
+            raise ConfigError("--everywhere can't be combined with the other options of a call")
         await _everywhere(client, (system, name, parent), action, value, output=output)
         return
     if cron is not None or zone is not None:
         if is_async or at or delay or operation_id or write or node or cron is None:
-            raise ConfigError("--cron takes --zone and --parent alone beside it, and --zone takes --cron")
+            raise ConfigError("--cron can be combined only with --zone and --parent, and --zone needs --cron")
         await schedule(client, (system, name, parent), action, value, cron=cron, zone=zone, output=output)
         return
     if is_async or at is not None or delay is not None:
         if write is not None or operation_id or node:
-            words = "are for calls that wait for their answer; leave out --async, --at and --delay"
+            words = "need a call that waits for its result; leave out --async, --at and --delay"
             raise ConfigError(f"--write, --operation-id and --node {words}")
         await _send(client, (system, name, parent), action, value, at=at, delay=delay)
         word = "queued" if at is None and delay is None else "scheduled"

@@ -10,13 +10,13 @@ import click
 
 @click.command()
 @click.argument("protos", type=click.Path(path_type=Path))
-@click.option("--title", default="", help="Of the document. Default: the folder's name.")
+@click.option("--title", default="", help="Title of the document. Default: the directory's name.")
 def command(protos: Path, title: str) -> None:
-    """Print the OpenAPI document of a contract.
+    """Print an OpenAPI document for your .proto services.
 
     crdtmesh openapi ./protos > openapi.json
 
-    PROTOS is what `up --protos` takes. No node is needed.
+    PROTOS is the same as for `up --protos`. No running node is needed.
     """
     from crdtmesh.edge.contracts.openapi import document
     from crdtmesh.edge.contracts.proto_files import read_protos

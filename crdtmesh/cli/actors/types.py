@@ -8,11 +8,11 @@ import click
 @click.command()
 @click.argument("system", metavar="MODULE[:SYSTEM]")
 def command(system: str) -> None:
-    """Print TypeScript types of a Python actor system.
+    """Print TypeScript types for a Python actor system.
 
     crdtmesh types home > home.ts
 
-    Reads the module as `up --actors` does; without a name it takes the variable `system`. No node is needed.
+    The module is loaded as by `up --actors`. The system's variable defaults to `system`. No running node is needed.
     """
     from crdtmesh.errors import ConfigError
     from crdtmesh.sdk.actors.loading import load_system

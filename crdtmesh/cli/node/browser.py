@@ -9,7 +9,7 @@ from typing import Final
 import click
 
 open_option: Final = click.option(
-    "--open/--no-open", "is_opened", default=True, help="Open the page in a browser, if there is a screen."
+    "--open/--no-open", "is_opened", default=True, help="Open the web UI in a browser, if a display is available."
 )
 
 

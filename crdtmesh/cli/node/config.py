@@ -11,14 +11,14 @@ from crdtmesh.cli.support.options import config_options, format_option, load_con
 
 @click.group(name="config")
 def command() -> None:
-    """Show the settings in force."""
+    """Show the effective settings."""
 
 
 @command.command()
 @config_options
 @format_option
 def show(output: str, **options: object) -> None:
-    """Print the settings that `up` would use with the same file, variables and flags, in the form of such a file."""
+    """Print the settings that `up` would use with the same file, variables and flags, as TOML."""
     values = load_config(options).dump()
     if output == "json":
         click.echo(json.dumps(values))

@@ -23,19 +23,19 @@ LOST_SHOWN_MAX: Final = 20
 
 @click.command()
 @click.option(
-    "--seconds", type=click.FloatRange(min=5), default=20.0, show_default=True, help="How long the clients call."
+    "--seconds", type=click.FloatRange(min=5), default=20.0, show_default=True, help="How long to run the load."
 )
-@click.option("--seed", type=int, help="Of what the clients do. Default: a random one, which is printed.")
+@click.option("--seed", type=int, help="Seed for the clients' random calls. Default: a random seed, which is printed.")
 @click.option("--keep", is_flag=True, help="Keep the data and the logs.")
 @format_option
 def command(output: str, seconds: float, seed: int | None, keep: bool) -> None:
-    """Run three nodes on this machine, kill one, and prove that all agree.
+    """Run a scripted three-node demo with a partition and a crash.
 
-    Clients of each node sell, order and set prices. One node is cut off under this load for a while, another one killed
-    (SIGKILL) and restarted with its data. At the end the values on every node are compared with what the clients were
-    told. crdtmesh trial has the same mesh, to break it yourself.
+    Clients on each node sell, order and set prices. Under this load, one node is partitioned for a while, and another
+    is killed (SIGKILL) and restarted with its data. At the end, the values on every node are compared with the replies
+    that the clients got. To inject faults yourself, use crdtmesh trial.
 
-    Exit code 1: an acknowledged update is missing, or nodes differ.
+    The exit code is 1 if an acknowledged update is missing or the nodes differ.
     """
     from crdtmesh.errors import StartError
     from crdtmesh.trial.demo import run

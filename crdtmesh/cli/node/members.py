@@ -17,20 +17,20 @@ if TYPE_CHECKING:
 
 
 _FORCED: Final = (
-    "by force: updates that a majority has acknowledged are lost if no node that stays has them; if the others run on "
-    "elsewhere, both sides go on without each other"
+    "forced removal: acknowledged updates that no remaining node has are lost; if the removed nodes "
+    "are still running elsewhere, both sides continue as separate clusters"
 )
 
 
 @click.group(name="members", cls=DefaultGroup, default="list")
 def command() -> None:
-    """List the members of the mesh, or remove one that will not come back."""
+    """List the cluster's members, or remove a member permanently."""
 
 
 @command.command(name="list")
 @client_command
 async def list_members(client: Client, *, output: str) -> None:
-    """List the members of the mesh; what `crdtmesh members` alone does."""
+    """List the cluster's members. This is the default subcommand."""
     members, cluster = await client.members(), (await client.status()).cluster
     if output == "json":
         click.echo(json.dumps({"cluster": cluster, "members": [dataclasses.asdict(member) for member in members]}))
@@ -57,14 +57,14 @@ def _clock(at_ms: int) -> str:
 
 @command.command()
 @click.argument("name")
-@click.option("--force", is_flag=True, help="Also while it is alive, or no majority of the voters answers.")
+@click.option("--force", is_flag=True, help="Remove it even if it is alive or no majority of the voters responds.")
 @client_command
 async def remove(client: Client, *, output: str, name: str, force: bool) -> None:
-    """Take a node that will not come back off the voter lists.
+    """Remove a node that will not return from the voter lists.
 
-    Majorities count without it from then on, and no member shows it any more. A node that is alive is refused: have it
-    leave by itself. So is a removal while no majority of the voters answers, unless there are two. One that does come
-    back catches up, and counts again.
+    The node no longer counts toward a majority or appears in the member list. The removal is rejected if the node is
+    alive: use crdtmesh leave there instead. It is also rejected if no majority of the voters responds, unless there are
+    only two. If a removed node returns, it catches up and becomes a voter again.
     """
     if force:
         click.echo(_FORCED, err=True)

@@ -19,15 +19,18 @@ PORT_DEFAULT: Final = 9970
 
 
 @click.command()
-@click.option("--nodes", "size", type=click.IntRange(3, 9), default=3, show_default=True, help="How many.")
-@click.option("--port", type=click.IntRange(0, 65_535), default=PORT_DEFAULT, show_default=True, help="Of the page.")
+@click.option("--nodes", "size", type=click.IntRange(3, 9), default=3, show_default=True, help="Number of nodes.")
+@click.option(
+    "--port", type=click.IntRange(0, 65_535), default=PORT_DEFAULT, show_default=True, help=("Port of the web UI.")
+)
 @open_option
 @click.option("--keep", is_flag=True, help="Keep the data and the logs.")
 def command(size: int, port: int, is_opened: bool, keep: bool) -> None:
-    """Run a mesh on this machine, and a page to break and heal it.
+    """Run a local cluster with a web UI for injecting faults.
 
-    The page has a text box for each node: pull a cable, type on both sides, plug it in, and watch the texts merge.
-    Nodes can be killed, paused and slowed down, under load if wanted. Needs no rights of the system. Ctrl-C ends it.
+    The web UI has a text box for each node. Disconnect a node, type on both sides, reconnect it, and watch the texts
+    merge. You can also kill, pause and slow down nodes, with or without load. No root privileges are needed. Ctrl-C
+    stops the cluster.
     """
     folder = Path(tempfile.mkdtemp(prefix="crdtmesh-trial-"))
     try:

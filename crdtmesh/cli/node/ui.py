@@ -16,14 +16,17 @@ if TYPE_CHECKING:
 
 
 @click.command()
-@click.option("--port", type=click.IntRange(0, 65_535), default=0, help="Of the page, here. Default: a free one.")
+@click.option(
+    "--port", type=click.IntRange(0, 65_535), default=0, help=("Local port of the web UI. Default: a free port.")
+)
 @open_option
 @client_command
 async def command(client: Client, *, output: str, port: int, is_opened: bool) -> None:
-    """Show a node's page.
+    """Open the web UI of a local or remote node.
 
-    The page is served on this machine's loopback until Ctrl-C, and asks the node by gRPC with your token or
-    certificate. So a remote node's page needs no open port of its own, and no password in a browser:
+    The UI is served on this machine's loopback interface until Ctrl-C, and connects to the node by gRPC with your token
+    or certificate. The remote node therefore needs no open HTTP port.
+
     crdtmesh ui --endpoint tls:10.0.0.5:9980
     """
     from crdtmesh.ui.api import MeshApi

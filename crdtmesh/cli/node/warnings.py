@@ -10,10 +10,10 @@ import click
 @click.command()
 @click.argument("line", nargs=-1)
 def command(line: tuple[str, ...]) -> None:
-    """Say what a warning in the log means, and what to do.
+    """Explain a warning from the log, and what to do about it.
 
-    LINE is that of the log, or its event, such as storage.failed, or a part of it; without one all are shown. No node
-    is needed.
+    LINE is a log line, an event name such as storage.failed, or a part of a name. Without it, all warnings are shown.
+    No running node is needed.
     """
     from crdtmesh.errors import ConfigError
     from crdtmesh.observability.meanings import meanings

@@ -26,15 +26,15 @@ DAYS_MAX = 3_650
 
 @click.group(name="certs")
 def command() -> None:
-    """Make a cluster's authority, and the certificates of its nodes and clients."""
+    """Create the certificate authority (CA) and issue certificates."""
 
 
 @command.command()
 @identity_options
 def init(output: str, **options: object) -> None:
-    """Make the cluster's authority, and its gossip key and secret if there are none.
+    """Create the cluster's CA, and its gossip key and secret if they are missing.
 
-    Once for each cluster, on the machine that is to issue certificates and invitations. Nothing is overwritten.
+    Run this once per cluster, on the machine that will issue certificates and invitations. Nothing is overwritten.
     """
     from crdtmesh.identity.authority import Authority, expiry, fingerprint
 
@@ -62,7 +62,7 @@ def init(output: str, **options: object) -> None:
         [
             f"authority of cluster {config.cluster}, good until {ends}, SHA-256 {mark}",
             *(f"  {path}" for path in made),
-            f"keep {folder.authority_key} safe: who has it can make nodes of this cluster",
+            f"keep {folder.authority_key} safe: anyone who has it can add nodes to this cluster",
         ],
         {
             "cluster": config.cluster,
@@ -78,20 +78,27 @@ def init(output: str, **options: object) -> None:
 @command.command()
 @click.argument("name", required=False)
 @click.option(
-    "--role", type=click.Choice(ROLES), default="node", show_default=True, help="What the holder may do; node: be one."
+    "--role",
+    type=click.Choice(ROLES),
+    default="node",
+    show_default=True,
+    help=("The holder's role: node, or a client role."),
 )
-@click.option("--days", type=click.IntRange(1, DAYS_MAX), default=365, show_default=True, help="How long it is good.")
-@click.option("--renew", is_flag=True, help="Replace the one that is there; a node that runs takes it by itself.")
+@click.option("--days", type=click.IntRange(1, DAYS_MAX), default=365, show_default=True, help="Validity in days.")
+@click.option("--renew", is_flag=True, help="Replace the existing certificate. A running node reloads it.")
 @click.option(
-    "--request", type=click.Path(path_type=Path), help="Sign this request (PEM); print the certificate, write no key."
+    "--request",
+    type=click.Path(path_type=Path),
+    help=("Sign this certificate signing request (PEM), and print the certificate."),
 )
 @identity_options
 def issue(
     name: str | None, role: Role, days: int, renew: bool, request: Path | None, output: str, **options: object
 ) -> None:
-    """Issue the certificate of a node, by default of the one that these settings describe, or of a client.
+    """Issue a certificate for a node or a client. NAME defaults to the configured node name.
 
-    Writes one file with private key and certificate: IDENTITY_DIR/nodes/NAME.pem for a node, where `up` looks for it.
+    The private key and the certificate are written to one file. For a node, that is IDENTITY_DIR/nodes/NAME.pem, where
+    `up` looks for it.
     """
     from crdtmesh.identity.authority import expiry, new_request
     from crdtmesh.identity.joining import note_issued
@@ -136,18 +143,19 @@ def load_authority(config: NodeConfig) -> Authority:
     if not folder.authority_key.exists():
         if folder.authority.exists():
             raise IdentityError(
-                f"{folder.authority_key} is not on this machine, which has joined a cluster; run this where crdtmesh "
-                "certs init was run, or crdtmesh invite NAME there and here the command that it prints, with --renew"
+                f"{folder.authority_key} is not on this machine, which has joined a cluster; run this where "
+                "crdtmesh certs init was run, or run crdtmesh invite NAME there, and then the printed command "
+                "here with --renew"
             )
         raise IdentityError(
-            f"{folder.authority_key} does not exist; make an authority by crdtmesh certs init, or run this on the "
-            "machine that has its key"
+            f"{folder.authority_key} does not exist; create a CA with crdtmesh certs init, or run this on the "
+            "machine that has the CA's key"
         )
     authority = Authority.load(_read(config.authority or folder.authority), read_secret(folder.authority_key))
     if authority.cluster != config.cluster:
         raise IdentityError(
             f"{folder.path} has the authority of cluster {authority.cluster!r}, not of {config.cluster!r}; "
-            "name the one that is meant by --cluster or --identity-dir"
+            "select the right one with --cluster or --identity-dir"
         )
     return authority
 

@@ -16,7 +16,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 identity_dir_option: Final = click.option(
     "--identity-dir",
     type=click.Path(path_type=Path),
-    help="Where certificates and keys are. Default: ~/.config/crdtmesh/CLUSTER.",
+    help="Directory for certificates and keys. Default: ~/.config/crdtmesh/CLUSTER.",
 )
 
 
@@ -25,7 +25,7 @@ def identity_options(function: F) -> F:
     for option in (
         format_option,
         identity_dir_option,
-        click.option("--cluster", help="Whose identity. Default: crdtmesh, or what the settings say."),
+        click.option("--cluster", help="Name of the cluster. Default: the setting `cluster`, or crdtmesh."),
         file_option,
     ):
         function = option(function)

@@ -24,7 +24,7 @@ USES_MAX = 100
 @click.command()
 @click.argument("name", required=False)
 @click.option(
-    "--minutes", type=click.IntRange(1, MINUTES_MAX), default=60, show_default=True, help="How long it is good."
+    "--minutes", type=click.IntRange(1, MINUTES_MAX), default=60, show_default=True, help="Validity in minutes."
 )
 @click.option(
     "--uses", type=click.IntRange(1, USES_MAX), default=1, show_default=True, help="How many machines may use it."
@@ -42,10 +42,10 @@ async def command(
     file: Path | None,
     output: str,
 ) -> None:
-    """Print a token by which a new machine joins the cluster.
+    """Print a token with which a new machine can join the cluster.
 
-    On the machine that has the authority's key, while its node runs: that is where the token is redeemed. With NAME the
-    token is for the node of that name only, also if it had a certificate before.
+    Run this on the machine that has the CA's private key, while its node is running, because that node redeems the
+    token. With NAME, the token is valid only for the node with that name, even if it already has a certificate.
     """
     from crdtmesh.cli.security.certs import load_authority, name_of
     from crdtmesh.identity.authority import fingerprint
@@ -57,12 +57,12 @@ async def command(
     folder = config.identity
     if not addresses or not folder.authority_key.exists():
         raise IdentityError(
-            f"node {status.name} can't let others in: it needs a certificate, and the authority's key in "
-            f"{folder.path}; run this on the machine where crdtmesh certs init was run, and restart its node if that "
-            "was since"
+            f"node {status.name} can't let others in: it needs a certificate, and the CA's key in "
+            f"{folder.path}; run this on the machine where crdtmesh certs init was run, and restart its node "
+            "if it was started before that"
         )
     if name is not None and uses != 1:
-        raise IdentityError("a token for one name has one use")
+        raise IdentityError("a token for one name can be used only once")
     authority = load_authority(config)
     if name is not None:
         name_of(authority, "node", name)
@@ -86,4 +86,4 @@ async def command(
         {"token": text, "address": token.address, "expires_s": token.expires_s, "uses": uses, "name": name or ""},
     )
     if output == "text":
-        click.echo(f"good for {uses} use{'s' * (uses > 1)}, {minutes} minutes; who has it can join", err=True)
+        click.echo(f"good for {uses} use{'s' * (uses > 1)}, {minutes} minutes; anyone who has it can join", err=True)

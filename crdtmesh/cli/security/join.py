@@ -18,7 +18,7 @@ from crdtmesh.identity.files import IdentityFolder, locked, read_secret, write_s
 
 @click.command()
 @click.argument("token")
-@click.option("--name", help="This node's name, unique in the cluster. Default: the host's name.")
+@click.option("--name", help="This node's name, unique in the cluster. Default: the hostname.")
 @click.option("--renew", is_flag=True, help="Replace this machine's certificate and keys.")
 @identity_dir_option
 @file_option
@@ -26,10 +26,10 @@ from crdtmesh.identity.files import IdentityFolder, locked, read_secret, write_s
 def command(
     token: str, name: str | None, renew: bool, identity_dir: Path | None, file: Path | None, output: str
 ) -> None:
-    """Get this machine's certificate and keys by a token of invite.
+    """Fetch this machine's certificate and keys with an invitation token.
 
-    TOKEN `-` reads it from standard input. The private key is made here and stays here. Then start the node by the
-    command that is printed.
+    If TOKEN is `-`, it is read from standard input. The private key is generated locally and never leaves this machine.
+    Afterwards, start the node with the command that is printed.
     """
     from crdtmesh.identity.authority import new_request
     from crdtmesh.identity.invitations import Token
@@ -38,7 +38,7 @@ def command(
     found = Token.decode(read_input(first_line=True) if token == "-" else token)  # noqa: S105
     config = load_config({"name": name, "identity_dir": identity_dir, "file": file, "cluster": found.cluster})
     if time.time() >= found.expires_s:
-        raise IdentityError("the token has ended; have another one made by crdtmesh invite")
+        raise IdentityError("the token has expired; create another with crdtmesh invite")
     folder = config.identity
     # The lock is a file in the folder: where none can be written, the token is not used up for nothing.
     with locked(folder.certificate(config.name)):
@@ -82,7 +82,7 @@ def _check_room(config: NodeConfig, fingerprint: str, *, renew: bool) -> None:
         raise IdentityError(f"{folder.path} has another authority; move it away, name another folder, or add --renew")
     if folder.certificate(config.name).exists() and not renew:
         raise IdentityError(
-            f"{folder.certificate(config.name)} exists: this machine has joined; to replace what it has add --renew"
+            f"{folder.certificate(config.name)} exists: this machine has joined; add --renew to replace its certificate"
         )
 
 

@@ -21,21 +21,21 @@ DAYS_MAX = 3_650
 
 @click.group(name="tokens")
 def command() -> None:
-    """Make and revoke the tokens of clients beyond this machine."""
+    """Issue, list and revoke tokens for remote clients."""
 
 
 @command.command()
 @click.argument("name")
 @click.option(
-    "--role", type=click.Choice([role for role in ROLES if role != "node"]), required=True, help="What it may do."
+    "--role", type=click.Choice([role for role in ROLES if role != "node"]), required=True, help="The client's role."
 )
-@click.option("--days", type=click.IntRange(1, DAYS_MAX), default=90, show_default=True, help="How long it is good.")
+@click.option("--days", type=click.IntRange(1, DAYS_MAX), default=90, show_default=True, help="Validity in days.")
 @identity_options
 def issue(name: str, role: str, days: int, output: str, **options: object) -> None:
-    """Make a token for a client and print it: it is shown this once, and kept as a hash.
+    """Create a client token and print it. Only its hash is stored, so it is not shown again.
 
-    Roles: reader sees state and members; client also calls actors and changes state; host also offers actors; operator
-    does everything. A node that runs takes it by itself.
+    Roles: reader reads state and members; client also calls actors and changes state; host also registers actors;
+    operator may do everything. A running node picks up the token automatically.
     """
     if not name.strip() or not name.isprintable():
         raise ConfigError(f"NAME: expected the name of a program or a person, got {name!r:.64}")
@@ -55,13 +55,13 @@ def issue(name: str, role: str, days: int, output: str, **options: object) -> No
 @click.argument("name")
 @identity_options
 def revoke(name: str, output: str, **options: object) -> None:
-    """Take a client's token out of force."""
+    """Revoke a client's token."""
     path = load_config(options).identity.tokens
     with locked(path):
         entries = read_tokens(path)
         kept = {mark: entry for mark, entry in entries.items() if entry.name != name}
         if len(kept) == len(entries):
-            raise IdentityError(f"{name!r:.64} has no token; crdtmesh tokens list shows who has")
+            raise IdentityError(f"{name!r:.64} has no token; crdtmesh tokens list shows the existing tokens")
         write_tokens(path, kept)
     show(output, [f"the token of {name} is revoked"], {"revoked": name})
 
@@ -69,7 +69,7 @@ def revoke(name: str, output: str, **options: object) -> None:
 @command.command(name="list")
 @identity_options
 def list_tokens(output: str, **options: object) -> None:
-    """Show who has a token, and until when."""
+    """List the tokens and their expiry times."""
     entries = sorted(read_tokens(load_config(options).identity.tokens).values(), key=lambda entry: entry.name)
     if output == "json":
         found = [{"name": entry.name, "role": entry.role, "expires_s": entry.expires_s} for entry in entries]

@@ -25,14 +25,15 @@ Intervals = tuple[tuple[int, int], ...]
 @click.argument("key", metavar="[SYSTEM/]KEY")
 @type_option
 @parent_option
-@click.option("--peer", metavar="NODE", default="", help="A node with a link to this one: also what differs there.")
+@click.option("--peer", metavar="NODE", default="", help="Also compare the entry with this linked node.")
 @client_command
 async def command(client: Client, *, output: str, key: str, type_name: str, parent: str, peer: str) -> None:
-    """Print what the node knows of one entry: store part, dots, contexts, last writers.
+    """Print the CRDT metadata of an entry: stored data, dots, contexts and last writers.
 
-    The fingerprint is equal on nodes that hold the same; ask two of them by --endpoint. A replica id is one run of one
-    node. LIVE: its dots in the entry. LAST: the last one that touched it, removals too. APPLIED (E), KNOWN (C) and
-    LOW (L) are of the whole shard. With --peer a second table has what only one of the two has.
+    Nodes that have the same entry show the same fingerprint. A replica id identifies one run of one node, and a dot
+    identifies one of its updates. LIVE lists its dots in the entry. LAST is its last dot that changed the entry,
+    including removals. APPLIED (E), KNOWN (C) and LOW (L) are the applied set, the known set and the trim point of the
+    whole shard. With --peer, a second table shows what only one of the two nodes has.
     """
     system, name = split_name(key)
     found = await client.explain(system, name, type_name, parent=parent, peer=peer)

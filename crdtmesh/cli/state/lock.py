@@ -31,19 +31,25 @@ _PR_SET_CHILD_SUBREAPER: Final = 36
 @click.command(name="lock", context_settings={"ignore_unknown_options": True})
 @click.argument("name", metavar="[SYSTEM/]NAME")
 @click.argument("command_line", metavar="-- COMMAND [ARGUMENT]...", nargs=-1, required=True, type=click.UNPROCESSED)
-@click.option("--ttl", default="15s", show_default=True, metavar="TIME", help="When nobody renews it, it is free.")
-@click.option("--wait", metavar="TIME", help="How long to wait for it; 0 for one try. Default: as long as it takes.")
+@click.option(
+    "--ttl",
+    default="15s",
+    show_default=True,
+    metavar="TIME",
+    help=("Lease time: the lock expires if it is not renewed for this long."),
+)
+@click.option("--wait", metavar="TIME", help="How long to wait for the lock; 0 tries once. Default: no limit.")
 @client_command
 async def command(
     client: Client, *, output: str, name: str, command_line: tuple[str, ...], ttl: str, wait: str | None
 ) -> None:
-    """Run a command while holding a lock that the whole mesh knows.
+    """Run a command while holding a distributed lock.
 
     crdtmesh lock shops/stocktaking --wait 1m -- ./count.sh
 
-    The command finds its fencing token in $CRDTMESH_LOCK_TOKEN. When the lock is lost it is ended by SIGTERM. What it
-    has started ends with it, also in the background. The exit code is the command's, or 1 when the lock was not free in
-    time, or was lost.
+    The command gets its fencing token in $CRDTMESH_LOCK_TOKEN, and SIGTERM if the lock is lost. Its child processes end
+    with it, including background processes. The exit code is the command's, or 1 if the lock was not acquired in time
+    or was lost.
     """
     from crdtmesh.sdk.errors import LockLost, LockTaken
 

@@ -49,18 +49,25 @@ _TELL_AGAIN_S: Final = 0.25
 @click.command(context_settings={"ignore_unknown_options": True})
 @click.argument("name", metavar="[SYSTEM/]NAME")
 @click.argument("command_line", metavar="-- COMMAND [ARGUMENT]...", nargs=-1, required=True, type=click.UNPROCESSED)
-@click.option("--retry", is_flag=True, help="Run it again if it has failed.")
-@click.option("--ttl", default="30d", show_default=True, metavar="TIME", help="So long it counts as run; or never.")
+@click.option("--retry", is_flag=True, help="Run the command again if its earlier run failed.")
+@click.option(
+    "--ttl",
+    default="30d",
+    show_default=True,
+    metavar="TIME",
+    help=("How long the claim is remembered, or never to remember it forever."),
+)
 @client_command
 async def command(
     client: Client, *, output: str, name: str, command_line: tuple[str, ...], retry: bool, ttl: str
 ) -> None:
-    """Run a command at most once in the whole mesh, also if a machine dies over it.
+    """Run a command at most once in the whole cluster.
 
     crdtmesh once jobs/nightly/$(date +%F) -- ./job
 
-    The exit code is the command's; 0, with one line on standard error, where the name was claimed before. One that has
-    failed is run again with --retry only. `--ttl never` remembers claims for ever.
+    The name is claimed before the command starts, so the command is not repeated even if its machine crashes. The exit
+    code is the command's. If the name is already claimed, one line is printed on standard error and the exit code is 0.
+    A command that failed runs again only with --retry.
     """
     system, job = split_name(name)
     if shutil.which(command_line[0]) is None:

@@ -46,15 +46,15 @@ _token_option = click.option(
     "--token",
     "tokens",
     multiple=True,
-    help="Of an earlier answer, as --format json shows it: wait until this node has that too. May be repeated.",
+    help="Session token from --format json: wait until the node has caught up with it. May be repeated.",
 )
 
-_TTL_HELP: Final = "Such as 90s or 15m: it lives so long from now, or longer if it does already; or never."
+_TTL_HELP: Final = "Time to live, such as 90s or 15m, or never. It does not shorten a later expiry."
 
 
 @click.group(name="state")
 def command() -> None:
-    """Read and change replicated state directly.
+    """Read, change and watch replicated state.
 
     An actor's state is the entry under the actor's name.
     """
@@ -70,17 +70,15 @@ command.add_command(swaps.swap)
 @click.argument("key", metavar="[SYSTEM/]KEY")
 @type_option
 @parent_option
-@click.option(
-    "--read", metavar="LEVEL", help="local, to(n), majority or all: from how many voters it is joined. Default: local."
-)
+@click.option("--read", metavar="LEVEL", help="Consistency level: local, to(n), majority or all. Default: local.")
 @_token_option
 @client_command
 async def get(
     client: Client, *, output: str, key: str, type_name: str, parent: str, read: str | None, tokens: tuple[str, ...]
 ) -> None:
-    """Print what an entry reads as.
+    """Print the value of an entry.
 
-    At a level above local the entry is repaired at those voters before the answer; --type is needed then.
+    A level above local needs --type, and repairs the entry on the voters that it reads from.
     """
     system, name = split_name(key)
     check_level("--read", read)
@@ -98,15 +96,13 @@ async def get(
 @command.command(name="list")
 @click.argument("prefix", metavar="[SYSTEM/][PREFIX]", default="")
 @click.option("--parent", default="", metavar="TEMPLATE", help="Only the states of this template's instances.")
-@click.option("--limit", type=click.IntRange(min=1), default=1000, show_default=True, help="Entries at most.")
-@click.option(
-    "--read", metavar="LEVEL", help="local, to(n), majority or all: from how many voters it is joined. Default: local."
-)
+@click.option("--limit", type=click.IntRange(min=1), default=1000, show_default=True, help="Maximum number of entries.")
+@click.option("--read", metavar="LEVEL", help="Consistency level: local, to(n), majority or all. Default: local.")
 @client_command
 async def list_entries(client: Client, *, output: str, prefix: str, parent: str, limit: int, read: str | None) -> None:
     """List the entries of a system whose keys begin with a prefix.
 
-    At a level above local the entries are repaired at those voters before each page of the answer.
+    A level above local repairs the entries on the voters that it reads from.
     """
     check_level("--read", read)
     system, name = split_prefix(prefix)
@@ -141,9 +137,7 @@ async def list_entries(client: Client, *, output: str, prefix: str, parent: str,
 @click.argument("arguments", metavar="[VALUE]...", nargs=-1)
 @type_option
 @parent_option
-@click.option(
-    "--write", metavar="LEVEL", help="local, to(n), majority or all: how many voters have it then. Default: local."
-)
+@click.option("--write", metavar="LEVEL", help="Consistency level: local, to(n), majority or all. Default: local.")
 @operation_id_option
 @click.option("--ttl", metavar="TIME", help=f"{_TTL_HELP} Needs no OPERATION.")
 @client_command
@@ -163,17 +157,19 @@ async def update(  # noqa: PLR0913 - one for each option
     """Apply one operation to an entry.
 
     crdtmesh state update shops/milk increment 5 --type PNCounter
+
     crdtmesh state update shops/milk --ttl 1h
 
-    VALUE is JSON, or else a text: milk, 5, true, '{"cents": 95}'; the text 5 is '"5"'.
+    VALUE is JSON or plain text: milk, 5, true, '{"cents": 95}'. For the string 5, write '"5"'.
 
-    When --write is not reached in --timeout the outcome is unknown: the update stays, and spreads when it can.
+    If the level of --write is not reached within --timeout, the outcome is unknown: the update remains applied and is
+    replicated later.
     """
     from crdtmesh.crdts.core.operations import Operation
 
     system, name = split_name(key)
     if not operation and ttl is None:
-        raise ConfigError("OPERATION: expected the name of one, or --ttl, got neither")
+        raise ConfigError("OPERATION: expected an operation name or --ttl, got neither")
     asked = Operation(operation, tuple(map(typed, arguments)))
     check_level("--write", write)
     session = _session(system, ())
@@ -200,10 +196,10 @@ async def update(  # noqa: PLR0913 - one for each option
 @click.argument("key", metavar="[SYSTEM/]KEY")
 @type_option
 @parent_option
-@click.option("--write", metavar="LEVEL", help="local, to(n), majority or all: how many voters know it then.")
+@click.option("--write", metavar="LEVEL", help="Consistency level: local, to(n), majority or all.")
 @client_command
 async def delete(client: Client, *, output: str, key: str, type_name: str, parent: str, write: str | None) -> None:
-    """Remove an entry: what the node has seen of it. The key is free again at once."""
+    """Delete an entry. Concurrent changes survive, and the key can be reused immediately."""
     system, name = split_name(key)
     check_level("--write", write)
     session = _session(system, ())
@@ -216,11 +212,11 @@ async def delete(client: Client, *, output: str, key: str, type_name: str, paren
 
 @command.command()
 @click.argument("updates", metavar="JSON")
-@click.option("--system", default="", help="Of all of them. Default: that of the settings.")
+@click.option("--system", default="", help="The system of all entries. Default: the setting `system`.")
 @parent_option
-@click.option("--write", metavar="LEVEL", help="local, to(n), majority or all: how many voters have it then.")
+@click.option("--write", metavar="LEVEL", help="Consistency level: local, to(n), majority or all.")
 @operation_id_option
-@click.option("--ttl", metavar="TIME", help=f"Of each of them. {_TTL_HELP}")
+@click.option("--ttl", metavar="TIME", help=f"Applies to each entry. {_TTL_HELP}")
 @client_command
 async def batch(
     client: Client,
@@ -233,10 +229,10 @@ async def batch(
     operation_id: str,
     ttl: str | None,
 ) -> None:
-    """Update several entries of one shard as one event: everywhere all of them, or none.
+    """Update several entries of one shard atomically.
 
-    What is in braces decides about the shard. JSON is a list of [KEY, TYPE, OPERATION, ARGUMENT...], or - for standard
-    input; updates of one key are joined.
+    The part of a key in braces selects its shard. JSON is a list of [KEY, TYPE, OPERATION, ARGUMENT...], or - for
+    standard input. A key may appear more than once.
 
     crdtmesh state batch '[["{o7}/lines", "ORSet", "add", "milk"], ["{o7}/total", "PNCounter", "increment", 5]]'
     """
@@ -265,7 +261,7 @@ def batch_text(updates: str) -> str:
     if updates == "-":
         return read_input()
     if len(updates) <= _FILE_NAME_CHARS_MAX and Path(updates.removeprefix("@")).is_file():
-        raise ConfigError(f"JSON: {updates!r:.64} is a file; have it read by crdtmesh state batch - < FILE")
+        raise ConfigError(f"JSON: {updates!r:.64} is a file; to read it, use crdtmesh state batch - < FILE")
     return updates
 
 

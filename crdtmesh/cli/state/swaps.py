@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from crdtmesh.sdk.entries.swaps import Swapped
 
 _ttl_option = click.option(
-    "--ttl", metavar="TIME", help="Such as 90s or 15m: the value lives so long from now; or never. Default: as before."
+    "--ttl", metavar="TIME", help="Time to live, such as 90s or 15m, or never. Default: unchanged."
 )
 
 
@@ -47,12 +47,12 @@ async def compare_and_set(
     operation_id: str,
     parent: str,
 ) -> None:
-    """Write a value that all voters agree on, if what stands there is EXPECTED.
+    """Write a linearizable register if its current value is EXPECTED.
 
     crdtmesh state compare-and-set shops/seat-7 null anna
 
-    Both are JSON, or else texts; null stands for nothing. When something else stands there, it is named, and the exit
-    code is 1.
+    Both values are JSON or plain text, and null means no value. If the current value differs, it is reported and the
+    exit code is 1. The write needs a majority.
     """
     system, name = split_name(key)
     written = await client.state.compare_and_set(
@@ -76,9 +76,9 @@ async def compare_and_set(
 async def swap(
     client: Client, *, output: str, key: str, value: str, ttl: str | None, operation_id: str, parent: str
 ) -> None:
-    """Write a value that all voters agree on, and print the one that stood there.
+    """Write a linearizable register, and print its previous value.
 
-    VALUE is JSON, or else a text; null stands for nothing.
+    VALUE is JSON or plain text, and null means no value. The write needs a majority.
     """
     system, name = split_name(key)
     written = await client.state.swap(

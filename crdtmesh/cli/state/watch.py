@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 @click.command(name="watch")
 @click.argument("key", metavar="[[SYSTEM/]KEY]", required=False)
-@click.option("--prefix", metavar="[SYSTEM/][PREFIX]", help="All keys that begin so, instead of one KEY.")
+@click.option("--prefix", metavar="[SYSTEM/][PREFIX]", help="Watch all keys with this prefix, instead of one KEY.")
 @parent_option
 @click.option("--type", "type_name", default="", help="Only entries of this type, such as ORSet.")
 @click.option(
@@ -30,9 +30,9 @@ if TYPE_CHECKING:
     type=click.IntRange(min=0, max=60_000),
     default=50,
     show_default=True,
-    help="Changes within so many milliseconds after some that were sent come together; 0: each at once.",
+    help="Batch changes for this many milliseconds; 0 sends each immediately.",
 )
-@click.option("--resume", "token", default="", metavar="TOKEN", help="Go on behind an event: its token.")
+@click.option("--resume", "token", default="", metavar="TOKEN", help="Resume after the event with this token.")
 @client_command
 async def command(
     client: Client,
@@ -45,15 +45,15 @@ async def command(
     interval_ms: int,
     token: str,
 ) -> None:
-    """Print what is there, then each change, until interrupted.
+    """Print the current entries and then each change, until interrupted.
 
-    What is shown is on the node's disk. When we are slow, changes of one key are joined, and the line says "lagged".
-    After a lost connection it goes on where it was, or says that a snapshot begins again.
+    Everything shown is on the node's disk. If the reader is slow, changes of one key are coalesced and marked "lagged".
+    After a lost connection the watch resumes, or reports that it starts with a new snapshot.
     """
     if key is not None and prefix is not None:
         raise ConfigError("expected KEY or --prefix, got both")
     if key is not None and is_system(key):
-        raise ConfigError(f"KEY: {key!r:.64} is a whole system; watch it by --prefix {key:.64}")
+        raise ConfigError(f"KEY: {key!r:.64} is a whole system; watch it with --prefix {key:.64}")
     if key is None and prefix is None and not (type_name or parent):
         raise ConfigError("expected KEY, --prefix or --type; --prefix '' means all keys")
     system, start = split_prefix(prefix or "")

@@ -42,13 +42,16 @@ _NEGATIVE: Final = re.compile(r"-[\d.].*")
 
 
 parent_option: Final = click.option(
-    "--parent", default="", metavar="TEMPLATE", help="The template, when it is the state of an instance."
+    "--parent", default="", metavar="TEMPLATE", help="The actor's template, if the entry is the state of an instance."
 )
 type_option: Final = click.option(
-    "--type", "type_name", default="", help="Such as PNCounter; needed when the key has none or several."
+    "--type",
+    "type_name",
+    default="",
+    help=("The CRDT type, such as PNCounter. Required if the key is new or has several types."),
 )
 operation_id_option: Final = click.option(
-    "--operation-id", default="", help="What was done under this id is not done again: for a retry after `unknown`."
+    "--operation-id", default="", help="Idempotency key: a retry with the same ID is applied only once."
 )
 
 
@@ -83,10 +86,10 @@ def client_command(function: Callable[..., Awaitable[None]]) -> Callable[..., No
     @click.option(
         "--endpoint",
         metavar="HOST:PORT|tls:HOST:PORT|unix:PATH",
-        help="Of the node. Default: $CRDTMESH_ENDPOINT, else this machine's.",
+        help="Address of the node. Default: $CRDTMESH_ENDPOINT, or the local node.",
     )
     @click.option(
-        "--timeout", "timeout_s", type=float, default=TIMEOUT_DEFAULT_S, show_default=True, help="In seconds."
+        "--timeout", "timeout_s", type=float, default=TIMEOUT_DEFAULT_S, show_default=True, help="Timeout in seconds."
     )
     @format_option
     @functools.wraps(function)
@@ -204,10 +207,10 @@ async def _call(
         raise ConfigError(str(error)) from error
 
 
-_WHERE_NONE: Final = "start one by crdtmesh up, or name another by --endpoint, beyond this machine as tls:HOST:PORT"
-_WHERE_SILENT: Final = (
-    "a node that stands still has to be killed and started again, else look for a firewall in between"
+_WHERE_NONE: Final = (
+    "start a node with crdtmesh up, or select another with --endpoint (tls:HOST:PORT for a remote node)"
 )
+_WHERE_SILENT: Final = "if the node hangs, kill and restart it; otherwise check for a firewall in between"
 
 
 async def _wait_for_node(address: str, timeout_s: float, *, is_told: bool) -> None:

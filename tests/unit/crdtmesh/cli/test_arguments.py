@@ -206,8 +206,8 @@ def test_a_command_without_a_node_says_how_to_get_one(tmp_path: Path, monkeypatc
 
     assert 1 == ran.exit_code
     told, failed = ran.output.splitlines()
-    assert "waiting up to 2 s; start one by crdtmesh up" in told
-    assert "start one by crdtmesh up" in failed
+    assert "waiting up to 2 s; start a node with crdtmesh up" in told
+    assert "start a node with crdtmesh up" in failed
 
 
 def test_a_last_attempt_that_a_busy_machine_holds_up_keeps_the_advice(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -222,7 +222,7 @@ def test_a_last_attempt_that_a_busy_machine_holds_up_keeps_the_advice(monkeypatc
     monkeypatch.setattr("crdtmesh.sdk.transport.connection.open_channel", refused_then_held_up)
     ran = CliRunner().invoke(cli, ["members", "--endpoint", "127.0.0.1:1", "--timeout", "0.5"])
 
-    assert "error: attempt 1; start one by crdtmesh up" in ran.output
+    assert "error: attempt 1; start a node with crdtmesh up" in ran.output
 
 
 def test_a_node_that_stands_still_is_waited_for_once_and_not_to_be_started_again_beside_itself() -> None:
@@ -232,7 +232,7 @@ def test_a_node_that_stands_still_is_waited_for_once_and_not_to_be_started_again
         ran = CliRunner().invoke(cli, ["members", "--endpoint", endpoint, "--timeout", "1"])
 
     assert 1 == ran.exit_code
-    assert f"no node answered at {endpoint} in 1 s; a node that stands still has to be killed" in ran.output
+    assert f"no node answered at {endpoint} in 1 s; if the node hangs, kill" in ran.output
     assert time.monotonic() - began_s < 1.9
 
 
@@ -415,7 +415,7 @@ def test_who_watches_a_system_as_one_lists_it_is_told_how(monkeypatch: pytest.Mo
 
     monkeypatch.setattr("crdtmesh.cli.support.client._wait_for_node", there)
 
-    assert "watch it by --prefix depot/" in CliRunner().invoke(cli, ["state", "watch", "depot/"]).output
+    assert "watch it with --prefix depot/" in CliRunner().invoke(cli, ["state", "watch", "depot/"]).output
 
 
 @pytest.mark.parametrize("module", ["crdtmesh", "crdtmesh.cli"])
@@ -429,3 +429,10 @@ def test_of_address_and_timeout_the_wrong_one_is_named(option: str) -> None:
     ran = CliRunner().invoke(cli, ["status", option])
 
     assert ran.output.startswith(f"error: {option.partition('=')[0]}: expected ")
+
+
+def test_the_overview_lists_each_command_once_under_a_heading() -> None:
+    listed = CliRunner().invoke(cli, ["--help"]).output.partition("Commands:\n")[2]
+
+    assert list(COMMANDS) == [line.split()[0] for line in listed.splitlines() if line[:2] == "  " and line[2] != " "]
+    assert "\n Security\n  certs " in listed
