@@ -6,7 +6,7 @@ STAMP := $(VENV)/.installed
 USABLE := $(VENV)/.usable
 DEVELOPMENT := '.[dev,uvloop,text]'
 
-.PHONY: install help trial demo setup test test-all lint proto reference constraints wheel wheels \
+.PHONY: install help trial demo setup test test-all lint proto reference docs constraints wheel wheels \
 	test-random test-deep test-nightly fuzz e2e bench clean
 
 define make_venv
@@ -68,6 +68,9 @@ proto: setup  ## regenerate the Python, Go and TypeScript code of proto/; needs 
 
 reference: setup  ## regenerate docs/reference from the code
 	$(BIN)/python scripts/generate_reference.py
+
+docs: setup  ## build the manual as a searchable site in build/docs/site; needs npm
+	$(BIN)/python scripts/build_docs.py
 
 constraints:  ## pin the newest allowed dependencies in constraints.txt
 	scripts/refresh_constraints.sh $(PYTHON) $(DEVELOPMENT)
