@@ -97,10 +97,10 @@ def publish_to_clients_of_this_node_only(patch: Patch) -> None:
 def let_instances_be_deaf(patch: Patch) -> None:
     """An instance of a template listens from its first activation on."""
 
-    def subscribe(self: Channels, definition: ActorDefinition, *, wall_ms: int) -> None:
-        del self, definition, wall_ms
+    def activated(self: Channels, definition: ActorDefinition, now_ns: int) -> None:
+        del self, definition, now_ns
 
-    patch.setattr(Channels, "subscribe", subscribe)
+    patch.setattr(Channels, "activated", activated)
 
 
 def errands_all_the_time(plan: RunPlan) -> RunPlan:
