@@ -41,14 +41,15 @@ _DEFAULTS: Final = {
 def embedded(
     name: str | None = None, *, actors: System | str | None = None, timeout: float = 30.0, **settings: Any
 ) -> Embedded:
-    """A node beside this process, for `with` or `async with`.
+    """Starts or attaches to a node for this process; use it in `with` or `async with`.
 
     Args:
-        name: of the node. Its data are those of `crdtmesh up --name NAME`; such a node is used if it runs.
-        actors: a `System` to serve inside this process, or `MODULE:SYSTEM` for a process beside the node.
-        timeout: how long a call may take, in seconds, if it doesn't say.
-        settings: others of `NodeConfig`, such as `data_dir`, `bind` or `join`; they go before those of `crdtmesh.toml`
-            and of the environment.
+        name: the node's name. It has the same data as `crdtmesh up --name NAME`, and that node is used if it is
+            running.
+        actors: a `System` to serve inside this process, or `MODULE:SYSTEM` to serve in a separate host process.
+        timeout: the default timeout of a call, in seconds.
+        settings: other node settings, such as `data_dir`, `bind` or `join`. They take precedence over `crdtmesh.toml`
+            and the environment.
 
     Raises:
         ConfigError: a setting can't be used.

@@ -71,7 +71,7 @@ class RegistrationRefused(SdkError):
 
 
 class LockTaken(SdkError, TimeoutError):
-    """Others held a lock for as long as its taker would wait."""
+    """The lock did not become free within the waiting time."""
 
 
 class LockLost(SdkError):
@@ -82,9 +82,9 @@ class CallError(SdkError):
     """A call failed.
 
     Attributes:
-        code: why: the wire's code in lower case, "not_connected" or "connection_lost"; a code that this version doesn't
+        code: the error code in lower case, or "not_connected" or "connection_lost". A code that this version does not
             know is "unspecified".
-        outcome: whether the call may have had its effect: "not_applied" or "unknown".
+        outcome: "not_applied", or "unknown" if the call may have taken effect.
         token: of a change of state whose outcome is unknown: the token that a later read has to wait for to see the
             change. A `Session` keeps the token.
     """
@@ -116,13 +116,13 @@ class NoHost(CallError):
 
 
 class HandlerError(CallError):
-    """The handler raised; its turn left nothing. The message is the handler's own."""
+    """The handler raised an exception, and its turn was rolled back. The message is the handler's."""
 
     code = "handler_error"
 
 
 class MailboxFull(CallError):
-    """The actor's queue, or its host's, is at its bound; try again later."""
+    """The actor's mailbox or its host's queue is full; retry later."""
 
     code = "mailbox_full"
 
@@ -134,13 +134,13 @@ class CallTimeout(CallError, TimeoutError):
 
 
 class HostLost(CallError):
-    """The host went away with the call."""
+    """The host disconnected while it had the call."""
 
     code = "host_lost"
 
 
 class PeerLost(CallError):
-    """The node that was running the call went out of reach."""
+    """The node that was running the call became unreachable."""
 
     code = "peer_lost"
 
@@ -158,17 +158,17 @@ class InvalidOperation(CallError):
 
 
 class Refused(HandlerError):
-    """An action refuses a call, as it may: its caller can tell the reason from that of a bug.
+    """An action rejected a call on purpose, with a reason that the caller can tell from a bug.
 
         raise Refused("sold_out", "only 3 left", left=3)
 
-    Raised in an action it undoes the turn, and no traceback is logged. The caller catches it with reason and values; an
-    action that doesn't catch it hands it on to its own caller.
+    Raising it in an action rolls the turn back, and no traceback is logged. If a calling action does not catch it, it
+    propagates to that action's caller.
 
     Attributes:
         reason: for programs, such as "sold_out".
         values: further details for programs, by name.
-        refusal: both as they travel.
+        refusal: the reason and the values in their serialized form.
     """
 
     def __init__(self, reason: str, message: str = "", /, **values: Any) -> None:
@@ -223,7 +223,7 @@ class UnknownJob(InvalidRequest):
 
 
 class LimitReached(CallError):
-    """The node is at a bound of its own; ask for less, or later, or another node."""
+    """The node has reached one of its limits; request less, retry later, or use another node."""
 
     code = "limit_reached"
 
@@ -235,7 +235,7 @@ class Forbidden(CallError):
 
 
 class Undone(CallError):
-    """An earlier call on the same actor was refused, so this call's changes were undone; call again."""
+    """This call was rolled back because an earlier call on the same actor was rejected; retry it."""
 
     code = "undone"
 
@@ -247,7 +247,7 @@ class NotConnected(CallError, ConnectionError):
 
 
 class NotTrusted(NotConnected):
-    """No TLS with the node: a file that it takes here can't be used, or the two don't believe each other."""
+    """The TLS handshake failed: a certificate file is unusable, or client and node do not trust each other."""
 
 
 class ConnectionLost(CallError, ConnectionError):
@@ -290,7 +290,7 @@ def error_for(code: str, message: str, outcome: Outcome, refusal: str = "") -> C
     Args:
         code: an `ErrorCode` name in lower case; one of a newer version gives a plain `CallError`.
         message: shown as it is.
-        outcome: whether the call may have had its effect, as the node says.
+        outcome: whether the call may have taken effect, as the node says.
         refusal: reason and values of a refusal, as JSON; empty for other failures.
     """
     if refusal:

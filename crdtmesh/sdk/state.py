@@ -36,15 +36,15 @@ HEADS_REMEMBERED_MAX: Final = 4_096
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StateEntry:
-    """One replicated state, as the node that was asked holds it.
+    """One replicated state, as the queried node holds it.
 
     Attributes:
         system: the actor system it belongs to.
-        key: as the node keeps it. Of an actor's state that is the actor's name, see `name` and `parent`.
+        key: the full key. For an actor's state, see also `name` and `parent`.
         type_name: "ORSet", "PNCounter", ...; the same key may exist with two types.
         value: the value that the state reads as; an opaque state as a dict (`JsonState`, which has its tags) or a
             message.
-        expires_at: when it expires, in seconds since 1970; None for never. Told by `get` alone.
+        expires_at: when it expires, in seconds since 1970; None for never. Only `get` sets it.
     """
 
     system: str
@@ -69,7 +69,7 @@ class EntryUpdate:
     """The operations for one of several entries that change together.
 
     Attributes:
-        key: of the entry.
+        key: the entry's key.
         type_name: "ORSet", "PNCounter", ...
         operations: one, or several in order.
         parent: the template, when it is the state of an instance.
@@ -100,21 +100,21 @@ class StateMethods(OfBoth[Mode]):
         session: Session | None = None,
         timeout: float | None = None,
     ) -> StateEntry | None:
-        """One entry, or None.
+        """Returns one entry, or None if it does not exist.
 
         Args:
             system: the actor system.
             key: the entry's key.
-            type_name: may be left out when only one type exists under the key, and nothing above `local` is asked.
+            type_name: may be omitted if the key has only one type and the level is `local`.
             parent: the template, when it is the state of an instance.
-            read: "local", "to(n)", "majority", "majority(min_cap=n,extra=n)" or "all": from so many voters the answer
-                is joined, and they have it when it comes. None: this node's copy.
-            session: the answer shows at least the changes that were seen or made in it before.
+            read: the consistency level: "local", "to(n)", "majority", "majority(min_cap=n,extra=n)" or "all". The
+                replicas that are read are also repaired. None reads the local replica.
+            session: the result includes all changes that this session has seen or made.
             timeout: in seconds; the client's default if None.
 
         Raises:
             CallError: one of its subclasses.
-            ValueError: `read` names no level.
+            ValueError: `read` is not a consistency level.
         """
         kind = state_pb2.GetStateRequest
         head = _remembered(_head, kind, system, key, parent, type_name, read, session is None)
@@ -140,11 +140,11 @@ class StateMethods(OfBoth[Mode]):
         read: str | None = None,
         timeout: float | None = None,
     ) -> tuple[list[StateEntry], str]:
-        """One page of `list`, and the token of the next one, which is empty behind the last.
+        """Returns one page of `list` and the token of the next page, which is empty after the last page.
 
         Raises:
             CallError: one of its subclasses.
-            ValueError: `read` names no level.
+            ValueError: `read` is not a consistency level.
         """
         level, options = level_of(read)
         request = message_of(
@@ -183,24 +183,24 @@ class StateMethods(OfBoth[Mode]):
             type_name: "ORSet", "PNCounter", ...
             operations: such as `Operation("add", ("milk",))`; several become one event.
             parent: the template, when it is the state of an instance.
-            write: "local", "to(n)", "majority", "majority(min_cap=n,extra=n)" or "all": how many voters have the
-                update on disk when the answer comes. None: the level that this state's actor declares, else "local".
-            session: later reads in it show this update, at whichever node.
-            operation_id: an update that was done under this id is not done again: retry an update whose outcome is
-                unknown with the same one, at the same node, within 10 minutes. At most 128 characters.
-            ttl: seconds that the entry lives from now, or longer if it does already; then every node drops it. Without
-                operations this alone is changed. 0: it does not expire any more. None: as the node's settings say for
-                the key, else as it was.
+            write: the consistency level: "local", "to(n)", "majority", "majority(min_cap=n,extra=n)" or "all". The
+                default is the level that the entry's actor declares, or else "local".
+            session: later reads in this session see this update, on any node.
+            operation_id: an idempotency key of at most 128 characters. If the outcome is unknown, retry with the same
+                id at the same node, within 10 minutes.
+            ttl: the time to live in seconds, which never shortens a later expiry. Without operations, only the expiry
+                changes. 0 removes the expiry. None uses the node's setting for the key, or else leaves the expiry
+                unchanged.
             timeout: in seconds; the client's default if None.
-            without_value: the answer leaves out the state's value. For a large state that is most of the cost.
+            without_value: do not return the new value, which is most of the cost for a large entry.
 
         Returns:
             Whether anything changed, and the state's value afterwards; None `without_value`.
 
         Raises:
-            CallError: one of its subclasses; `outcome` says whether the operations may have had their effect.
-            InvalidValue: an argument is none that the mesh can hold; nothing was sent.
-            ValueError: `write` names no level; nothing was sent.
+            CallError: one of its subclasses; `outcome` says whether the operations may have taken effect.
+            InvalidValue: an argument is not a value that the mesh can store; nothing was sent.
+            ValueError: `write` is not a consistency level; nothing was sent.
         """
         kind = state_pb2.UpdateStateRequest
         head = _remembered(_head, kind, system, key, parent, type_name, write, session is None, ttl, without_value)
@@ -222,24 +222,24 @@ class StateMethods(OfBoth[Mode]):
         parent: str = "",
         **options: Unpack[SwapOptions],
     ) -> Swapped[Any]:
-        """Writes a value that all voters agree on, if the current value is the expected one.
+        """Writes a linearizable register if its current value is the expected value.
 
             taken = await client.state.compare_and_set("shops", "seat-7", None, "anna")
             print("yours" if taken.applied else f"{taken.value} has it")
 
-        All writes of such a value have one order, even when nodes are cut off. Each needs a majority.
+        All writes of the register have one order, even during a partition. Each write needs a majority.
 
         Args:
             system: the actor system.
-            key: the entry's key; it holds an `LWWRegister`, and from here on `update` changes it in the same way.
-            expected: None stands for nothing: no entry, or one that was removed or has expired.
+            key: the entry's key. It holds an `LWWRegister`, and from now on `update` needs a majority too.
+            expected: None means that the entry does not exist, was deleted or has expired.
             value: None removes the current value.
             parent: the template, when it is the state of an instance.
             options: see `SwapOptions`: `operation_id`, `ttl`, `session`, `timeout`.
 
         Raises:
-            CallError: one of its subclasses; `outcome` says whether the write may have had its effect.
-            InvalidValue: a value is none that the mesh can hold; nothing was sent.
+            CallError: one of its subclasses; `outcome` says whether the write may have taken effect.
+            InvalidValue: a value is not a value that the mesh can store; nothing was sent.
         """
         name = _key(system, entry_key(key, parent), _AGREED_TYPE)
         return await swap(self._unary, name, value, expected=expected, **options)
@@ -248,7 +248,7 @@ class StateMethods(OfBoth[Mode]):
     async def swap(
         self, system: str, key: str, value: PlainValue, *, parent: str = "", **options: Unpack[SwapOptions]
     ) -> Swapped[Any]:
-        """As `compare_and_set`, but over any current value, which is the answer's `previous`."""
+        """Like `compare_and_set`, but replaces any current value and returns it as `previous`."""
         return await swap(self._unary, _key(system, entry_key(key, parent), _AGREED_TYPE), value, **options)
 
     @method
@@ -267,19 +267,19 @@ class StateMethods(OfBoth[Mode]):
 
         Args:
             system: the actor system.
-            key: the entry's key; free again at once.
+            key: the entry's key, which can be reused immediately.
             type_name: may be left out when only one type exists under the key.
             parent: the template, when it is the state of an instance.
             write: as in `update`.
-            session: later reads in it show that it is gone, at whichever node.
+            session: later reads in this session see the deletion, on any node.
             timeout: in seconds; the client's default if None.
 
         Returns:
-            Whether there was something.
+            Whether the entry existed.
 
         Raises:
             CallError: one of its subclasses; `outcome` says whether the entry may have been removed.
-            ValueError: `write` names no level; nothing was sent.
+            ValueError: `write` is not a consistency level; nothing was sent.
         """
         kind = state_pb2.DeleteStateRequest
         request = Parts(kind, _remembered(_head, kind, system, key, parent, type_name, write, session is None))
@@ -298,17 +298,17 @@ class StateMethods(OfBoth[Mode]):
         ttl: float | None = None,
         timeout: float | None = None,
     ) -> tuple[bool, tuple[PlainValue, ...]]:
-        """Changes several entries as one event: everywhere all of them are changed, or none.
+        """Changes several entries atomically: every node shows all of the changes or none.
 
-        Their keys have to lie in one shard: only the part of a key in braces decides the shard, so `{order-7}/lines`
-        and `{order-7}/total` may change together.
+        The keys must be in one shard. The part of a key in braces selects the shard, so `{order-7}/lines` and
+        `{order-7}/total` can be changed together.
 
         Args:
-            system: the actor system of all of them.
+            system: the system of all entries.
             updates: at most 64 entries, each once.
             write: as in `update`.
             session: as in `update`.
-            operation_id: as in `update`; kept with the first of the keys, so name that one first again.
+            operation_id: as in `update`. It is stored with the first key, so keep that key first in a retry.
             ttl: of each of them, as in `update`.
             timeout: in seconds; the client's default if None.
 
@@ -317,8 +317,8 @@ class StateMethods(OfBoth[Mode]):
 
         Raises:
             CallError: one of its subclasses; `InvalidOperation` for keys of several shards.
-            InvalidValue: an argument is none that the mesh can hold; nothing was sent.
-            ValueError: there are no updates, or `write` names no level; nothing was sent.
+            InvalidValue: an argument is not a value that the mesh can store; nothing was sent.
+            ValueError: there are no updates, or `write` is not a consistency level; nothing was sent.
         """
         if not updates:
             raise ValueError("expected at least one entry to update")
@@ -376,19 +376,19 @@ class StateClient(StateMethods[Awaited]):
     ) -> AsyncIterator[StateEntry]:
         """All entries whose key starts with the prefix, in order of their keys.
 
-        They are asked for page by page, so the answer is no snapshot.
+        The entries are fetched page by page, so the result is not a snapshot.
 
         Args:
             system: the actor system.
-            prefix: of the keys; empty for all.
-            parent: a template, for the states of its instances alone; the prefix is then of their names.
+            prefix: the prefix of the keys; empty for all.
+            parent: list only the states of this template's instances; the prefix then applies to their names.
             page_size: entries in one answer; at most 1,000.
-            read: from how many voters each page is joined, as in `get`. None: this node's copy.
+            read: the consistency level of each page, as in `get`.
             timeout: of each page, in seconds; the client's default if None.
 
         Raises:
             CallError: one of its subclasses.
-            ValueError: `read` names no level.
+            ValueError: `read` is not a consistency level.
         """
         token = ""
         while True:

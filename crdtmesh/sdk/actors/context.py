@@ -43,24 +43,24 @@ _NOBODY: Final = ActorRef("", "")
 
 
 class Context(Generic[StateT]):
-    """The turn that a handler runs in.
+    """The context of a turn, which is one execution of an action.
 
     Attributes:
-        state: the actor's state as it was at the start of the turn; None for a stateless actor. A replicated one is a
-            live object, an opaque one an object of the declared class, which may be changed or replaced by assignment.
-            It is valid until the handler returns. Its changes are one event when the handler returns, and are dropped
-            when the handler raises.
-        tags: texts that are kept beside an opaque state, and change with it; empty for other actors.
-        ref: the actor that runs; one class may be several.
+        state: the actor's state at the start of the turn; None for a stateless actor. It is a CRDT object or, for
+            opaque state, an object of the declared class, which may be changed in place or replaced. It is valid until
+            the handler returns. Its changes are committed atomically if the handler returns, and discarded if it
+            raises.
+        tags: strings that are stored and committed with an opaque state; empty for other actors.
+        ref: the actor that is running, which matters if one class declares several actors.
         action: name of the action.
-        metadata: the names and values that the caller sent along.
-        caller: the calling actor; None if it was none.
-        asks: the effects, broadcast, pipe or forward that the turn asked for, for the host; None for none.
-        response: the headers and trailers to send beside the answer, for the host; None for none.
-        calls: by which `actor` calls others; None where the action can't wait for them.
-        steps: takes the steps that `progress` reports; None unless the call is a job of a stateless actor.
+        metadata: the metadata that the caller sent.
+        caller: the calling actor; None if the caller is not an actor.
+        asks: used by the host: the effects, broadcast, pipe or forward that the turn requested.
+        response: used by the host: the headers and trailers of the response.
+        calls: used by the host: makes the calls of `actor`; None if the action cannot await them.
+        steps: used by the host: receives the reports of `progress`; None unless the call is a job.
         shutdown: set when the host or its node begins to shut down; None outside of a host.
-        journal: of the events that the turn emits; None for an actor without a history.
+        journal: used by the host: the events that the turn emits; None for an actor without a history.
     """
 
     __slots__ = (
@@ -106,10 +106,10 @@ class Context(Generic[StateT]):
 
     @property
     def headers(self) -> Mapping[str, str]:
-        """Of the request, where a contract was called, by name in lower case.
+        """The request headers of a call to a contract, by lower-case name.
 
-        Several of one name are one text with commas, and those that end with `-bin` are base64. Credentials are not
-        among them.
+        Repeated headers are joined with commas, and values of names that end with `-bin` are base64. Credentials are
+        not included.
         """
         if isinstance(self._headers, str):  # as the node wrote them: few actions ask
             from crdtmesh.sdk.actors.responses import read_headers
@@ -123,21 +123,21 @@ class Context(Generic[StateT]):
 
     @property
     def operation_id(self) -> str:
-        """The id of this call's operation, the same in each repeat; empty for a call that is not repeated.
+        """The call's idempotency key, which is the same in every attempt; empty if the call has none.
 
-        Clients choose it, and a call for later has one by itself. Pass it on to a service that does a thing once under
-        an id, such as a bank.
+        Clients choose it, and a durable call gets one automatically. Pass it on to external services that deduplicate
+        requests, such as a payment provider.
         """
         return self.metadata.get(OPERATION_METADATA, "")
 
     @property
     def failure(self) -> str:
-        """Why a listener was given up, in an action that is told of answers (`broadcast`); empty where it answered."""
+        """In a reply action (`broadcast(answers=)`): why the message became a dead letter; empty if it was handled."""
         return self.metadata.get(FAILURE_METADATA, "")
 
     @property
     def message_id(self) -> str:
-        """In such an action, which message was answered: its `message_id`, as it was broadcast."""
+        """In a reply action (`broadcast(answers=)`): the `message_id` of the message that this reply belongs to."""
         return self.metadata.get(MESSAGE_METADATA, "")
 
     @property
@@ -156,21 +156,21 @@ class Context(Generic[StateT]):
 
     @property
     def actor(self) -> OwnName:
-        """Name of the actor; called, another one: `left = await ctx.actor(Stock, "milk").take(2)`."""
+        """The actor's name. Call it to reach another actor: `left = await ctx.actor(Stock, "milk").take(2)`."""
         return OwnName.of(self.ref.name, self.action, self.calls)
 
     def progress(self, fraction: float, text: str = "") -> None:
-        """Tells waiting clients how far a job is: `ctx.progress(0.4, "sound")`. Does nothing in other calls.
+        """Reports a job's progress to waiting clients: `ctx.progress(0.4, "sound")`. Does nothing outside a job.
 
-        Any thread may call it, as often as it likes.
+        It may be called from any thread and at any rate.
 
         Args:
             fraction: how much is done, from 0 to 1.
             text: the job's current step; 256 characters are shown.
 
         Raises:
-            ValueError: the fraction is none.
-            asyncio.CancelledError: the job was cancelled; a plain handler, which has a thread of its own, ends by it.
+            ValueError: the fraction is not between 0 and 1.
+            asyncio.CancelledError: the job was cancelled. This is how a synchronous handler is stopped.
         """
         if not 0 <= fraction <= 1:
             raise ValueError(f"progress: expected a fraction from 0 to 1, got {fraction}")
@@ -178,7 +178,7 @@ class Context(Generic[StateT]):
             self.steps(float(fraction), str(text))
 
     def emit(self, event: Any) -> None:
-        """Says that something happened: the event is kept, and the method that `@applies` it changes the state.
+        """Appends an event to the actor's history, and changes the state through the matching `@applies` method.
 
         Args:
             event: a dataclass or a protobuf message.
@@ -203,21 +203,21 @@ class Context(Generic[StateT]):
         keep: bool = False,
         metadata: Mapping[str, str] | None = None,
     ) -> None:
-        """Calls another actor of the system when this turn has had its effect; nobody waits for the answer.
+        """Requests a one-way call to an actor of this system, which starts after this turn is committed.
 
         Args:
-            actor: its name; that of this actor is allowed.
-            action: of it.
+            actor: the actor's name, which may be this actor.
+            action: the action to call.
             payload: a plain value, a dataclass or a protobuf message; None is no argument.
-            parent: the template that it is an instance of; it is spawned if need be.
-            at: when, with a time zone; None for at once. The call then outlives its node.
+            parent: the template that it is an instance of; it is spawned if necessary.
+            at: when to make the call, with a time zone; None for immediately. This makes the call durable.
             delay: in seconds, instead of a time.
-            keep: the same as `delay=0`: the call is made at once, and outlives its node.
+            keep: makes the call durable without delaying it; the same as `delay=0`.
             metadata: passed on to the handler.
 
         Raises:
-            PayloadError: the payload can't travel.
-            ValueError: the time is none, a name is empty, or the turn has 1,024 effects already.
+            PayloadError: the payload can't be serialized.
+            ValueError: the time is invalid, a name is empty, or the turn has 1,024 effects already.
         """
         if keep and at is None and delay is None:
             delay = 0
@@ -239,16 +239,16 @@ class Context(Generic[StateT]):
         delay: float | None = None,
         metadata: Mapping[str, str] | None = None,
     ) -> str:
-        """Calls an action whose answer is kept, when this turn has had its effect: `client.submit`, as an effect.
+        """Submits a job after this turn is committed; see `client.submit`.
 
         The arguments are those of `effect` and of `client.submit`.
 
         Returns:
-            The id of the job: keep it in the state, or answer with it.
+            The job's id, which the action can store in its state or return.
 
         Raises:
-            PayloadError: the payload can't travel.
-            ValueError: as of `effect`, or a length of time is none.
+            PayloadError: the payload can't be serialized.
+            ValueError: as for `effect`, or a duration is invalid.
         """
         from crdtmesh.sdk.actors.effects import job_metadata
 
@@ -267,36 +267,36 @@ class Context(Generic[StateT]):
         answers: str = "",
         message_id: str = "",
     ) -> None:
-        """Sends a message to all that listen to a topic, when this turn has had its effect; one for each turn.
+        """Publishes a message to a topic after this turn is committed. A turn can publish one message.
 
             ctx.broadcast("orders", order, keep=True)
 
-        A kept message is written with the turn's changes. It waits for actors and named subscriptions that are away,
-        and comes again to each until that one has taken it: at least once.
+        A durable message is committed with the turn's changes. It waits for actors and named subscriptions that are
+        offline, and is delivered to each at least once.
 
         Args:
-            topic: of the channel, in this actor's system.
+            topic: a topic in this actor's system.
             payload: as in `effect`.
-            action: the action that the message runs, in place of those that the listeners declare; empty for theirs.
-            keep: it is not to be lost.
-            answers: an action of this actor that is called with the answer of each listener to a kept message:
-                `ctx.caller` is the listener, and `ctx.failure` says why it was given up.
+            action: the action that subscribers run instead of the action that they declared; empty for theirs.
+            keep: makes the message durable.
+            answers: an action of this actor that is called with each subscriber's result for a durable message. There,
+                `ctx.caller` is the subscriber, and `ctx.failure` says why the message became a dead letter.
             message_id: the value of `ctx.message_id` in that action, such as the number of an order.
 
         Raises:
-            PayloadError: the payload can't travel.
+            PayloadError: the payload can't be serialized.
             ValueError: the topic is empty, or this turn has a broadcast already.
         """
         self._asked().broadcast(topic, payload, action=action, keep=keep, answers=answers, message_id=message_id)
 
     def pipe(self, actor: str, action: str, result: T, *, parent: str = "") -> T:
-        """Hands this action's result to another actor, whose answer the caller gets: `return ctx.pipe(...)`.
+        """Passes this action's result to another actor, whose result goes to the caller: `return ctx.pipe(...)`.
 
         Args:
-            actor: of this system.
-            action: of it.
+            actor: an actor of this system.
+            action: the action to call.
             result: the value that this action returns, and the other actor gets as its argument.
-            parent: the template that the other is an instance of; it is spawned if need be.
+            parent: the template that the other is an instance of; it is spawned if necessary.
 
         Returns:
             The result.
@@ -305,33 +305,32 @@ class Context(Generic[StateT]):
         return result
 
     def forward(self, actor: str, action: str, *, parent: str = "") -> Any:
-        """Hands this call, with its argument as it came, to another actor: `return ctx.forward(...)`.
+        """Forwards this call with its original argument to another actor: `return ctx.forward(...)`.
 
         Args:
-            actor: of this system; the caller gets its answer.
-            action: of it.
-            parent: the template that the other is an instance of; it is spawned if need be.
+            actor: an actor of this system, whose result goes to the caller.
+            action: the action to call.
+            parent: the template that the other is an instance of; it is spawned if necessary.
         """
         self._asked().forward(actor, action, parent)
 
     def set_header(self, name: str, value: str | bytes) -> None:
-        """Sets a header of the response, where a contract was called; other callers get none.
+        """Sets a response header for a call to a contract. Other callers do not receive it.
 
-        A stream's headers leave with its first answer, or before it when the action waits for a request.
+        A stream's headers are sent with its first response, or earlier if the action waits for a request.
 
         Args:
-            name: in any case; `-bin` at its end says that the value is bytes.
-            value: a line of ASCII; several values are one text with commas. Bytes for a name with `-bin`.
+            name: case-insensitive; the suffix `-bin` marks a binary value.
+            value: one line of ASCII, with several values joined by commas; bytes if the name ends with `-bin`.
 
         Raises:
-            ValueError: the node or the protocol has this name for itself, the value is none, or the headers take more
-                than 3 KiB.
+            ValueError: the name is reserved, the value is invalid, or the headers exceed 3 KiB.
         """
         response = self._responds()
         response.put(response.headers, name, value)
 
     def set_trailer(self, name: str, value: str | bytes) -> None:
-        """Sets a trailer, which comes behind the answers; as `set_header`."""
+        """Sets a response trailer, which is sent after the last response; see `set_header`."""
         response = self._responds()
         response.put(response.trailers, name, value)
 

@@ -38,18 +38,18 @@ DETAILS_SIZE_BYTES_MAX: Final = 2 * 1024
 
 
 class StatusError(Exception):
-    """An action's refusal, with a status that callers of its contract get by gRPC, Connect, gRPC-Web and HTTP alike.
+    """An error with a gRPC status, for callers that use a contract by gRPC, Connect, gRPC-Web or HTTP.
 
         raise StatusError("not_found", f"no item {name!r}")
 
-    Raised, it undoes the turn as every exception does. Returned or yielded, it leaves the turn as it is, effects
-    included. A caller that reaches the actor in another way gets a `HandlerError` with code and message; then the turn
-    is undone in any case.
+    Raising it rolls the turn back, like any exception. Returning or yielding it commits the turn and its effects. A
+    caller that does not use the contract gets a `HandlerError` with the code and message, and the turn is then always
+    rolled back.
 
     Attributes:
-        code: of gRPC.
+        code: the gRPC status code.
         message: for the caller.
-        details: messages that tell programs more, such as those of `google/rpc/error_details.proto`.
+        details: protobuf messages with further details, such as those of `google/rpc/error_details.proto`.
     """
 
     def __init__(self, code: StatusCode, message: str = "", *, details: Iterable[Message] = ()) -> None:

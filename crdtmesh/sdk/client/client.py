@@ -21,20 +21,20 @@ A = TypeVar("A")
 
 
 class Client(ClientMethods[Awaited]):
-    """A client of the mesh; belongs to the event loop in which it was entered, or made its first call.
+    """The asyncio client. It belongs to the event loop in which it was entered or made its first call.
 
-    Without `async with` it is open until `close`, or for as long as its program runs: a module of actors may have one.
+    Without `async with`, it stays open until `close` or the end of the program, so a module can have a global client.
 
     Args:
-        addresses: `HOST:PORT`, `tls:HOST:PORT` or `unix:PATH` of one or more nodes; the first that answers is used, and
-            the next one when its stream breaks or it shuts down. Without any it is the one that `CRDTMESH_ENDPOINT`
-            names, else the node of this machine.
-        timeout: how long a call may take, in seconds, if it doesn't say.
-        in_flight_max: calls that may be under way at once; further ones wait.
+        addresses: `HOST:PORT`, `tls:HOST:PORT` or `unix:PATH` of one or more nodes. The client uses the first that
+            responds, and fails over to the next if the connection breaks or the node shuts down. The default is
+            `CRDTMESH_ENDPOINT`, or else the local node.
+        timeout: the default timeout of a call, in seconds.
+        in_flight_max: the maximum number of calls in flight; further calls wait.
 
     Raises:
-        ValueError: a malformed address, or a limit that is not positive; TypeError: one of another type.
-        ConfigError: no address, and a setting of this machine can't be used.
+        ValueError: an address is malformed or a limit is not positive. An argument of the wrong type raises TypeError.
+        ConfigError: no address is given, and the local node's settings are invalid.
     """
 
     def __init__(self, *addresses: str, timeout: float = 10.0, in_flight_max: int = 1_024) -> None:
@@ -51,20 +51,20 @@ class Client(ClientMethods[Awaited]):
         self, system: type[A], name: str, *, parent: str = "", timeout: float | None = None, node: str = ""
     ) -> A: ...
     def actor(self, system: Any, name: str, *, parent: str = "", timeout: float | None = None, node: str = "") -> Any:
-        """An actor whose actions are methods: `await client.actor("shops", "shopping-list").add("milk")`.
+        """Returns a proxy whose methods call the actor's actions: `await client.actor("shops", "list").add("milk")`.
 
-        With the class in place of the system, `client.actor(ShoppingList, "list-monday")`, type checkers and editors
-        know the actions, and answers are of the classes that they declare.
+        If you pass the actor's class instead of the system, as in `client.actor(ShoppingList, "list-monday")`, type
+        checkers know the actions, and results have their declared classes.
 
-        Keyword arguments travel as one JSON object. An action whose only parameter takes objects (`dict`, `Any` or
-        without annotation) can't tell them from an argument and gets that object: pass its argument by position.
+        Keyword arguments are sent as one JSON object. An action whose only parameter accepts objects (`dict`, `Any` or
+        unannotated) receives that whole object, so pass its argument by position.
 
         Args:
             system: name of the actor system, or the class that declares the actor.
-            name: of the actor.
-            parent: the template that it is an instance of; it is spawned if need be. A class knows its own.
+            name: the actor's name.
+            parent: the actor's template; the instance is spawned if necessary. Not needed with a class.
             timeout: of each call, in seconds; the client's default if None.
-            node: whose host is to run the calls; any if empty.
+            node: the node that must run the calls; any node if empty.
 
         Raises:
             DefinitionError: the class declares no such actor, or several.
@@ -81,7 +81,7 @@ class Client(ClientMethods[Awaited]):
         await self.close()
 
     async def close(self) -> None:
-        """Ends the connection; calls under way raise. Does nothing the second time."""
+        """Closes the connection, so that calls in flight raise an error. Closing twice does nothing."""
         await self._stream.close()
 
     def _means(self) -> tuple[StateClient, None]:

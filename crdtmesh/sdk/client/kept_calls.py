@@ -23,20 +23,19 @@ Mode = TypeVar("Mode")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeptCall:
-    """A call that is kept in the mesh.
+    """A durable call, schedule, timer, job or dead letter, as `kept_calls` lists it.
 
     Attributes:
-        id: for `retry_calls` and `drop_calls`; the same on every node. Of a job its own id, for `job`.
-        kind: "call", "timer", "schedule", "job" or "message"; "event" for one that an actor which follows others does
-            not take.
-        phase: "waiting" for its time or for a host, "running", or "given up", for a week.
+        id: the id for `retry_calls` and `drop_calls`, the same on every node. For a job, this is the job's id.
+        kind: "call", "timer", "schedule", "job", "message", or "event" for an event at which a projection is stuck.
+        phase: "waiting" for its due time or a host, "running", or "given up" (a dead letter, listed for a week).
         system, actor, parent, action: the target of the call.
-        at_ms: when it is due next, or was given up, in milliseconds since 1970.
-        times: when it comes again: a cron expression with its zone, or the period of a timer; empty for once.
-        reason: how its last try failed; empty for none.
-        by: the caller that asked for it: an actor, or role and name of a client; empty if nobody noted that.
-        argument: as JSON has it; None for none, and for all but operators.
-        fraction, text: of a job that runs, how much of it is done, from 0 to 1, and its current step.
+        at_ms: when it is due next, or when it became a dead letter, in milliseconds since 1970.
+        times: a cron expression with its zone, or the period of a timer; empty if the call does not repeat.
+        reason: the error of its last attempt, if any.
+        by: who requested it: an actor, or a client's role and name; empty if unknown.
+        argument: the argument as JSON; None if there is none or the client is not an operator.
+        fraction, text: the progress of a running job, from 0 to 1, and its current step.
     """
 
     id: str
@@ -74,20 +73,20 @@ class KeptCallMethods(OfBoth[Mode]):
 
     @method
     async def kept_calls(self: Any, *, limit: int = 0, timeout: float | None = None) -> list[KeptCall]:
-        """Calls for later, schedules and timers, and the calls given up in the last week, wherever they were made.
+        """Lists the cluster's durable calls, schedules and timers, and the dead letters of the last week.
 
         Args:
-            limit: at most so many; 0 for 1,000.
+            limit: the maximum number of rows; 0 for 1,000.
             timeout: in seconds; the client's default if None.
         """
         return (await kept_calls_of(self.unary, limit, timeout)).calls
 
     @method
     async def retry_calls(self: Any, *ids: str, timeout: float | None = None) -> list[bool]:
-        """Has calls made again that were given up, under their operation ids; for operators.
+        """Retries dead letters with their original operation ids. Needs the role `operator`.
 
         Returns:
-            For each whether there was such a call.
+            For each id, whether such a call existed.
 
         Raises:
             CallError: one of its subclasses.
@@ -96,10 +95,10 @@ class KeptCallMethods(OfBoth[Mode]):
 
     @method
     async def drop_calls(self: Any, *ids: str, timeout: float | None = None) -> list[bool]:
-        """Has nobody make calls any more, and ends schedules; for operators.
+        """Removes waiting calls, dead letters and schedules. Needs the role `operator`.
 
         Returns:
-            For each whether there was such a call.
+            For each id, whether such a call existed.
 
         Raises:
             CallError: one of its subclasses; `InvalidRequest` for a schedule that its actor declares.
@@ -143,7 +142,7 @@ class KeptCallMethods(OfBoth[Mode]):
 
         Raises:
             CallError: one of its subclasses; `InvalidRequest` for an expression that never fires, or no such zone.
-            PayloadError: the argument can't travel.
+            PayloadError: the argument can't be serialized.
         """
         target = ActorRef(system, actor, parent)
         call = invocation(target, action, argument, at=None, delay=None, metadata=metadata)

@@ -101,32 +101,33 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         node: str = "",
         returns: type[AnswerT] = ANY_CLASS,
     ) -> AnswerT:
-        """Calls an action and waits for its answer.
+        """Calls an action and waits for its result.
 
         Args:
             system: name of the actor system.
             actor: name of the actor.
             action: name of the action.
-            argument: a plain value, a dataclass or a protobuf message; a dict is keyword arguments, None no argument.
-                For an argument that is null call by `actor`: `client.actor("shops", "till").set(None)`.
-            parent: the template that the actor is an instance of; it is spawned if need be.
+            argument: a plain value, a dataclass or a protobuf message; a dict is passed as keyword arguments, and None
+                means no argument. For an argument that is null call by `actor`: `client.actor("shops",
+                "till").set(None)`.
+            parent: the template that the actor is an instance of; it is spawned if necessary.
             timeout: in seconds; the client's default if None.
             metadata: passed on to the handler.
-            write: how many voters have the call's changes on disk when the answer comes: "local", "to(n)",
-                "majority" or "all". None: the level that the actor declares.
-            operation_id: a call that was done under this id is not done again: retry a call whose outcome is unknown
-                under the id of its first try. A repeat gets its answer, or None if that was longer than 256 bytes.
-            node: whose host is to run it; any if empty. An opaque state lives at one place, and can't be called so.
-            returns: the class of the answer, such as a dataclass.
+            write: the consistency level of the call's changes: "local", "to(n)", "majority" or "all". The default is
+                the level that the actor declares.
+            operation_id: an idempotency key. If the outcome is unknown, retry with the same id. A retry returns the
+                first result, or None if that exceeded 256 bytes.
+            node: the node that must run the call; any node if empty. Not allowed for actors with opaque state.
+            returns: the class of the result, such as a dataclass.
 
         Returns:
             The handler's result, as a plain value, a message, or an object of the class in `returns`.
 
         Raises:
-            CallError: one of its subclasses; `outcome` says whether the call may have had its effect.
-            PayloadError: the argument, a name or the metadata can't travel; nothing was sent.
-            UnreadableAnswer: the action ran, and its answer can't be read or is none of `returns`.
-            ValueError: `write` names no level; nothing was sent.
+            CallError: one of its subclasses; `outcome` says whether the call may have taken effect.
+            PayloadError: the argument, a name or the metadata can't be serialized; nothing was sent.
+            UnreadableAnswer: the action ran, but its result can't be decoded or does not match `returns`.
+            ValueError: `write` is not a consistency level; nothing was sent.
         """
         type_url, payload = payloads.encode(argument)
         type_url, payload = await self._stream.call(
@@ -159,11 +160,11 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
     ) -> dict[str, AnswerT | CallError]:
         """Calls an action on every node that has a host of the actor: `{"hall": 71, "cellar": NoHost(...)}`.
 
-        Each is a call of its own, and all have one deadline. A node that had a host when it went out of reach is an
-        error there, too. The arguments are those of `invoke`.
+        The calls are independent and share one deadline. A node that had a host when it became unreachable appears with
+        an error. The arguments are those of `invoke`.
 
         Returns:
-            By the name of the node, its answer or why there is none.
+            The result or the error for each node, by name.
 
         Raises:
             UnknownActor: no node has a host of it; nothing was called.
@@ -196,9 +197,9 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
 
         Args:
             system: name of the actor system.
-            names: of the instances.
+            names: the names of the instances.
             parent: name of the template.
-            revision: of the state to start from at the next call, once; 0 for the newest.
+            revision: the revision of the state to restore at the next call; 0 for the current state.
             timeout: in seconds; the client's default if None.
 
         Raises:
@@ -208,18 +209,18 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
 
     @method
     async def delete(self, system: str, *names: str, parent: str = "", timeout: float | None = None) -> list[bool]:
-        """Removes actors: their states, and that instances were spawned. One that is called again begins anew.
+        """Deletes actors: their state, and the record that an instance was spawned. A later call starts afresh.
 
-        Changes that other nodes make at the same time may stay; calls that are kept for later do.
+        Concurrent changes on other nodes may survive. Delayed calls to the actors remain.
 
         Args:
             system: name of the actor system.
-            names: of the actors.
-            parent: of instances that were not spawned.
+            names: the names of the actors.
+            parent: the template, for instances that were not spawned.
             timeout: in seconds; the client's default if None.
 
         Returns:
-            For each whether there was something to remove.
+            For each actor, whether there was anything to delete.
 
         Raises:
             CallError: one of its subclasses; deleting twice is the same as once, so a retry is safe.
@@ -228,16 +229,16 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
 
     @method
     async def stop(self, system: str, *names: str, parent: str = "", timeout: float | None = None) -> list[bool]:
-        """Takes actors out of memory, behind the calls that wait for them; their timers rest until they are called.
+        """Passivates actors after their queued calls have run. Their timers pause until their next call.
 
         Args:
             system: name of the actor system.
-            names: of the actors.
-            parent: of instances that were not spawned.
+            names: the names of the actors.
+            parent: the template, for instances that were not spawned.
             timeout: in seconds; the client's default if None.
 
         Returns:
-            For each whether it was in memory somewhere.
+            For each actor, whether it was active on some node.
 
         Raises:
             CallError: one of its subclasses; stopping twice does no harm, so a retry is safe.
@@ -308,20 +309,21 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         operation_id: str = "",
         timeout: float | None = None,
     ) -> None:
-        """Sends a message to all that listen to a channel; see `Context.broadcast`.
+        """Publishes a message to the subscribers of a topic; see `Context.broadcast`.
 
         Args:
             system: the actor system.
-            topic: of the channel.
+            topic: the topic.
             payload: as an argument of `invoke`.
-            keep: it waits for actors and named subscriptions that are away, and is on disk when this returns.
-            operation_id: publish again under the id of the first try, if its outcome is unknown: listeners with a state
-                take a kept message once.
+            keep: makes the message durable. It is on disk when this returns, and waits for actors and named
+                subscriptions that are offline.
+            operation_id: an idempotency key. If the outcome is unknown, publish again with the same id, and stateful
+                subscribers handle a durable message once.
             timeout: in seconds; the client's default if None.
 
         Raises:
             CallError: one of its subclasses.
-            PayloadError: the payload can't travel; nothing was sent.
+            PayloadError: the payload can't be serialized; nothing was sent.
         """
         request = message_of(
             actors_pb2.PublishRequest, system=system, topic=topic, keep=keep, operation_id=operation_id
@@ -351,12 +353,12 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
 
     @method
     async def unsubscribe(self, system: str, topic: str, name: str, *, timeout: float | None = None) -> bool:
-        """Ends a named subscription, and drops the messages that wait for it; whether there was one.
+        """Deletes a named subscription and its waiting messages. Returns whether it existed.
 
         Args:
             system: the actor system.
-            topic: of the channel.
-            name: of the subscription.
+            topic: the topic.
+            name: the name of the subscription.
             timeout: in seconds; the client's default if None.
 
         Raises:
@@ -367,12 +369,12 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
 
     @method
     async def actors(self, system: str = "", *, timeout: float | None = None) -> list[ActorInfo]:
-        """The actors that some live node offers; of all systems if none is named."""
+        """Returns the actors that some live node hosts, of one system or of all systems."""
         return await actors_of(self.unary, system, timeout)
 
     @method
     async def instances(self, system: str = "", *, parent: str = "", timeout: float | None = None) -> list[ActorRef]:
-        """The instances of templates that were spawned or called; of all systems and templates if none is named."""
+        """Returns the instances that were spawned or called, optionally only those of one system or template."""
         return await instances_of(self.unary, system, parent, timeout)
 
     @stream
@@ -389,33 +391,30 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         patience: float | None = None,
         latest: bool = False,
     ) -> AsyncGenerator[WatchEvent, None]:
-        """Follows replicated state: a snapshot, then changes, none skipped and none shown twice.
+        """Yields a snapshot of replicated state and then its changes, without gaps or duplicates.
 
             async for event in client.watch("shops", prefix="stock/"):
                 print(event.kind, event.key, event.value)
 
-        When the connection breaks or the node stops it goes on, from where it was if the same run of the node answers
-        within a minute, else with a snapshot again, which begins with an event of kind "snapshot". Leave the loop, and
-        close the iterator (`contextlib.aclosing`), to end it.
+        If the connection breaks or the node stops, the watch reconnects. It resumes if it reaches the same node process
+        within a minute, and otherwise starts over with an event of kind "snapshot". To end it, leave the loop and close
+        the iterator (`contextlib.aclosing`).
 
         Args:
             system: the actor system.
             key: one key; None for all.
-            parent: the template, for the state of an instance; without a key for those of all its instances.
-            prefix: without a key: of the keys.
+            parent: the template, to watch the state of an instance, or without a key the states of all its instances.
+            prefix: without a key, watch only keys with this prefix.
             type_name: only entries of this type; empty for all.
-            interval_ms: changes within so many milliseconds after some that were sent come together; None: 50;
-                0: each at once.
-            token: of the last event that was worked off (`WatchEvent.token`), to go on with; empty to begin.
-            patience: how long to wait for a node when the one that was connected has gone, in seconds; `math.inf` for
-                ever, the client's timeout if None.
-            latest: changes carry an entry's current value, and nothing of the value shown before: a node has room for
-                more entries that are watched so.
+            interval_ms: batch changes for this many milliseconds after sending some; 50 if None, and no batching if 0.
+            token: the `WatchEvent.token` of the last processed event, to resume after it.
+            patience: the reconnect timeout in seconds; `math.inf` for no limit, and the client's timeout if None.
+            latest: omit the old value from changes, so that the node needs less memory for the watch.
 
         Raises:
             CallError: one of its subclasses; `LimitReached` when the node has too many watches. `NotConnected` when no
                 node answered within the client's timeout at the beginning, or within `patience` later.
-            ValueError: key and prefix, or a negative patience.
+            ValueError: both key and prefix are given, or `patience` is negative.
         """
         if key is not None and prefix:
             raise ValueError("expected a key or a prefix, got both")
@@ -437,7 +436,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
     async def history(
         self, system: str, actor: str, *, parent: str = "", after: int = 0, follow: bool = False
     ) -> AsyncGenerator[HistoryEvent, None]:
-        """The events of an actor that is declared with a history, in order, as a majority has confirmed them.
+        """Yields the events of an actor's history in order. All of them are confirmed by a majority.
 
             async for event in client.history("shops", "ann", after=7):
                 print(event.place, event.at, event.caller, event.name, event.value)
@@ -446,8 +445,8 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             system: name of the actor system.
             actor: name of the actor.
             parent: the template that the actor is an instance of.
-            after: the place of the last event that is known; 0 begins with the first that is kept.
-            follow: goes on with new events, also when the node ends; close the iterator to stop.
+            after: yield only events after this sequence number (`place`); 0 starts with the oldest retained event.
+            follow: keep yielding new events, also across node restarts, until the iterator is closed.
 
         Raises:
             CallError: one of its subclasses.
@@ -471,30 +470,30 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         patience: float | None = None,
         returns: type[AnswerT] = ANY_CLASS,
     ) -> AsyncGenerator[AnswerT, None]:
-        """An action's answer, at once and whenever the actor's state has changed and the answer is another one.
+        """Yields an action's result immediately, and again whenever a change of the actor's state changes the result.
 
             async for items in client.answers("shops", "shopping-list", "items"):
                 print(items)
 
-        When the connection breaks or the node stops it goes on. Close the iterator (`contextlib.aclosing`) to end it.
+        It reconnects if the connection breaks or the node stops. Close the iterator (`contextlib.aclosing`) to end it.
 
         Args:
             system: name of the actor system.
             actor: name of the actor.
-            action: that only reads; one that changes the state makes its own next call.
-            argument: as of `invoke`.
+            action: a read-only action. An action that changes the state would keep triggering itself.
+            argument: as for `invoke`.
             parent: the template that the actor is an instance of.
-            on_open: an action that is called before the first answer, with the same argument; it may change the state,
-                to say that somebody watches. It is called again when the connection broke: let twice be as once.
-            on_cancel: one that is called once when the iterator was closed, or this client has gone; not when the watch
-                has failed, or the node itself ends.
-            patience: as of `watch`.
-            returns: the class of the answers.
+            on_open: an action to call with the same argument before the first result, for example to record that
+                someone is watching. It is called again after a reconnect, so it must be idempotent.
+            on_cancel: an action to call once when the iterator is closed or this client disappears. It is not called if
+                the watch fails or the node stops.
+            patience: as for `watch`.
+            returns: the class of the results.
 
         Raises:
-            CallError: one of its subclasses; `NotConnected` as of `watch`.
-            PayloadError: the argument can't travel.
-            UnreadableAnswer: an answer can't be read or is none of `returns`.
+            CallError: one of its subclasses; `NotConnected` as for `watch`.
+            PayloadError: the argument can't be serialized.
+            UnreadableAnswer: a result can't be decoded or does not match `returns`.
         """
         request = invocation(ActorRef(system, actor, parent), action, argument, at=None, delay=None, metadata=None)
         request.ClearField("async")
@@ -516,14 +515,14 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         peer: str = "",
         timeout: float | None = None,
     ) -> Explanation:
-        """One entry as the node knows it: its store part, dots, contexts, and last writers.
+        """Returns the CRDT metadata of one entry: its stored data, dots, causal contexts and last writers.
 
         Args:
             system: the actor system.
             key: the entry's key.
             type_name: may be left out when only one type exists under the key.
             parent: the template, when it is the state of an instance.
-            peer: a node with a link to this one, of which `peer` of the answer tells the same.
+            peer: a linked node whose view of the entry is returned in the field `peer`.
             timeout: in seconds; the client's default if None.
 
         Raises:
@@ -533,12 +532,13 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
 
     @method
     async def ticket(self, *keys: str, timeout: float | None = None, **terms: Unpack[TicketTerms]) -> str:
-        """A ticket for a web page, `ticket("shop/*", call=True)`, which each node takes as a bearer token for minutes.
+        """Issues a short-lived bearer token for a web page, valid on every node: `ticket("shop/*", call=True)`.
 
         Args:
             keys: patterns of `SYSTEM/KEY`; the key of an actor is its name, that of an instance `TEMPLATE/NAME`.
             timeout: in seconds; the client's default if None.
-            terms: `call`, `read` and `write` are the ticket's rights, `ttl` says for how many seconds: 300 by default.
+            terms: `call`, `read` and `write` are the ticket's permissions, and `ttl` is its lifetime in seconds, 300 by
+                default.
 
         Raises:
             CallError: one of its subclasses; `Forbidden` if this client may not do all of that itself.
@@ -574,26 +574,27 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         timeout: float | None = None,
         metadata: Mapping[str, str] | None = None,
     ) -> None:
-        """Calls an action without waiting for its answer: returns when the call is in the actor's queue.
+        """Makes a one-way call, and returns when the call is in the actor's mailbox.
 
-        With `at` or `delay` it returns when the call is kept on the node's disk. The call is then made by whichever
-        node has the actor at that time, once, or again when that node dies over it.
+        With `at` or `delay`, the call is durable, and this returns when it is on the node's disk. The node that has the
+        actor at the due time makes the call, and it is retried if that node fails.
 
         Args:
             system: name of the actor system.
             actor: name of the actor.
             action: name of the action.
-            argument: a plain value, a dataclass or a protobuf message; a dict is keyword arguments, None no argument.
-            parent: the template that the actor is an instance of; it is spawned if need be.
+            argument: a plain value, a dataclass or a protobuf message; a dict is passed as keyword arguments, and None
+                means no argument.
+            parent: the template that the actor is an instance of; it is spawned if necessary.
             at: when to make the call, with a time zone; None for now.
             delay: in seconds, instead of a time.
-            timeout: for getting there, in seconds; the client's default if None.
+            timeout: for handing the call over, in seconds; the client's default if None.
             metadata: passed on to the handler.
 
         Raises:
             CallError: one of its subclasses; the call did not get into the queue, or that is unknown.
-            PayloadError: the argument can't travel.
-            ValueError: the time is none; nothing was sent.
+            PayloadError: the argument can't be serialized.
+            ValueError: the time is invalid; nothing was sent.
         """
         target = ActorRef(system, actor, parent)
         request = invocation(target, action, argument, at=at, delay=delay, metadata=metadata)
@@ -633,8 +634,9 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             system: name of the actor system.
             actor: name of the actor.
             action: name of the action.
-            argument: a plain value, a dataclass or a protobuf message; a dict is keyword arguments, None no argument.
-            parent: the template that the actor is an instance of; it is spawned if need be.
+            argument: a plain value, a dataclass or a protobuf message; a dict is passed as keyword arguments, and None
+                means no argument.
+            parent: the template that the actor is an instance of; it is spawned if necessary.
             job_id: an id of your choice; random if empty. A known id returns that job, even if it has failed.
             priority: among the waiting jobs of this action at one node, a higher priority starts first.
             result_ttl: how long the result is stored: "12h", or seconds; a day if None.
@@ -642,12 +644,12 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             at: when to begin, with a time zone; None for now.
             delay: in seconds, instead of a time.
             metadata: passed on to the handler.
-            returns: the class of the answer.
+            returns: the class of the result.
 
         Raises:
             CallError: one of its subclasses; submit it again under its id if the outcome is unknown.
-            PayloadError: the argument can't travel.
-            ValueError: a time or a length of time is none; nothing was sent.
+            PayloadError: the argument can't be serialized.
+            ValueError: a time or duration is invalid; nothing was sent.
         """
         named = job_metadata(job_id, result_ttl, timeout, metadata, priority)
         delay = 0.0 if at is None and delay is None else delay
@@ -659,29 +661,29 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         return Job(self.unary, self._run, named[JOB_METADATA], timeout_s=self.timeout, returns=returns)
 
     def job(self, job_id: str, *, returns: type[AnswerT] = ANY_CLASS) -> Job[Mode]:
-        """A job that any program has submitted, by its id.
+        """Returns a handle for a job that any program has submitted.
 
         Args:
-            job_id: of the job.
-            returns: the class of its answer.
+            job_id: the job's id.
+            returns: the class of its result.
         """
         return Job(self.unary, self._run, job_id, timeout_s=self.timeout, returns=returns)
 
     @method
     async def remove_member(self, name: str, *, force: bool = False, timeout: float | None = None) -> list[str]:
-        """Takes a node that will not come back off the voter lists, so that majorities count without it.
+        """Removes a node that will not return from the voter lists, so that majorities no longer count it.
 
         Args:
-            name: of the node.
-            force: also while it is alive, or no majority of the voters answers. Writes that a majority has acknowledged
-                may be lost then.
+            name: the node's name.
+            force: remove it even if it is alive or no majority of the voters responds. Writes that a majority has
+                acknowledged may then be lost.
             timeout: in seconds; the client's default if None.
 
         Returns:
-            The systems of whose lists it was taken; none when it was on no list.
+            The systems from whose voter lists it was removed.
 
         Raises:
-            CallError: `InvalidRequest` while it is alive, or no majority answers; it is on the lists.
+            CallError: `InvalidRequest` if it is alive or no majority responds; it then remains a voter.
         """
         request = cluster_pb2.RemoveMemberRequest(name=name, force=force)
         response = await self.unary("Cluster.RemoveMember", request, timeout)
@@ -695,7 +697,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
     def unary(
         self, method: str, request: Any, timeout: float | None = None, *, metadata: Metadata = ()
     ) -> Coroutine[Any, Any, Any]:
-        """One unary call; for this package's helpers.
+        """Makes one raw unary gRPC call. Intended for the SDK's own use.
 
         Args:
             method: such as "State.Get".

@@ -19,7 +19,7 @@ class TicketTerms(TypedDict, total=False):
         call: whether its holder may call the actors that the patterns name.
         read: whether it may read their states.
         write: whether it may write them.
-        ttl: how long it is good, in seconds: 300 by default, an hour at most, since nobody can take it back.
+        ttl: its lifetime in seconds: 300 by default, and at most an hour because it cannot be revoked.
     """
 
     call: bool

@@ -41,7 +41,7 @@ class MapChange:
     Attributes:
         added: keys that are new, with their values.
         removed: keys that are gone, with their earlier values.
-        changed: other keys that read as something else: before and now.
+        changed: keys whose value changed, with the old and the new value.
     """
 
     added: Mapping[str, PlainValue] = field(default_factory=dict)
@@ -51,21 +51,22 @@ class MapChange:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WatchEvent:
-    """One step of a watch.
+    """One event of a watch.
 
     Attributes:
-        kind: "snapshot": one begins, and the entries shown before are to be forgotten; "present": an entry of it;
-            "absent": there is nothing under the one key; "complete": it is whole; then "changed" and "deleted".
+        kind: "snapshot" starts a snapshot, so discard all entries seen before. "present" is an entry of the snapshot,
+            "absent" means that the watched key does not exist, and "complete" ends the snapshot. After that come
+            "changed" and "deleted".
         system, key, type_name: the entry; empty for "snapshot" and "complete".
         value: the entry's value, for "present" and "changed".
         old_value: the value that was shown before, for "changed" and "deleted"; None for an entry that is new.
-        change: of a set or a map that changed. In a watch that goes on by a token of an earlier one, the first changes
-            of such an entry come without `value` and `old_value`.
-        is_lagged: the reader was slow, and several changes were joined into this one.
-        is_expired: "deleted": its time to live was over by the node's clock.
-        reason: why a snapshot begins: "first"; "other_node": another node, or another run of it, than the token's;
-            "expired": it was too long ago; "other_selection": the token is of other entries.
-        token: for going on behind this event.
+        change: the difference, for a set or map. In a watch that was resumed with the token of an earlier watch, the
+            first changes of such an entry have no `value` and `old_value`.
+        is_lagged: the reader was slow, so several changes were coalesced into this event.
+        is_expired: for "deleted": the entry expired by the node's clock.
+        reason: why a snapshot starts: "first"; "other_node" if the token is from another node or from before a restart;
+            "expired" if the token is too old; "other_selection" if the token is for other entries.
+        token: resumes a watch after this event.
     """
 
     kind: WatchKind

@@ -23,14 +23,14 @@ _TRANSIENT: Final = (CallTimeout, ConnectionLost, NodeDraining, NotConnected, Pe
 
 
 class HistoryEvent(NamedTuple):
-    """One thing that an actor did.
+    """One event in an actor's history.
 
     Attributes:
-        place: among all that it did, from 1.
-        at: when.
+        place: the sequence number, starting at 1.
+        at: when it was recorded.
         caller: the action's caller: an actor, a user as `role/name`, `local` for this machine, or `node/NAME` for a
             caller at another node.
-        action: that ran.
+        action: the action that ran.
         name: of the event's class; empty where the call itself is the event.
         value: the event, or the argument of the call: a plain value, or a message.
     """

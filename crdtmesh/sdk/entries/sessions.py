@@ -10,11 +10,11 @@ from crdtmesh.sdk.transport.unary import Unary
 
 
 class Session:
-    """A client's reads and updates so far, to be continued at any node.
+    """Gives a client read-your-writes and monotonic reads across nodes.
 
-    Pass one to reads and updates: a read shows at least the changes that the reads and updates before it saw or made,
-    on whichever node they were. The read waits for those changes, at most its timeout. Updates never wait. Calls may
-    run in parallel: a read then includes the calls that had been answered when it began.
+    Pass the session to reads and updates. A read then waits, up to its timeout, until its node has all changes that
+    earlier calls in the session saw or made. Updates never wait. If calls run concurrently, a read includes the calls
+    that had finished when it started.
     """
 
     __slots__ = ("_tokens",)

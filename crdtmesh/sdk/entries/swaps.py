@@ -26,10 +26,10 @@ class SwapOptions(TypedDict, total=False):
     """The options that `compare_and_set` and `swap` take by name.
 
     Attributes:
-        operation_id: a write that was done under this id is not done again: repeat a call whose outcome is unknown with
-            the same one, at any node, within 10 minutes. At most 128 characters.
-        ttl: seconds that the value lives from now; 0: it does not expire. None: as the node's settings say for the key,
-            else as the one before it.
+        operation_id: an idempotency key of at most 128 characters. If the outcome is unknown, retry with the same id at
+            any node, within 10 minutes.
+        ttl: the time to live in seconds; 0 for no expiry. None uses the node's setting for the key, or else that of the
+            previous value.
         session: later reads in it show a value at least as new as this answer's, at whichever node.
         timeout: in seconds; the client's default if None.
     """
@@ -42,14 +42,13 @@ class SwapOptions(TypedDict, total=False):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Swapped(Generic[T]):
-    """The outcome of a write of an agreed value.
+    """The result of a write to a linearizable register.
 
     Attributes:
-        applied: whether the value was written; False when another value stood there than the expected one.
+        applied: whether the value was written; False if the current value was not the expected value.
         value: the current value; None for none.
-        previous: the value before the write; None for none, and in the answer to a repeat under an operation id.
-        version: of the value that stands there now. It grows with each write of the key, also after the value was
-            removed or has expired.
+        previous: the value before the write; None if there was none, and in the result of a deduplicated retry.
+        version: the version of the current value. It grows with each write of the key, even across deletion and expiry.
     """
 
     applied: bool
@@ -85,8 +84,8 @@ async def swap(
     """Writes a value, if the current value is the expected one.
 
     Raises:
-        CallError: one of its subclasses; `outcome` says whether the write may have had its effect.
-        InvalidValue: a value is none that the mesh can hold; nothing was sent.
+        CallError: one of its subclasses; `outcome` says whether the write may have taken effect.
+        InvalidValue: a value is not a value that the mesh can store; nothing was sent.
     """
     kind: Any
     fields: dict[str, Any] = {"value": values.data_from_plain(value), "operation_id": operation_id}

@@ -24,7 +24,7 @@ class HandleOptions(TypedDict, total=False):
         parent: the template, when it is the state of an instance.
         read: the level of `get`, as in `client.state.get`.
         write: the level of changes, as in `client.state.update`.
-        session: reads in it show at least the changes that were seen or made in it before.
+        session: reads include all changes that this session has seen or made.
         timeout: of each call, in seconds; the client's default if None.
         ttl: seconds that the entry lives from each change on, as in `client.state.update`.
         without_value: changes return None in place of the state's value, and cost the same however large that is.
@@ -73,13 +73,13 @@ class Handle(OfBoth[Mode], Generic[Mode, Value]):
 
     @method
     async def get(self) -> Value:
-        """The value of the state; that of a fresh state when there is none."""
+        """Returns the value, or the type's empty value if the entry does not exist."""
         entry = await self._state.get(*self._names, read=self._read_level, **self._shared)
         return self._value(None if entry is None else entry.value)
 
     @method
     async def delete(self) -> bool:
-        """Removes the entry, as far as the node has seen it; whether there was something."""
+        """Deletes the entry, except for concurrent changes. Returns whether it existed."""
         return await self._state.delete(*self._names, write=self._write_level, **self._shared)
 
     async def _do(self, name: str, *arguments: Any) -> Value:

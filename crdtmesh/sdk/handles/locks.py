@@ -62,7 +62,7 @@ _RANDOM: Final = random.Random()  # noqa: S311 - spreads tries, hides nothing
 
 
 class Lock:
-    """A lock to be taken once; `client.lock` makes it.
+    """A distributed lock that can be acquired once. Create it with `client.lock`.
 
     Args:
         state: by which it is taken.
@@ -71,7 +71,7 @@ class Lock:
         others: gives clients of the other addresses, in turn and for ever.
 
     Attributes:
-        token: of the holder, for resources that check it; 0 until the lock is taken.
+        token: the fencing token; 0 until the lock is acquired.
     """
 
     def __init__(
@@ -104,10 +104,10 @@ class Lock:
         self._lost = ""
 
     def check(self) -> None:
-        """Passes while the lock is held, as far as this client knows.
+        """Returns normally if the lock is still held, as far as this client knows.
 
         Raises:
-            LockLost: it is not: somebody else may have it.
+            LockLost: the lock was lost, and another program may hold it.
         """
         if self._lost or not self.token:
             raise LockLost(self._lost or f"lock {self} was not taken")

@@ -41,7 +41,7 @@ class Handles(abc.ABC, Generic[Mode]):
         """State clients of the other addresses, in turn and for ever, with connections of their own."""
 
     def lock(self, system: str, name: str, *, ttl: float = TTL_S, wait: float | None = None) -> Lock:
-        """A lock, to be taken once: `async with client.lock("shops", "stocktaking") as token:`, or `with`.
+        """Returns a lock for one use: `async with client.lock("shops", "stocktaking") as token:`, or `with`.
 
         While it is held it is renewed. When it is lost, a task of the asyncio client is cancelled under it, and the
         `with` raises `LockLost`; a thread asks by `check`. Only a resource that refuses lower tokens than the highest
@@ -49,13 +49,13 @@ class Handles(abc.ABC, Generic[Mode]):
 
         Args:
             system: the actor system.
-            name: of the lock; its entry is `lock/NAME`.
-            ttl: seconds after which others get the lock when its holder is not heard of any more; at least 1.
-            wait: seconds to wait for it; 0 for one try, None for as long as it takes.
+            name: the lock's name; its entry is `lock/NAME`.
+            ttl: the lease time in seconds, at least 1. Others can acquire the lock if it is not renewed for this long.
+            wait: how many seconds to wait for the lock; 0 tries once, and None waits indefinitely.
 
         Raises:
-            LockTaken: from the `with`: others held it all the time.
-            CallError: from the `with`: the mesh could not be asked.
+            LockTaken: raised by the `with` if the lock was not free in time.
+            CallError: raised by the `with` if the cluster could not be reached.
             ValueError: the ttl is too short.
         """
         return Lock(*self._means(), (system, name), ttl=ttl, wait=wait, others=self._others)

@@ -49,7 +49,7 @@ class Clearable(Handle[Mode, Value]):
 
     @method
     async def clear(self) -> Value:
-        """Takes away all that the node has seen."""
+        """Removes all that the node has seen."""
         return await self._do("reset" if self._names[2] in _RESET else "clear")
 
 
@@ -86,12 +86,12 @@ class SetHandle(Clearable[Mode, tuple[T, ...]]):
 
     @method
     async def add(self, element: T) -> tuple[T, ...]:
-        """Puts an element in."""
+        """Adds an element."""
         return await self._do("add", element)
 
     @method
     async def remove(self, element: T) -> tuple[T, ...]:
-        """Takes an element out, if the node has it."""
+        """Removes an element, if the node has it."""
         return await self._do("remove", element)
 
 
@@ -100,14 +100,14 @@ class RegisterHandle(Clearable[Mode, T | None]):
 
     @method
     async def set(self, value: T) -> T | None:
-        """Writes a value; which one holds is the type's rule."""
+        """Writes a value; the type's rule decides between concurrent writes."""
         return await self._do("set", value)
 
     @method
     async def compare_and_set(
         self, expected: T | None, value: T | None, *, operation_id: str = "", ttl: float | None = None
     ) -> Swapped[T]:
-        """Writes a value that all voters agree on, if the expected one stands there; None stands for nothing."""
+        """Writes a linearizable register if it has the expected value; None means no value."""
         return await self._swap(value, expected=expected, operation_id=operation_id, ttl=ttl)
 
     @method
@@ -250,7 +250,7 @@ class DocumentHandle(Clearable[Mode, dict[str, Any]]):
 
     @method
     async def remove(self, path: Path) -> dict[str, Any]:
-        """Takes away the value at a path; `delete` removes the entry."""
+        """Removes the value at a path; `delete` removes the entry."""
         return await self._do("delete", tuple(path))
 
 

@@ -59,11 +59,11 @@ class Host:
         on_jobs: called with the number of running job handlers whenever it changes.
 
     Attributes:
-        registered: set as soon as the node has taken the actors.
-        contradicted: set as soon as it has refused them, since another host declares one of them as something else.
+        registered: set when the node has accepted the actors.
+        contradicted: set when the node has rejected them because another host has a conflicting definition.
 
     Raises:
-        ValueError: the endpoint has another form.
+        ValueError: the endpoint is malformed.
     """
 
     def __init__(
