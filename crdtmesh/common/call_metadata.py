@@ -53,8 +53,19 @@ CALLER_METADATA: Final = "crdtmesh.caller"
 CONSUMER_METADATA: Final = "crdtmesh.consumer"
 """The key of the host that a message of a shared consumer group is for, as its node numbers the hosts."""
 
+CALL_ID_METADATA: Final = "crdtmesh.call-id"
+"""The key of the id that a caller gives a durable call, to cancel or replace the call by it."""
+
+CANCEL_ACTION: Final = "crdtmesh.cancel-call"
+"""A durable effect with this action is not a call. It cancels the call that its `CALL_ID_METADATA` names."""
+
+ATTEMPT_METADATA: Final = "crdtmesh.attempt"
+"""The key of the number of a task's attempt, from the second attempt on."""
+
 ONE_CALL: Final = frozenset(
     {
+        ATTEMPT_METADATA,
+        CALL_ID_METADATA,
         CALLER_METADATA,
         STREAM_METADATA,
         HEADERS_METADATA,

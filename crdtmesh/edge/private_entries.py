@@ -10,7 +10,7 @@ from crdtmesh.edge.access import current, is_operator
 from crdtmesh.edge.grpc_api.failures import Failed
 from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.state.operation_ids import SEPARATOR
-from crdtmesh.runtime.durable.scheduled_calls import PREFIX
+from crdtmesh.runtime.durable.task import PREFIX
 from crdtmesh.runtime.errors import ErrorCode
 
 

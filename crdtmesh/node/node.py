@@ -307,6 +307,7 @@ class Node:
         self._closing.callback(forget_run, config.data_path, replica, has_started=self._whole.done)
         key = self._security.placement_key
         runtime = make_runtime(config, replica, placement_key=key, awaits_host=self._awaits_host)
+        runtime.remember_runs([*map(bytes.fromhex, earlier_runs), replica.replica_id])
         self._engine = Engine(replica, runtime, write=store.write, send=self._send)
         self._closing.callback(self._engine.close)
         self._closing.callback(self._engine.settle)

@@ -15,7 +15,7 @@ from mypy_extensions import mypyc_attr
 
 from crdtmesh.crdts.core.clock import HybridClock
 from crdtmesh.crdts.core.context import CausalContext
-from crdtmesh.crdts.core.dots import Dot
+from crdtmesh.crdts.core.dots import Dot, replica_of
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.counters.counter_bounded import BOUNDED_COUNTER
 from crdtmesh.crdts.errors import InsufficientRights
@@ -584,6 +584,11 @@ class Replica:
         for shard in self._systems:
             names = [name for name in shard.entries.keys_of(type_name) if mark.encode() in name]
             yield from (EntryKey(shard.system, name.decode(), type_name) for name in names)
+
+    def writer_of(self, key: EntryKey, dot: Dot) -> bytes:
+        """Returns the replica id of a dot in the entry with this key."""
+        shard = self._systems.find_for(key)
+        return b"" if shard is None else shard.table.id_of(replica_of(dot))
 
     def has_all_between(self, key: EntryKey, first: Dot, last: Dot) -> bool:
         """Whether all events from one to another are applied that a node has made in the shard of this key."""

@@ -154,6 +154,10 @@ class Announcements:
         """The offers of the other live nodes. On one whose disk has failed actors can't keep a state."""
         return {node: entry.offers for node, entry in self._others() if node not in self.read_only}
 
+    def ever_offered(self, actor: ActorAddress) -> bool:
+        """Whether the last announcement of any node, live or not, offers an actor."""
+        return any(offer.address == actor for entry in self._entries.values() for offer in entry.offers)
+
     def lost(self, actor: ActorAddress) -> list[str]:
         """The nodes that offered an actor when they went out of reach, sorted."""
         entries = [(node, self._entries[node]) for node in sorted(self._lost) if node in self._entries]

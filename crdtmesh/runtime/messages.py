@@ -5,7 +5,7 @@ hot path. `Call` and `TurnAnswer` *name* the fields of a tuple: the edge may pas
 straight from a batch's columns, and the outputs are columns that it can hand to protobuf as they are.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple, NewType, TypeAlias
 
@@ -69,6 +69,20 @@ COMMANDS: Final = frozenset({SUBSCRIBED, STOP, MESSAGE, CONFLICT, CALLS, CONFIRM
 """Names of the requests that nodes send each other beside calls (`commands`). Not printable, so no action has them."""
 
 
+class TaskGuard(NamedTuple):
+    """What an opaque state needs to apply a durable task exactly once (`turns.task_pins`). It never leaves the node.
+
+    Attributes:
+        pin: identifies the task in the state.
+        is_open: whether the task is still stored at this node.
+        is_only_task: whether its actor has no other task that is due.
+    """
+
+    pin: bytes
+    is_open: Callable[[], bool]
+    is_only_task: Callable[[], bool]
+
+
 class CallExtra(NamedTuple):
     """The fields that few calls carry.
 
@@ -79,6 +93,7 @@ class CallExtra(NamedTuple):
         scheduled_ms: Unix time from which on it is to be made; 0 for now. Its reply then says that it is kept.
         by: the caller that asks for the call to be kept, if no actor does.
         is_kept: the caller makes the call again if its host is lost.
+        guard: of a durable task for an opaque state.
     """
 
     metadata: dict[str, str]
@@ -87,6 +102,7 @@ class CallExtra(NamedTuple):
     scheduled_ms: int = 0
     by: str = ""
     is_kept: bool = False
+    guard: TaskGuard | None = None
 
 
 class Call(NamedTuple):

@@ -416,11 +416,14 @@ class Runtime:
         if is_of_mesh:
             self._scheduler.changed(key)
             self._forgotten(key)
-            return
+            if key.type_name != OPAQUE_TYPE:  # a register of the mesh has an activation, which must see other writes
+                return
         if (activation := self._lifecycle.by_key.get(key)) is not None:
             activation.account(touched, version)
         self._in_doubt_writes.changed(key, now_ns=self._kernel.now_ns)
-        if is_beside or key.type_name == OPAQUE_TYPE:  # a state that merges has no followers, and no write is unheard
+        if not is_of_mesh and (
+            is_beside or key.type_name == OPAQUE_TYPE
+        ):  # a state that merges has no followers, and no write is unheard
             self._scheduler.followed_changed(key)
             self._unheard.changed(key, now_ns=self._kernel.now_ns)
 
@@ -450,6 +453,7 @@ class Runtime:
         is_confirmed = isinstance(event, Committed)
         self._in_doubt_writes.answered(ticket, is_confirmed=is_confirmed, now_ns=now_ns)
         followers.answered(ticket, is_confirmed=is_confirmed)
+        self._scheduler.answered(ticket, is_confirmed=is_confirmed)
         if isinstance(event, Committed):
             self._do_again()
             self._replies.committed(ticket)
@@ -510,6 +514,10 @@ class Runtime:
             self._kernel.records_owners = is_enabled
             self._scheduler.owners_changed()
             self.jobs.owners_changed()
+
+    def remember_runs(self, replica_ids: Iterable[bytes]) -> None:
+        """Records replica ids that this node has used before. Their tasks are its own, and run without a majority."""
+        self._kernel.earlier_runs.update(replica_ids)
 
     def name_callers(self, name_of: Callable[[Cause], str]) -> None:
         """Takes the function that names the cause of a change in histories of actors, also of those at other nodes."""

@@ -10,9 +10,9 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.durable import outbox_relay
 from crdtmesh.runtime.durable.cron_schedules import CronSchedules
+from crdtmesh.runtime.durable.dispatcher import Dispatcher, _Run
 from crdtmesh.runtime.durable.outbox_relay import OutboxRelay
-from crdtmesh.runtime.durable.scheduled_calls import ScheduledCall, schedule_in
-from crdtmesh.runtime.durable.scheduler import Scheduler, _Lane
+from crdtmesh.runtime.durable.scheduled_calls import schedule_in
 from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
 from crdtmesh.runtime.registry.records import Activation, Turn
 from crdtmesh.runtime.state import opaque_state as opaque
@@ -97,12 +97,12 @@ def answer_before_calls_are_moved_out(patch: Patch) -> None:
 def forget_what_a_kept_call_is(patch: Patch) -> None:
     """A kept call that is made twice is done once."""
 
-    def make(self: Scheduler, schedule: ScheduledCall, lane: _Lane) -> None:
-        schedule.metadata.pop(OPERATION_METADATA, None)
-        original(self, schedule, lane)
+    def start(self: Dispatcher, run: _Run) -> None:
+        run.task.metadata.pop(OPERATION_METADATA, None)
+        original(self, run)
 
-    original = Scheduler._make
-    patch.setattr(Scheduler, "_make", make)
+    original = Dispatcher._start
+    patch.setattr(Dispatcher, "_start", start)
 
 
 def run_ticks_before_they_are_agreed_on(patch: Patch) -> None:

@@ -7,8 +7,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import decode
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
-from crdtmesh.runtime.durable.scheduled_calls import ScheduledCall
-from crdtmesh.runtime.durable.scheduler import Scheduler
+from crdtmesh.runtime.durable.dispatcher import Dispatcher, _Run
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.messaging.message_blocks import block_of, head_of, message_in
 from crdtmesh.runtime.state.durable_calls import CallKind
@@ -21,27 +20,28 @@ from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 def note_each_try_in_the_message(patch: Patch) -> None:
     """A message is written once, and then only removed: a write that is concurrent with its removal survives it."""
 
-    def made(self: Scheduler, schedule: ScheduledCall, answer: CallFailure | str, payload: bytes) -> bool:
-        is_made = original(self, schedule, answer, payload)
+    def ended(self: Dispatcher, run: _Run, answer: CallFailure | str) -> None:
+        original(self, run, answer)
+        schedule = run.task
         if schedule.about.kind is not CallKind.MESSAGE or not isinstance(answer, CallFailure):
-            return is_made
+            return
         block, name = block_of(schedule.key)
         view = self._kernel.replica.read(block)
         for element in () if view is None else list(view.store.keys):
             if head_of(element)[1] == name:
                 noted = [Operation("add", (decode(element),))]
                 self._kernel.replica.update(block, noted, ticket=None, wall_ms=self._kernel.wall_ms)
-        return is_made
 
-    original = Scheduler._made
-    patch.setattr(Scheduler, "_made", made)
+    original = Dispatcher._ended
+    patch.setattr(Dispatcher, "_ended", ended)
 
 
 def take_a_message_from_all_groups(patch: Patch) -> None:
     """Each group removes a message of its own."""
 
-    def made(self: Scheduler, schedule: ScheduledCall, answer: CallFailure | str, payload: bytes) -> bool:
-        is_made = original(self, schedule, answer, payload)
+    def ended(self: Dispatcher, run: _Run, answer: CallFailure | str) -> None:
+        original(self, run, answer)
+        schedule = run.task
         if schedule.about.kind is CallKind.MESSAGE and not isinstance(answer, CallFailure):
             for block in list(self._kernel.replica.message_blocks()):
                 view = self._kernel.replica.read(block)
@@ -50,10 +50,9 @@ def take_a_message_from_all_groups(patch: Patch) -> None:
                 operations = [Operation("remove", (each.to_plain(),)) for each in same]
                 if operations:
                     self._kernel.replica.update(block, operations, ticket=None, wall_ms=self._kernel.wall_ms)
-        return is_made
 
-    original = Scheduler._made
-    patch.setattr(Scheduler, "_made", made)
+    original = Dispatcher._ended
+    patch.setattr(Dispatcher, "_ended", ended)
 
 
 def take_the_next_message_before_an_earlier_one_came(patch: Patch) -> None:

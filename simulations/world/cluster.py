@@ -86,6 +86,7 @@ class Cluster:
         self.history = history
         self.counts = counts
         self.guests: set[str] = set()
+        self.replica_ids: dict[str, list[bytes]] = {}
         self.inviters: dict[str, str] = {}
         self.reports: Counter[str] = Counter()
         self.breakages: list[str] = []

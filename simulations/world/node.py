@@ -67,6 +67,7 @@ class World(Neighbourhood, Protocol):
     link_options: LinkOptions
     hostile: Hostile | None
     inviters: dict[str, str]
+    replica_ids: dict[str, list[bytes]]
 
     def most_ms(self) -> int:
         """The latest that more than half of the wall clocks have shown so far."""
@@ -234,6 +235,9 @@ class SimulatedNode:
             encode_state=lambda name, value: values.value_from_plain(name, value).SerializeToString(),
             now_ns=clock.monotonic_ns(),
         )
+        runs = world.replica_ids.setdefault(self.name, [])
+        runs.append(self.replica.replica_id)
+        runtime.remember_runs(runs)
         self.engine = RecordedEngine(
             self.replica,
             runtime,

@@ -49,6 +49,7 @@ class Announcer:
         refused: Callable[[str], None],
     ) -> None:
         self.announcements = Announcements(node)
+        engine.runtime.instances.remote_offers.ever_offered = self.announcements.ever_offered
         self._node = node
         self._start_id = start_id
         self._engine = engine

@@ -33,7 +33,10 @@ CALLS_TAG: Final = "crdtmesh.calls"
 EVENTS_TAG: Final = "crdtmesh.events"
 PLACES_TAG: Final = "crdtmesh.places"
 ROWS_TAG: Final = "crdtmesh.rows"
-OWN_TAGS: Final = frozenset({STAMPS_TAG, UNTIL_TAG, OPERATIONS_TAG, CALLS_TAG, EVENTS_TAG, PLACES_TAG, ROWS_TAG})
+PINS_TAG: Final = "crdtmesh.pins"
+OWN_TAGS: Final = frozenset(
+    {STAMPS_TAG, UNTIL_TAG, OPERATIONS_TAG, CALLS_TAG, EVENTS_TAG, PLACES_TAG, ROWS_TAG, PINS_TAG}
+)
 
 STAMP_BYTES: Final = BALLOT_BYTES + 8
 

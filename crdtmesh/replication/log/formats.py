@@ -15,6 +15,7 @@ from crdtmesh.persistence.base import FORMAT_FIRST, Record, RequireFormat
 from crdtmesh.replication.agreement.registers import (
     AGREED_URL,
     EVENTS_TAG,
+    PINS_TAG,
     PLACES_TAG,
     REGISTER_TYPE,
     ROWS_TAG,
@@ -34,6 +35,7 @@ STATE_TAGS: Final[Mapping[str, int]] = {
     EVENTS_TAG: 5,
     PLACES_TAG: 5,
     ROWS_TAG: 6,
+    PINS_TAG: 6,
 }
 """Formats by the name of a tag in an opaque state."""
 

@@ -73,6 +73,7 @@ class Lease:
         state: as of the last evaluation. CURRENT holds only before `until_ns`.
         until_ns: when the majority's answers expire.
         since_ns: when `state` began.
+        whole_ns: since when every voter has had a link; NEVER_NS while one has none.
         version: grows when `state` changes or a catch-up with a peer ends.
         voters: of the mesh.
         majority: how many voters form a majority.
@@ -91,6 +92,7 @@ class Lease:
         self.state = LeaseState.CURRENT if needed_of(MAJORITY, frozenset(), kernel) == 1 else LeaseState.WAITING
         self.until_ns = NEVER_NS if self.state is LeaseState.CURRENT else 0
         self.since_ns = kernel.now_ns
+        self.whole_ns = NEVER_NS
         self.version = 0
         self.voters: frozenset[str] = frozenset()
         self.majority = 1
@@ -212,6 +214,8 @@ class Lease:
         if voters != self.voters:
             self.voters, self._renew_ns = voters, 0
             self._answered = {peer: at_ns for peer, at_ns in self._answered.items() if peer in voters}
+        is_whole = not voters.difference(self._kernel.outbox.peers, (self._kernel.node,))
+        self.whole_ns = min(self.whole_ns, self._kernel.now_ns) if is_whole else NEVER_NS
         self.clock.follow(voters, is_voter=self._kernel.node in voters, now_ns=self._kernel.now_ns)
 
     def _notice_expiry(self) -> None:

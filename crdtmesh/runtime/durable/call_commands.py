@@ -1,9 +1,10 @@
-"""Commands about kept calls, for operators: list them, have them made again, drop them, and make a schedule.
+"""Commands about durable work: list it, retry dead letters, drop or cancel calls, and create a schedule.
 
-The reply to each comes like that to a call, behind the commit of its changes.
+Each command is answered like a call, after its changes are committed.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
@@ -11,7 +12,18 @@ from crdtmesh.crdts.core import values
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.durable.call_list import CallList, LocalCallReport, id_of, read_told
+from crdtmesh.runtime.durable.call_index import id_of
+from crdtmesh.runtime.durable.call_list import (
+    EVERYTHING,
+    RUNNING,
+    WAITING,
+    CallList,
+    ListedCall,
+    LocalCallReport,
+    Selection,
+    read_told,
+    row_of,
+)
 from crdtmesh.runtime.durable.cron_schedules import CronSchedule
 from crdtmesh.runtime.durable.scheduler import Scheduler
 from crdtmesh.runtime.errors import ErrorCode, Outcome
@@ -25,9 +37,14 @@ from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.state.durable_calls import CallKind
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import refusal
+from crdtmesh.runtime.work_counts import WorkCount
 
 # A node that does not answer by then is left out of the list.
 PEER_TIMEOUT_MS: Final = 2_000
+
+# Requests to other nodes begin with these words. An older node takes them for the id of a projection that it lacks.
+_WITHHOLD: Final = "withhold\x1f"
+_REMOVE: Final = "remove\x1f"
 
 _ALL: Final = ActorAddress("", CALLS)
 
@@ -53,7 +70,11 @@ class CallCommands:
         self._router = router
         self._replies = replies
 
-    def list(self, caller: CallerId, call_id: int, count: int) -> None:
+    def counts(self) -> Iterable[WorkCount]:
+        """Returns the counts of pending calls and messages and of all dead letters; see `CallList.counts`."""
+        return self._list.counts()
+
+    def list(self, caller: CallerId, call_id: int, count: int, selection: Selection = EVERYTHING) -> None:
         """Replies with so many rows at most: a plain value of their number and the `ListedCall`s, encoded."""
         if (turn := self._admit(caller, call_id)) is None:
             return
@@ -67,7 +88,7 @@ class CallCommands:
             found.rows.extend(theirs.rows)
             found.tries.update(theirs.tries)
             if not awaited:
-                rows, total = self._list.rows(count, found)
+                rows, total = self._list.rows(count, found, selection)
                 self._replies.hold(turn, "", values.encode([total, rows]))
 
         for node in sorted(self._routes.reachable):
@@ -76,9 +97,18 @@ class CallCommands:
         told(LocalCallReport([], {}).encode())
 
     def asked(self, turn: Turn, _: ActorAddress, now_ns: int) -> None:
-        """Another node makes a list, or has the follower tried again that it names."""
-        found = self._list.told()
-        self._scheduler.followers.retry(turn.call[4].decode(errors="replace"))
+        """Answers another node, which lists work, cancels a call, or retries the projection that it names."""
+        request = turn.call[4].decode(errors="replace")
+        if request.startswith(_WITHHOLD):
+            system, name = request.removeprefix(_WITHHOLD).partition("\x1f")[::2]
+            found = LocalCallReport([*self._withhold(system, name)], {})
+        elif request.startswith(_REMOVE):
+            found = LocalCallReport([], {})
+            with suppress(ReplicationError):  # the other nodes remove it
+                self._remove(request.removeprefix(_REMOVE).split())
+        else:
+            found = self._list.told()
+            self._scheduler.followers.retry(request)
         self._replies.reply(turn, "", found.encode())
 
     def retry(self, caller: CallerId, call_id: int, name: str) -> None:
@@ -89,7 +119,7 @@ class CallCommands:
         if (turn := self._admit(caller, call_id)) is None:
             return
         given_up = self._scheduler.given_up
-        if (found := next((each for each in given_up if id_of(each.key) == name), None)) is not None:
+        if (found := next(map(given_up.find, given_up.index.keys(name)), None)) is not None:
             self._change(turn, partial(given_up.retry, found))
             return
         awaited = {"", *self._routes.reachable}
@@ -114,14 +144,80 @@ class CallCommands:
         """Has nobody make a call, or ends a schedule; the reply is STATE_UNCHANGED where there is none of that id."""
         if (turn := self._admit(caller, call_id)) is None:
             return
-        cron = next((each for each in self._scheduler.crons if id_of(each.key) == name), None)
-        if cron is not None:
+        scheduler = self._scheduler
+        keys, dead = scheduler.index.keys(name), scheduler.given_up.index.keys(name)
+        if keys:
+            self._change(turn, lambda wall_ms: scheduler.cancellation.remove(keys))
+        elif dead:
+            self._change(turn, partial(scheduler.given_up.drop, dead[0]))
+        elif (message := self._list.message_with(name)) is not None:
+            self._change(turn, partial(scheduler.schedules.clear, message))
+        elif (cron := next((each for each in scheduler.crons if id_of(each.key) == name), None)) is not None:
             self._end(turn, cron)
+        else:
+            self._change(turn, None)
+
+    def cancel(
+        self, caller: CallerId, call_id: int, system: str, name: str, forbids: Callable[[ActorAddress, str], str]
+    ) -> None:
+        """Cancels the call that its caller gave this id; see `cancellation`.
+
+        The reply is STATE_UNCHANGED if no such call is waiting, because it has started, has ended or never existed.
+
+        Args:
+            forbids: returns why the client may not call this action, and so may not cancel its calls; empty if it may.
+        """
+        if (turn := self._admit(caller, call_id)) is None:
             return
-        given_up, schedules = self._scheduler.given_up, self._scheduler.schedules
-        drops = {id_of(key): partial(schedules.clear, key) for _, key in schedules.all()}
-        drops.update({id_of(each.key): partial(given_up.drop, each.key) for each in given_up})
-        self._change(turn, drops.get(name))
+        if far := self._scheduler.cancellation.far(system, name):
+            rows = [row_of(call, call.key, WAITING, 0, "")._replace(id=id_of(call.key)) for call in far]
+            self._cancel(turn, rows, forbids)
+            return
+        turn.phase = TurnPhase.HELD
+        rows = [*self._withhold(system, name)]
+        request = f"{_WITHHOLD}{system}\x1f{name}"
+        self._ask_all(request, lambda reported: self._cancel(turn, [*rows, *reported], forbids))
+
+    def _withhold(self, system: str, name: str) -> Sequence[ListedCall]:
+        return [
+            row_of(call, call.key, RUNNING if has_started else WAITING, 0, "")._replace(id=id_of(call.key), payload=b"")
+            for call, has_started in self._scheduler.cancellation.withhold(system, name)
+        ]
+
+    def _cancel(self, turn: Turn, rows: Sequence[ListedCall], forbids: Callable[[ActorAddress, str], str]) -> None:
+        """Removes the calls that some node stores and no node has started."""
+        started = {row.id for row in rows if row.phase == RUNNING}
+        waiting = {row.id: row for row in rows if row.id not in started and row.kind == CallKind.CALL}
+        reasons = [forbids(ActorAddress(row.system, row.actor, row.parent), row.action) for row in waiting.values()]
+        if any(reasons):
+            self._replies.fail(turn, ErrorCode.FORBIDDEN, Outcome.NOT_APPLIED, max(reasons))
+            return
+        change = (lambda wall_ms: self._remove(waiting)) if waiting else None
+        if all(self._scheduler.index.keys(name) for name in waiting):
+            self._change(turn, change)
+        else:  # the call has not reached this node yet
+            self._ask_all(_REMOVE + " ".join(waiting), lambda _: self._change(turn, change))
+
+    def _remove(self, names: Iterable[str]) -> None:
+        self._scheduler.cancellation.remove([key for name in names for key in self._scheduler.index.keys(name)])
+
+    def _ask_all(self, request: str, done: Callable[[Sequence[ListedCall]], None]) -> None:
+        """Sends a request to all linked nodes, and calls `done` with their rows when each has answered or timed out."""
+        rows = LocalCallReport([], {}).rows
+        awaited = 1 + len(self._routes.reachable)
+
+        def told(payload: bytes) -> None:
+            nonlocal awaited
+            awaited -= 1
+            rows.extend(read_told(payload).rows)
+            if not awaited:
+                done(rows)
+
+        for node in sorted(self._routes.reachable):
+            self._workflows.learn(
+                node, CALLS, told, payload=request.encode(), timeout_ms=PEER_TIMEOUT_MS, now_ns=self._kernel.now_ns
+            )
+        told(b"")
 
     def schedule(self, caller: CallerId, call_id: int, cron: CronSchedule) -> None:
         """Makes a schedule, or gives the one of this actor, action and times another argument."""

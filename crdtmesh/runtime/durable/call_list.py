@@ -1,12 +1,11 @@
-"""List of kept calls, for operators: which calls wait, which run, which were given up, and why.
+"""Lists and counts of durable work, for operators: what waits, what runs, and which dead letters there are.
 
-Every node knows all calls and their times. Only the node that makes a call knows that it runs, and how its last try
-failed; and timers stand in the memory of the node that has them. So the others are asked for their local knowledge
-(`call_commands`).
+Every node stores all tasks. Only a task's owner knows that it runs and how its last attempt failed, and timers exist
+only in the memory of their node. A list therefore includes what the other nodes report (`call_commands`).
 """
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from hashlib import blake2b
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
 from heapq import nsmallest
 from itertools import chain, islice
 from typing import Any, Final, NamedTuple
@@ -14,16 +13,23 @@ from typing import Any, Final, NamedTuple
 from crdtmesh.crdts.core import values
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.runtime.address import address_of
+from crdtmesh.runtime.address import ActorAddress, address_of, declared_as
+from crdtmesh.runtime.durable.call_index import CallIndex, hashed_id, id_of
+from crdtmesh.runtime.durable.call_queue import CallQueue
 from crdtmesh.runtime.durable.cron_schedules import CronSchedule, CronSchedules
-from crdtmesh.runtime.durable.dead_letters import DeadLetter, DeadLetters
+from crdtmesh.runtime.durable.dead_letters import DeadLetters
+from crdtmesh.runtime.durable.dispatcher import Dispatcher
+from crdtmesh.runtime.durable.durable_messages import DurableMessages
 from crdtmesh.runtime.durable.jobs.records import job_in
 from crdtmesh.runtime.durable.projections import Projections
 from crdtmesh.runtime.durable.projections import id_of as stuck_id
-from crdtmesh.runtime.durable.scheduled_calls import ScheduledCall, ScheduledCalls
+from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
+from crdtmesh.runtime.durable.task import ScheduledCall, time_of
 from crdtmesh.runtime.durable.timers import Timers
+from crdtmesh.runtime.messaging.message_blocks import block_of, group_of
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.state.durable_calls import CallKind
+from crdtmesh.runtime.work_counts import WorkCount
 
 WAITING: Final = "waiting"
 RUNNING: Final = "running"
@@ -41,7 +47,11 @@ LISTED_BYTES_MAX: Final = 2 << 20
 # The size of a row beside its texts and its argument.
 _ROW_BYTES: Final = 64
 
-_ID_BYTES: Final = 6
+MESSAGES_LISTED_MAX: Final = 1_000
+"""There may be hundreds of thousands of messages, and the oldest show what is wrong."""
+
+SHOWN_MS_MAX: Final = 253_370_764_800_000
+"""The start of the year 9999. Earlier releases stored later due times, which clients cannot convert to a date."""
 
 
 class ListedCall(NamedTuple):
@@ -93,24 +103,34 @@ def read_told(payload: bytes) -> LocalCallReport:
         return LocalCallReport([], {})
 
 
-def id_of(key: EntryKey) -> str:
-    """The id of a kept call, for people: of a job its id, else 12 hexadecimal digits."""
-    return job_in(key) or _id(*key)
+class Selection(NamedTuple):
+    """Which rows to list; an empty text matches everything.
+
+    Attributes:
+        actor: `system/name` of an actor or of a template.
+        offset: how many matching rows to skip.
+    """
+
+    phase: str = ""
+    kind: str = ""
+    actor: str = ""
+    action: str = ""
+    offset: int = 0
+
+    def matches(self, kind: str, actor: ActorAddress, action: str) -> bool:
+        """Whether a row of this kind and target is selected, whatever its phase."""
+        is_target = not self.actor or self.actor in (str(actor), str(declared_as(actor)))
+        return is_target and self.kind in ("", kind) and self.action in ("", action)
+
+
+EVERYTHING: Final = Selection()
 
 
 class CallList:
-    """The list of one node.
-
-    Args of the constructor:
-        schedules: the calls that wait.
-        timers: those that this node runs.
-        given_up: the calls that nobody makes any more.
-        making: those that this node makes now.
-        failures: how the last try of each failed, as far as this node made it.
-        followers: of which some may be stuck.
+    """Builds the lists and counts of one node.
 
     Attributes:
-        runs_apart: whether the job runs whose call is kept under a key.
+        runs_apart: whether the job whose call is stored under a key is running.
     """
 
     def __init__(
@@ -118,61 +138,129 @@ class CallList:
         kernel: Kernel,
         *,
         schedules: ScheduledCalls,
-        crons: CronSchedules,
-        timers: Timers,
+        index: CallIndex,
+        queue: CallQueue,
+        messages: DurableMessages,
+        dispatcher: Dispatcher,
         given_up: DeadLetters,
-        making: Collection[EntryKey],
-        failures: Mapping[EntryKey, str],
-        followers: Projections,
+        recurring: tuple[CronSchedules, Timers, Projections],
     ) -> None:
         self._kernel = kernel
         self._schedules = schedules
-        self._crons = crons
-        self._timers = timers
+        self._index = index
+        self._queue = queue
+        self._messages = messages
+        self._dispatcher = dispatcher
         self._given_up = given_up
-        self._making = making
-        self._failures = failures
-        self._followers = followers
+        self._crons, self._timers, self._followers = recurring
+        self._message_ids: dict[str, EntryKey] = {}
         self.runs_apart: Callable[[EntryKey], bool] = lambda _: False
 
     def told(self) -> LocalCallReport:
-        """The timers and tries that this node alone knows."""
+        """Returns the timers and attempts that only this node knows."""
         tries: dict[str, tuple[bool, str, int]] = {}
-        again = self._schedules.tried_again()
-        for key in (*self._failures, *self._making):
-            if len(tries) >= REPORTED_ROWS_MAX:
-                break
-            at_ms = 0 if key not in again else self._wall_ms(again[key])
-            tries[id_of(key)] = key in self._making, self._failures.get(key, ""), at_ms
-        return LocalCallReport(
-            list(islice(chain(self._stuck_rows(again), self._timer_rows()), REPORTED_ROWS_MAX)), tries
-        )
+        for failed in islice(self._dispatcher.attempts, REPORTED_ROWS_MAX):
+            at_ms = self._wall_ms(failed.retry_ns) if failed.retry_ns else 0
+            tries[id_of(failed.task.key)] = self._dispatcher.is_running(failed.task.key), failed.reason, at_ms
+        for task in islice(self._dispatcher, REPORTED_ROWS_MAX - len(tries)):
+            tries.setdefault(id_of(task.key), (True, "", 0))
+        return LocalCallReport(list(islice(chain(self._stuck_rows(), self._timer_rows()), REPORTED_ROWS_MAX)), tries)
 
-    def rows(self, count: int, told: LocalCallReport) -> tuple[list[ListedCall], int]:
-        """So many rows at most, as far as they have room, and how many there are.
+    def rows(
+        self, count: int, told: LocalCallReport, selection: Selection = EVERYTHING
+    ) -> tuple[list[ListedCall], int]:
+        """Returns up to `count` selected rows, as many as fit into a reply, and how many rows are selected.
 
-        They begin with the latest that were given up, then come the calls that are due next.
+        The latest dead letters come first, then the work that is due next. Only the rows up to the last are decoded.
         """
-        gone = [_given_up_row(each) for each in self._given_up]
-        # While an actor moves its timers run at two nodes, for a beat.
-        again = [*map(self._cron_row, self._crons), *{row.id: row for row in told.rows}.values()]
-        keys = self._schedules.all()
-        calls = (self._schedules.find(key) for _, key in nsmallest(count, keys))
-        waiting = [*again, *(self._waiting_row(call, told) for call in calls if call is not None)]
-        waiting.sort(key=lambda row: row.at_ms)
-        return list(_fitting([*gone, *waiting][:count])), len(gone) + len(again) + len(keys)
+        dead = self._dead_keys(selection)
+        first, end = selection.offset, selection.offset + count
+        letters = [self._given_up.find(key) for key in dead[first:end]]
+        rows = [row_of(each.call, each.key, GIVEN_UP, each.at_ms, each.reason) for each in letters if each is not None]
+        # While an actor moves, its timers run on two nodes for a moment.
+        recurring = [*map(self._cron_row, self._crons), *{row.id: row for row in told.rows}.values()]
+        pending = [
+            row
+            for row in recurring
+            if selection.phase in ("", row.phase) and selection.matches(row.kind, ActorAddress(*row[3:6]), row.action)
+        ]
+        keys = self._pending_keys(selection, told)
+        total = len(dead) + len(pending) + len(keys)
+        first, end = max(0, first - len(dead)), max(0, end - len(dead))
+        calls = [self._schedules.find(key) for _, key in nsmallest(end, keys)]
+        pending += [self._waiting_row(call, told) for call in calls if call is not None]
+        pending.sort(key=lambda row: row.at_ms)
+        return list(_fitting([*rows, *pending[first:end]])), total
+
+    def message_with(self, name: str) -> EntryKey | None:
+        """Returns the key of the listed message with this id."""
+        if name not in self._message_ids:
+            self._message_ids = {id_of(key): key for _, key in self._messages.keys(MESSAGES_LISTED_MAX)}
+        key = self._message_ids.get(name)
+        return None if key is None or self._messages.find(key) is None else key
+
+    def counts(self) -> list[WorkCount]:
+        """Returns the counts of calls, messages and all dead letters. Complexity: O(actions + tasks in flight here).
+
+        A task that runs on another node counts as waiting.
+        """
+        running = Counter([(task.removal is None, declared_as(task.actor), task.action) for task in self._dispatcher])
+        stored: Counter[tuple[ActorAddress, str]] = Counter()
+        for (kind, actor, action), total in self._index.totals().items():
+            if kind is not CallKind.JOB:
+                stored[actor, action] += total
+        found: list[WorkCount] = []
+        for (actor, action), total in stored.items():
+            due = self._queue.by_action.get((actor, action))
+            due_count, busy = 0 if due is None else len(due), running[True, actor, action]
+            oldest_ms = 0 if due is None else next(islice(due.values(), busy, None), 0)
+            waiting = max(0, due_count - busy)
+            found.append(WorkCount(CallKind.CALL.value, actor, action, waiting, total - due_count, busy, 0, oldest_ms))
+        for (actor, action), total, oldest_ms in self._messages.counts():
+            busy = min(total, running[False, declared_as(actor), action])
+            running[False, declared_as(actor), action] -= busy
+            since_ms = oldest_ms if total > busy else 0
+            found.append(
+                WorkCount(CallKind.MESSAGE.value, declared_as(actor), action, total - busy, 0, busy, 0, since_ms)
+            )
+        for (kind, actor, action), total in self._given_up.index.totals().items():
+            shown = kind if kind in (CallKind.JOB, CallKind.MESSAGE) else CallKind.CALL
+            found.append(WorkCount(shown.value, actor, action, dead=total))
+        return found
+
+    def _dead_keys(self, selection: Selection) -> list[EntryKey]:
+        if selection.phase not in ("", GIVEN_UP):
+            return []
+        selected = {key for key, indexed in self._given_up.index.items() if selection.matches(*indexed[:3])}
+        return [key for key in self._given_up.keys() if key in selected]  # noqa: SIM118 - not a mapping
+
+    def _pending_keys(self, selection: Selection, told: LocalCallReport) -> list[tuple[int, EntryKey]]:
+        if selection.phase not in ("", WAITING, RUNNING):
+            return []
+        keys = [(time_of(key), key) for key, indexed in self._index.items() if selection.matches(*indexed[:3])]
+        for at_ms, key in self._messages.keys(MESSAGES_LISTED_MAX):
+            group = group_of(block_of(key)[0])
+            if group is not None and selection.matches(CallKind.MESSAGE, group.actor, group.action):
+                keys.append((at_ms, key))
+        if selection.phase:
+            return [item for item in keys if self._is_running(item[1], told) is (selection.phase == RUNNING)]
+        return keys
+
+    def _is_running(self, key: EntryKey, told: LocalCallReport) -> bool:
+        return told.tries.get(id_of(key), (False,))[0] or (bool(job_in(key)) and self.runs_apart(key))
 
     def _waiting_row(self, call: ScheduledCall, told: LocalCallReport) -> ListedCall:
-        is_made, reason, again_ms = told.tries.get(id_of(call.key), (False, "", 0))
-        is_made = is_made or (call.about.kind is CallKind.JOB and self.runs_apart(call.key))
-        at_ms = call.asked_ms if is_made else max(call.asked_ms, again_ms)
-        return _row(call, call.key, RUNNING if is_made else WAITING, at_ms, reason)
+        _, reason, again_ms = told.tries.get(id_of(call.key), (False, "", 0))
+        if self._is_running(call.key, told):
+            return row_of(call, call.key, RUNNING, call.asked_ms, reason)
+        return row_of(call, call.key, WAITING, max(call.asked_ms, again_ms), reason)
 
     def _wall_ms(self, at_ns: int) -> int:
         return self._kernel.wall_ms + (at_ns - self._kernel.now_ns) // 1_000_000
 
-    def _stuck_rows(self, again: Mapping[EntryKey, int]) -> Iterator[ListedCall]:
+    def _stuck_rows(self) -> Iterator[ListedCall]:
         """The followers that don't take the next event of a source, which is told them again and again."""
+        again = self._schedules.tried_again()
         for task, reason in self._followers.stuck():
             (actor, follow), source = task
             at_ms = self._wall_ms(again.get(source, self._kernel.now_ns))
@@ -183,7 +271,7 @@ class CallList:
 
     def _timer_rows(self) -> Iterator[ListedCall]:
         for actor, action, period_ms, due_ns in self._timers:
-            name = _id(*actor, action, str(period_ms))
+            name = hashed_id(*actor, action, str(period_ms))
             yield ListedCall(
                 name,
                 CallKind.TIMER,
@@ -224,17 +312,10 @@ def _fitting(rows: Iterable[ListedCall]) -> Iterator[ListedCall]:
         yield row
 
 
-def _id(*names: str) -> str:
-    return blake2b("\0".join(names).encode(), digest_size=_ID_BYTES).hexdigest()
-
-
-def _given_up_row(found: DeadLetter) -> ListedCall:
-    return _row(found.call, found.key, GIVEN_UP, found.at_ms, found.reason)
-
-
-def _row(call: ScheduledCall, key: EntryKey, phase: str, at_ms: int, reason: str) -> ListedCall:
+def row_of(call: ScheduledCall, key: EntryKey, phase: str, at_ms: int, reason: str) -> ListedCall:
+    """Returns the row of a task; `key` is the entry that holds it, which for a dead letter is not `call.key`."""
     by = call.about.by or ("" if call.caller is None else str(call.caller))
     return ListedCall(
-        *(id_of(key), call.about.kind, phase, *call.actor, call.action, at_ms, "", reason),
-        *(by, call.type_url, call.payload),
+        *(call.call_id or id_of(key), call.about.kind, phase, *call.actor, call.action, min(at_ms, SHOWN_MS_MAX)),
+        *("", reason, by, call.type_url, call.payload),
     )

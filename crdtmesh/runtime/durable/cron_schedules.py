@@ -362,7 +362,7 @@ class CronSchedules:
         if is_book(key):
             self._ready[key] = None
         elif (known := self._find(key)) is not None:
-            if known.due_ms <= self._kernel.wall_ms:
+            if known.due_ms <= self._kernel.agreed_ms:
                 book = book_of(key)
                 self._books[book].due[key] = self._ready[book] = None
         elif key in self._declared and key not in self._changing and self._owns(self._declared[key].actor):
@@ -404,7 +404,7 @@ class CronSchedules:
                 continue
             name = name_in_book(schedule_key)
             last_ms, call_ms = taken.get(name, NO_PROGRESS)
-            tick_ms = schedule.times.latest(max(last_ms, schedule.last_ms), self._kernel.wall_ms)
+            tick_ms = schedule.times.latest(max(last_ms, schedule.last_ms), self._kernel.agreed_ms)
             if tick_ms is None:
                 continue
             if not self._is_under_way(key, schedule_key, call_ms):

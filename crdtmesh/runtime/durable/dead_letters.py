@@ -1,8 +1,7 @@
-"""Calls that were given up: nobody makes them any more; they are kept for a week, with the reason, for operators.
+"""Dead letters: tasks that have failed for the last time. They are stored for a week, with the reason.
 
-The event that clears a kept call notes it in its shard (`replication.state.durable_calls`), so a call waits, or was
-given up, and is never lost in between. `retry` takes it back in the same way, and the scheduler makes it again under
-its operation id.
+One event removes the task and writes its dead letter in the same shard (`replication.state.durable_calls`), so a task
+is never lost in between. `retry` reverses that in one event, and the task runs again under its operation id.
 """
 
 from collections.abc import Iterator, Sequence
@@ -16,6 +15,7 @@ from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.durable_calls import given_up, kept_as
 from crdtmesh.replication.state.entry_sizes import length_of
 from crdtmesh.replication.update import Part, Update
+from crdtmesh.runtime.durable.call_index import CallIndex
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCall, schedule_in
 
 RETENTION_MS: Final = 7 * 24 * 3_600_000
@@ -45,19 +45,32 @@ class DeadLetter(NamedTuple):
 
 
 class DeadLetters:
-    """All that were given up lately, by any node."""
+    """The dead letters of all nodes.
+
+    Attributes:
+        index: finds them by id.
+    """
 
     def __init__(self, replica: Replica) -> None:
         self._replica = replica
         # By entry, the oldest first: their sizes.
         self._sizes: dict[EntryKey, int] = {}
         self._size_bytes = 0
+        self.index = CallIndex(self._call, ())
         for key in sorted(replica.given_up_calls(), key=lambda key: (replica.expires_ms(key) or 0, key)):
             self.changed(key)
 
     def __iter__(self) -> Iterator[DeadLetter]:
         """The latest first."""
         return (found for key in reversed(list(self._sizes)) if (found := self.find(key)) is not None)
+
+    def keys(self) -> list[EntryKey]:
+        """Returns the keys of all dead letters, the latest first."""
+        return list(reversed(self._sizes))
+
+    def _call(self, key: EntryKey) -> ScheduledCall | None:
+        found = self.find(key)
+        return None if found is None else found.call
 
     def changed(self, key: EntryKey) -> None:
         """One was given up, retried or dropped, or is forgotten after its week."""
@@ -66,6 +79,7 @@ class DeadLetters:
         if view is not None and not view.is_hidden:
             self._sizes[key] = size_bytes = length_of(view)
             self._size_bytes += size_bytes
+        self.index.changed(key, is_stored=key in self._sizes)
 
     def find(self, key: EntryKey) -> DeadLetter | None:
         """The one under a key; None when it was retried, dropped or forgotten."""
@@ -85,10 +99,8 @@ class DeadLetters:
         Raises:
             ReplicationError: nothing was changed.
         """
-        for key in list(self._sizes):
-            if len(self._sizes) < COUNT_MAX and self._size_bytes < SIZE_BYTES_MAX:
-                break
-            self.drop(key, wall_ms=wall_ms)
+        while len(self._sizes) >= COUNT_MAX or self._size_bytes >= SIZE_BYTES_MAX:
+            self.drop(next(iter(self._sizes)), wall_ms=wall_ms)
         try:
             self._note(call, reason[:_REASON_CHARS_MAX], others, wall_ms)
         except (CrdtError, LimitExceeded):

@@ -10,7 +10,7 @@ for as long as a peer with a link has that event, and else for a while: one of a
 """
 
 from collections import deque
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
 from typing import Final, NamedTuple
 
@@ -18,12 +18,14 @@ from crdtmesh.crdts.core.base import WHOLE, Touched
 from crdtmesh.crdts.core.dots import DOT_BITS, Dot
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.stores import dots_of
-from crdtmesh.crdts.core.values import VALUE_SIZE_BYTES_MAX
+from crdtmesh.crdts.core.values import VALUE_SIZE_BYTES_MAX, encode
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.options import ENTRY_BYTES_MAX
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Part, Update
-from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.address import ActorAddress, state_key
+from crdtmesh.runtime.durable.own_work import is_own
+from crdtmesh.runtime.durable.task import Partition, ScheduledCall
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messaging.channels import Channels
 from crdtmesh.runtime.messaging.message_blocks import (
@@ -40,7 +42,7 @@ from crdtmesh.runtime.messaging.message_blocks import (
 )
 from crdtmesh.runtime.registry.hosts import Hosts
 from crdtmesh.runtime.registry.kernel import Kernel
-from crdtmesh.runtime.state.durable_calls import DurableCall, call_name
+from crdtmesh.runtime.state.durable_calls import ANSWERS, CallDetails, CallKind, DurableCall, call_name
 from crdtmesh.runtime.workflow import Broadcast
 
 # Given out at once for one group: an actor works off some thousands a second, and the next ones are read in between.
@@ -99,15 +101,17 @@ class _Queue:
         blocks: how many messages each has, and their size.
         count, size_bytes: of all.
         unread: blocks that may have messages which were not given out.
-        out: those that were given out and have not ended: their operation ids, and their places.
+        out: those that were given out and have not ended: their operation ids, and their blocks.
+        foreign: blocks with messages that were skipped because they are not this node's own.
     """
 
-    __slots__ = ("blocks", "count", "out", "size_bytes", "unread")
+    __slots__ = ("blocks", "count", "foreign", "out", "size_bytes", "unread")
 
     def __init__(self) -> None:
         self.blocks: dict[EntryKey, tuple[int, int]] = {}
         self.unread: set[EntryKey] = set()
-        self.out: dict[bytes, int] = {}
+        self.out: dict[bytes, EntryKey] = {}
+        self.foreign: set[EntryKey] = set()
         self.count = self.size_bytes = 0
 
     def measure(self, block: EntryKey, elements: Collection[bytes]) -> None:
@@ -195,9 +199,12 @@ class DurableMessages:
             added = [element for element in touched if element in elements]
         else:
             added = list(elements)
+            names = {head_of(element)[1] for element in elements}
+            queue.out = {name: each for name, each in queue.out.items() if each != block or name in names}
         if added:
             self._blocks.saw(max(map(head_of, added))[0], wall_ms=self._kernel.wall_ms)
             queue.unread.add(block)
+            queue.foreign.discard(block)
             for element in added:  # so that what is missing is waited for from now on, whatever stands before it
                 self._lacks_earlier(block, min(dots_of(elements[element])), self._kernel.now_ns)
         if added and block not in queue.blocks and self._blocks.is_own(block):
@@ -205,9 +212,10 @@ class DurableMessages:
         queue.measure(block, elements)
         if not elements:
             queue.unread.discard(block)
+            queue.foreign.discard(block)
         if not queue.blocks:
             del self._queues[group]
-        elif len(queue.out) <= IN_FLIGHT_PER_GROUP_MAX // 2:
+        if len(queue.out) <= IN_FLIGHT_PER_GROUP_MAX // 2:
             self._ready[group] = None
 
     def owners_changed(self) -> None:
@@ -216,23 +224,51 @@ class DurableMessages:
             queue.unread.update(queue.blocks)
             self._ready[group] = None
 
-    def due(self, most: int, owns: Callable[[ActorAddress], bool], *, now_ns: int) -> Iterator[PendingMessage]:
-        """Messages whose calls are to be made now, at most so many; each leaves the queue until `again` or its end."""
+    def take_woken(self) -> Iterable[Partition]:
+        """See `Source`. Each consumer group is one partition."""
         self._limit()
-        if self._gaps and self._gaps_ns <= now_ns:
+        if self._gaps and self._gaps_ns <= self._kernel.now_ns:
             self._ready.update(self._gaps)
             self._gaps.clear()
-        while self._ready and most > 0:
-            group = next(iter(self._ready))
-            queue = self._queues.get(group)
-            if queue is None or not owns(group.actor):
-                del self._ready[group]
-                continue
-            found = self._next(group, queue, now_ns) if self._is_in_order(group) else self._some(queue, most)
-            most -= len(found)
-            if not found:
-                del self._ready[group]
-            yield from found
+        ready, self._ready = self._ready, {}
+        return [Partition(CallKind.MESSAGE, group.actor, group.action) for group in ready]
+
+    def has_tasks(self, partition: Partition) -> bool:
+        """See `Source`."""
+        return Group(partition.actor, partition.action) in self._queues
+
+    def take(self, partition: Partition, most: int, *, only_own: bool) -> list[ScheduledCall]:
+        """See `Source`."""
+        group = Group(partition.actor, partition.action)
+        queue = self._queues[group]
+        if queue.foreign and not only_own:
+            queue.unread |= queue.foreign
+            queue.foreign = set()
+        if self._is_in_order(group):
+            found = self._next(group, queue, only_own=only_own)
+        else:
+            found = self._some(queue, min(most, IN_FLIGHT_PER_GROUP_MAX - len(queue.out)), only_own=only_own)
+        return [call_of(message) for message in found]
+
+    def put_back(self, partition: Partition, task: ScheduledCall) -> None:
+        """See `Source`."""
+        block, name = block_of(task.key)
+        queue = self._queues.get(Group(partition.actor, partition.action))
+        if queue is not None and queue.out.pop(name, None) is not None:
+            queue.unread.add(block)
+
+    def is_open(self, task: ScheduledCall) -> bool:
+        """See `Source`."""
+        assert task.removal is not None
+        block, (removal,) = task.removal
+        view = self._replica.read(block)
+        return view is not None and encode(removal.arguments[0]) in view.store.keys
+
+    def counts(self) -> list[tuple[Group, int, int]]:
+        """Returns for each group how many messages it has, and when its oldest block began, in Unix milliseconds."""
+        return [
+            (group, queue.count, time_ms(min(map(began_at, queue.blocks)))) for group, queue in self._queues.items()
+        ]
 
     def _limit(self) -> None:
         """Has new blocks expire, and drops the oldest of groups that have too much; each node does, to the same end."""
@@ -258,45 +294,61 @@ class DurableMessages:
         definition = self._hosts.definition(group.actor)
         return definition is not None and group.action in definition.in_order
 
-    def _some(self, queue: _Queue, most: int) -> list[PendingMessage]:
-        """The oldest messages that were not given out."""
+    def _some(self, queue: _Queue, most: int, *, only_own: bool) -> list[PendingMessage]:
+        """Returns the oldest messages that were not taken yet."""
         found: list[PendingMessage] = []
-        for block in sorted(queue.unread, key=began_at):
+        for block in sorted(queue.unread, key=began_at) if most > 0 else ():
             view = self._replica.read(block)
-            for element in () if view is None else sorted(view.store.keys, key=head_of):
-                if len(found) >= most or len(queue.out) >= IN_FLIGHT_PER_GROUP_MAX:
+            elements = {} if view is None else view.store.keys
+            for element in sorted(elements, key=head_of):
+                if len(found) >= most:
                     return found
-                if (name := head_of(element)[1]) not in queue.out and (call := _waiting(block, element)) is not None:
-                    queue.out[name] = call.message.place
+                if (name := head_of(element)[1]) in queue.out or (call := _waiting(block, element)) is None:
+                    continue
+                if only_own and not self._is_own(block, element, min(dots_of(elements[element]))):
+                    queue.foreign.add(block)
+                else:
+                    queue.out[name] = block
                     found.append(call)
             queue.unread.discard(block)
         return found
 
-    def _next(self, group: Group, queue: _Queue, now_ns: int) -> list[PendingMessage]:
-        """The message of the lowest place, if the one before it has ended."""
+    def _next(self, group: Group, queue: _Queue, *, only_own: bool) -> list[PendingMessage]:
+        """Returns the message with the lowest position, if the one before it has ended."""
         if queue.out:
             return []
         first: tuple[bytes, EntryKey, int] | None = None
-        for block in sorted(queue.blocks, key=began_at):
+        for block in sorted(queue.blocks.keys() - queue.foreign, key=began_at):
             if first is not None and head_of(first[0])[0] < began_at(block):
                 break
             view = self._replica.read(block)
-            if view is not None:
-                element = min(view.store.keys, key=head_of)
-                if first is None or head_of(element) < head_of(first[0]):
-                    first = element, block, min(dots_of(view.store.keys[element]))
+            elements = {} if view is None else view.store.keys
+            names = list(elements)
+            if only_own:
+                names = [each for each in names if self._is_own(block, each, min(dots_of(elements[each])))]
+            if not names:
+                queue.foreign.add(block)
+                continue
+            element = min(names, key=head_of)
+            if first is None or head_of(element) < head_of(first[0]):
+                first = element, block, min(dots_of(elements[element]))
         if first is None:
             return []
         element, block, dot = first
-        if self._lacks_earlier(block, dot, now_ns):
+        if self._lacks_earlier(block, dot, self._kernel.now_ns):
             self._gaps[group] = None
-            self._gaps_ns = now_ns + GAP_RECHECK_NS
+            self._gaps_ns = self._kernel.now_ns + GAP_RECHECK_NS
             return []
         call = _waiting(block, element)
         if call is None:
             return []
-        queue.out[call.message.name] = call.message.place
+        queue.out[call.message.name] = block
         return [call]
+
+    def _is_own(self, block: EntryKey, element: bytes, dot: Dot) -> bool:
+        message = message_in(element)
+        publisher = None if message is None else message.publisher
+        return is_own(self._kernel, block, dot, "" if publisher is None else state_key(publisher))
 
     def _lacks_earlier(self, block: EntryKey, dot: Dot, now_ns: int) -> bool:
         """Whether to wait for an event that the publisher's node has made before this one, in the same shard.
@@ -328,7 +380,7 @@ class DurableMessages:
         return dot > before
 
     def next_ns(self) -> int | None:
-        """When `due` has something to look at."""
+        """See `Source`."""
         if self._ready:
             return self._kernel.now_ns
         return self._gaps_ns if self._gaps else None
@@ -342,23 +394,6 @@ class DurableMessages:
         for group, queue in list(self._queues.items()):
             for block in list(queue.blocks) if group.actor == actor else ():
                 self._replica.update(block, [Operation("clear")], ticket=None, wall_ms=self._kernel.wall_ms)
-
-    def _queue_of(self, block: EntryKey) -> _Queue | None:
-        group = group_of(block)
-        return None if group is None else self._queues.get(group)
-
-    def put_back(self, key: EntryKey) -> None:
-        """A message that was given out is not for this node now: it waits for the next host of the actor."""
-        block, name = block_of(key)
-        queue = self._queue_of(block)
-        if queue is not None and queue.out.pop(name, None) is not None:
-            queue.unread.add(block)
-
-    def is_oldest(self, key: EntryKey) -> bool:
-        """Whether no message was given out before this one that has not ended: its actor worked on this one."""
-        block, name = block_of(key)
-        queue = self._queue_of(block)
-        return queue is None or name not in queue.out or queue.out[name] <= min(queue.out.values())
 
     def keys(self, most: int) -> list[tuple[int, EntryKey]]:
         """The keys of the oldest messages, each with its time. Complexity: O(blocks), and the messages read."""
@@ -389,3 +424,12 @@ class DurableMessages:
 def _waiting(block: EntryKey, element: bytes) -> PendingMessage | None:
     group, message = group_of(block), message_in(element)
     return None if group is None or message is None else PendingMessage(block, group, message)
+
+
+def call_of(waiting: PendingMessage) -> ScheduledCall:
+    """Returns the task that delivers a message."""
+    _, _, type_url, payload, publisher, answers = message = waiting.message
+    about = CallDetails(CallKind.MESSAGE, notes={ANSWERS: answers} if answers else {})
+    return ScheduledCall(
+        waiting.key, *waiting.group, type_url, payload, message.metadata, publisher, about, waiting.removal
+    )

@@ -46,11 +46,13 @@ class Defaults(NamedTuple):
         interruptions: errors with an unknown outcome that are retried. They get at least this policy's attempts even
             if an action declares fewer, because delivery is at least once.
         retries_errors: all other failures are retried too, including refusals.
+        no_host_ms: the pause after `no_host`.
     """
 
     policy: RetryPolicy
     interruptions: frozenset[ErrorCode] = _INTERRUPTED
     retries_errors: bool = False
+    no_host_ms: int = TRANSIENT_DELAY_MS
 
 
 # A call that kills its host would otherwise do so forever, while a host that merely restarts needs few attempts.
@@ -58,7 +60,7 @@ CALL_DEFAULTS: Final = Defaults(RetryPolicy(attempts=9, backoff_ms=5_000, max_ba
 
 # Redelivered after 1, 2, 4 ... seconds: four minutes in total.
 MESSAGE_DEFAULTS: Final = Defaults(
-    RetryPolicy(attempts=9, backoff_ms=1_000, max_backoff_ms=128_000, jitter=0.0), retries_errors=True
+    RetryPolicy(attempts=9, backoff_ms=1_000, max_backoff_ms=128_000, jitter=0.0), retries_errors=True, no_host_ms=100
 )
 
 JOB_DEFAULTS: Final = Defaults(
@@ -94,7 +96,8 @@ def decide(
     if failure.code is ErrorCode.UNKNOWN_ACTION:
         return Retry(TRANSIENT_DELAY_MS * MS_NS, attempts) if age_ms < UPGRADE_MS_MAX else None
     if is_transient(failure):
-        return Retry(TRANSIENT_DELAY_MS * MS_NS, attempts)
+        delay_ms = defaults.no_host_ms if failure.code is ErrorCode.NO_HOST else TRANSIENT_DELAY_MS
+        return Retry(delay_ms * MS_NS, attempts)
     policy = declared or defaults.policy
     if failure.outcome is Outcome.UNKNOWN and failure.code in defaults.interruptions:
         limit = max(policy.attempts, defaults.policy.attempts)

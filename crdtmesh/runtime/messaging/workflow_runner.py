@@ -22,6 +22,7 @@ from crdtmesh.runtime.messaging.channels import DEFAULT_ACTION, Channels
 from crdtmesh.runtime.messaging.subscribers import Subscribers, Topic
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.phases import TurnPhase
 from crdtmesh.runtime.registry.records import Caller, CallTuple, Turn
 from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.routing.router import Router
@@ -158,6 +159,22 @@ class WorkflowRunner:
         turn = self._router.admit(self._caller, call, now_ns=now_ns)
         if turn is not None:
             self._routes.route(turn, self._routes.peer(node))
+
+    @property
+    def has_replies(self) -> bool:
+        """Whether calls of the node have replies that `run` has not handled yet."""
+        return self._caller.out is not None
+
+    def recall(self, number: int) -> bool:
+        """Withdraws a call that has reached neither a host nor a peer; its `done` is not called. Returns True if so."""
+        turn = self._caller.calls.get(number)
+        if turn is None or turn.phase is not TurnPhase.QUEUED:
+            return False
+        turn.is_unheard = False
+        self._router.cancel(self._caller, (number,))
+        self._done.pop(number, None)
+        self._reads.pop(number, None)
+        return True
 
     def is_under_way(self, number: int) -> bool:
         """Whether a call of the node has no reply yet."""

@@ -70,6 +70,10 @@ class LeaseView:
         """The voters of the mesh."""
         return self._lease.voters
 
+    def is_whole_for(self, duration_ns: int) -> bool:
+        """Whether this node has been current, and linked to every voter, for this long."""
+        return self.is_current and max(self._lease.since_ns, self._lease.whole_ns) + duration_ns <= self._now_ns()
+
     def hold(self, *, is_held: bool) -> None:
         """Keeps the lease renewed while `is_held`."""
         self._lease.hold(is_held=is_held, now_ns=self._now_ns())

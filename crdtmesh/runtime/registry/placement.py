@@ -92,6 +92,10 @@ class Placement:
             return LOCAL
         return NOWHERE if first is None else Place(Site.PEER, first)
 
+    def winner(self, address: ActorAddress, nodes: Iterable[str]) -> str:
+        """Returns the node that wins the hash for an address; empty if there are no nodes."""
+        return owner(address, nodes, self._key) or ""
+
     def owns(self, address: ActorAddress, offering: Sequence[str]) -> bool:
         """Whether this node, which offers the actor too, is its owner."""
         return owner(address, (*offering, self.node), self._key) == self.node

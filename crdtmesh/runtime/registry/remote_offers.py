@@ -5,7 +5,7 @@ Fed by the node from the replicated system `_mesh` and from membership: only off
 
 import difflib
 import unicodedata
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from itertools import islice
 from typing import Final
 
@@ -22,6 +22,7 @@ class RemoteOffers:
 
     Attributes:
         read_only: nodes that live, and whose disk has failed: they offer nothing, and end nothing.
+        ever_offered: whether the last announcement of any node, live or not, offers an actor.
     """
 
     def __init__(self) -> None:
@@ -30,6 +31,7 @@ class RemoteOffers:
         self._consumers: dict[tuple[ActorAddress, str], list[tuple[str, int]]] = {}
         self._live: frozenset[str] = frozenset()
         self.read_only: Collection[str] = ()
+        self.ever_offered: Callable[[ActorAddress], bool] = lambda _: False
 
     def replace(self, offers: Mapping[str, Offers]) -> None:
         """Takes the offers of all other live nodes, by node name. Complexity: O(offers)."""

@@ -36,7 +36,7 @@ from crdtmesh.runtime.registry.remote_offers import hint, nearest_name
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
 from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.routing.unplaced import Unplaced
-from crdtmesh.runtime.state.durable_calls import DurableCall
+from crdtmesh.runtime.state.durable_calls import DurableCall, problem_of
 from crdtmesh.runtime.state.state_lineage import NO_STAMP
 from crdtmesh.runtime.turns.dispatch import Turns
 from crdtmesh.runtime.turns.replies import Replies
@@ -79,7 +79,8 @@ class Router:
         self._live = kernel.live
         self._replies = replies
         self._turns = turns
-        self._routes = routes
+        self.routes = self._routes = routes
+        self.pins = turns.results.pins
         self._hosts = instances.hosts
         self._remote_offers = instances.remote_offers
         self._deadlines = turns.deadlines
@@ -347,7 +348,11 @@ class Router:
     def _schedule(self, turn: Turn, now_ns: int) -> None:
         """Passes on a call that is to be made later. Clients are told if the actor has no such action."""
         extra = turn.call[6]
-        is_job = extra is not None and JOB_METADATA in extra.metadata
+        assert extra is not None
+        if problem := problem_of(extra.scheduled_ms, extra.metadata, wall_ms=self._kernel.wall_ms):
+            self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, problem)
+            return
+        is_job = JOB_METADATA in extra.metadata
         if not turn.is_clients_own or not self.refuses_action(turn, () if is_job else READ_ACTIONS):
             self._kernel.pass_on(Need.SUBMIT if is_job else Need.LATER, turn, now_ns)
 
@@ -386,7 +391,9 @@ class Router:
             offering=[name for name in offering if name not in turn.tried] if turn.tried else offering,
             reachable=self._routes.reachable,
         )
-        return NOWHERE if is_routed and place.site is Site.PEER else place
+        # Only this node can check that a guarded task is still open. The actor's new node dispatches it by itself.
+        is_guarded = turn.call[6] is not None and turn.call[6].guard is not None
+        return NOWHERE if (is_routed and place.site is Site.PEER) or (is_guarded and place != LOCAL) else place
 
     def _is_not_at(self, node: str, address: ActorAddress) -> tuple[ErrorCode, Outcome, str] | None:
         """Why an actor can't be called at a node of the caller's choice; None where it can."""
@@ -508,6 +515,12 @@ class Router:
         """Tries all calls that wait for a place, at once."""
         self._unplaced.hurry(now_ns)
 
+    def resume_tasks(self) -> None:
+        """Lets the activations go on whose next task has waited for a catch-up."""
+        for activation in self.pins.take_waiting():
+            self._turns.pump(activation, now_ns=self._kernel.now_ns)
+        self._lifecycle.settle_drained(now_ns=self._kernel.now_ns)
+
     def next_retry_ns(self) -> int | None:
         """When `retry` has something to do."""
         return self._unplaced.next_ns()
@@ -599,7 +612,9 @@ def _may_wait(turn: Turn, place: Place) -> bool:
     The latter holds for calls that were accepted and that nobody waits for. A caller who waits is told, and decides; so
     does the node that a call came from.
     """
-    caller = turn.caller
+    caller, extra = turn.caller, turn.call[6]
+    if extra is not None and extra.guard is not None:
+        return False
     if caller is None:
         return turn.is_unheard
     is_accepted = turn.is_unheard and (caller.is_node or turn.place_until_ns > 0)

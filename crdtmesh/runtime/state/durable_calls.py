@@ -26,14 +26,22 @@ from hashlib import blake2b
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
+from crdtmesh.common.call_metadata import CALL_ID_METADATA
 from crdtmesh.crdts.core.operations import Operation
-from crdtmesh.crdts.core.values import PlainValue
+from crdtmesh.crdts.core.values import PlainValue, decode
+from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.durable_calls import BLOCK_TYPE, beside
 from crdtmesh.replication.update import Part
 
 _TURN_BYTES = 12
 _CALL_BYTES = 8
+
+DELAY_MS_MAX: Final = 100 * 366 * 24 * 3_600_000
+CALL_ID_CHARS_MAX: Final = 256
+
+CANCEL_COMMAND: Final = "\x1fcancel"
+"""The action of the outbox call by which a turn cancels calls. Its payload lists their keys."""
 
 
 class CallKind(enum.StrEnum):
@@ -133,6 +141,33 @@ def about_in(value: Any) -> CallDetails:
         case (str(kind), str(by), Mapping() as notes):
             return CallDetails(next((each for each in CallKind if each == kind), CallKind.CALL), by, notes)
     return NOTHING
+
+
+def problem_of(at_ms: int, metadata: Mapping[str, str], *, wall_ms: int) -> str:
+    """Returns why a call with this due time and metadata cannot be stored; empty if it can."""
+    if at_ms > wall_ms + DELAY_MS_MAX:
+        return "the due time of a call may be at most 100 years ahead"
+    call_id = metadata.get(CALL_ID_METADATA)
+    if call_id is not None and not (0 < len(call_id) <= CALL_ID_CHARS_MAX and call_id.isprintable()):
+        return f"a call id must have 1 to {CALL_ID_CHARS_MAX} printable characters, got {call_id[:64]!r}"
+    return ""
+
+
+def is_named(call: DurableCall, system: str, call_id: str) -> bool:
+    """Whether an outbox call goes to an actor of this system, and has this id from its caller."""
+    match call.call[:5] if isinstance(call.call, list | tuple) else None:
+        case ((str(target), _, _), _, _, _, Mapping() as metadata):
+            return target == system and metadata.get(CALL_ID_METADATA) == call_id
+    return False
+
+
+def cancelled_keys(payload: bytes) -> list[EntryKey]:
+    """Returns the keys in the payload of a `CANCEL_COMMAND`."""
+    try:
+        keys: Any = decode(payload)
+        return [EntryKey(str(system), str(key), str(type_name)) for system, key, type_name in keys]
+    except (CodecError, TypeError, ValueError):
+        return []
 
 
 def turn_name(actor: Sequence[str], operation: str) -> str:

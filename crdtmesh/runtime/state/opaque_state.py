@@ -8,7 +8,7 @@ hybrid time to their values, for people to look at.
 
     register    [type_url, data, {tag: text, "crdtmesh.stamps": bytes, "crdtmesh.operations": bytes,
                  "crdtmesh.calls": [[due, name, call]], "crdtmesh.events": bytes,
-                 "crdtmesh.places": bytes, "crdtmesh.rows": list}]
+                 "crdtmesh.places": bytes, "crdtmesh.rows": list, "crdtmesh.pins": bytes}]
 """
 
 from collections.abc import Mapping
@@ -24,6 +24,7 @@ from crdtmesh.replication.agreement.registers import (
     EVENTS_TAG,
     OPERATIONS_TAG,
     OWN_TAGS,
+    PINS_TAG,
     PLACES_TAG,
     ROWS_TAG,
     STAMPS_TAG,
@@ -96,6 +97,8 @@ def to_plain(state: OpaqueState, history: Lineage = NO_LINEAGE) -> PlainValue:
         tags[EVENTS_TAG] = history.events.encoded()
     if history.places:
         tags[PLACES_TAG] = history.places
+    if history.pins:
+        tags[PINS_TAG] = history.pins
     if history.rows is not None:
         tags[ROWS_TAG] = history.rows.to_plain()
     return [state.type_url, state.data, tags]
@@ -127,7 +130,9 @@ def lineage_of(value: Any) -> Lineage:
             if {*map(type, (stamps, operations, places))} == {bytes} and isinstance(until_ms, int):
                 calls = _calls(tags.get(CALLS_TAG, ()))
                 rows = row_log_of(tags[ROWS_TAG]) if ROWS_TAG in tags else None
-                return Lineage(stamps, operations, until_ms, calls, tail_of(tags.get(EVENTS_TAG)), places, rows)
+                events, pins = tail_of(tags.get(EVENTS_TAG)), tags.get(PINS_TAG)
+                pinned = pins if isinstance(pins, bytes) else b""
+                return Lineage(stamps, operations, until_ms, calls, events, places, rows, pinned)
     return NO_LINEAGE
 
 

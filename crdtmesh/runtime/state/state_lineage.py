@@ -60,6 +60,7 @@ class Lineage(NamedTuple):
         events: of the actor, the latest ones.
         places: up to where it has the events of those that it follows.
         rows: the latest rows of its views; None if it has no table.
+        pins: the durable tasks that it has applied and that may still be stored (`turns.task_pins`).
     """
 
     stamps: bytes = b""
@@ -69,6 +70,7 @@ class Lineage(NamedTuple):
     events: Tail = NO_EVENTS
     places: bytes = b""
     rows: RowLog | None = None
+    pins: bytes = b""
 
     @property
     def stamp(self) -> bytes:
@@ -89,11 +91,15 @@ class Lineage(NamedTuple):
         """The history of the next value, which has this stamp."""
         is_same = self.stamps[:BALLOT_BYTES] == new[:BALLOT_BYTES]
         earlier = self.stamps[_STAMP_BYTES:] if is_same else self.stamps[: _STAMP_BYTES * (_STAMPS_MAX - 1)]
-        return Lineage(new + earlier, self.operations, self.until_ms, self.calls, self.events, self.places, self.rows)
+        return Lineage(
+            new + earlier, self.operations, self.until_ms, self.calls, self.events, self.places, self.rows, self.pins
+        )
 
     def with_events(self, events: Tail) -> "Lineage":
         """It with these events."""
-        return Lineage(self.stamps, self.operations, self.until_ms, self.calls, events, self.places, self.rows)
+        return Lineage(
+            self.stamps, self.operations, self.until_ms, self.calls, events, self.places, self.rows, self.pins
+        )
 
     def following(self) -> "Lineage":
         """The history of a value that is written without a ballot, and must not fall behind this one."""

@@ -55,6 +55,7 @@ from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import Results, refusal
 from crdtmesh.runtime.turns.state_access import StateAccess, StateEncoder
+from crdtmesh.runtime.turns.task_pins import Admission
 from gossip.timers import NEVER_NS
 
 MS_NS: Final = 1_000_000
@@ -168,6 +169,11 @@ class Turns:
             (turn.is_unheard and not _is_kept(turn)) or (turn.operation_id and self._may_be_done(activation, turn))
         ):
             return False
+        extra = turn.call[6]
+        if extra is not None and extra.guard is not None and activation.claim.is_agreed:
+            admission = self.own_work.admit_task(activation, turn, extra.guard, now_ns=now_ns)
+            if admission is not Admission.RUN:
+                return admission is not Admission.WAIT
         if turn.operation_id and self.own_work.has_done(activation, turn, now_ns=now_ns, wall_ms=self._kernel.wall_ms):
             return True
         if activation.key is None or self._prepare(activation, turn):

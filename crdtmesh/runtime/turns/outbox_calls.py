@@ -5,23 +5,36 @@ client's message, are written by `store`. In both cases they are stored before t
 target may have no host for a while, and the turn fails if they cannot be stored.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Final, Protocol
 
-from crdtmesh.common.call_metadata import JOB_METADATA, NOT_INHERITED, ONE_CALL
+from crdtmesh.common.call_metadata import CALL_ID_METADATA, CANCEL_ACTION, JOB_METADATA, NOT_INHERITED, ONE_CALL
 from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.crdts.core.values import encode
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.durable_calls import BLOCK_TYPE
 from crdtmesh.replication.state.operation_ids import ANSWER_BYTES_MAX, Answer
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress, state_key
+from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import STATE_REPEATED, CallExtra, Operations, TurnEffects
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Turn
-from crdtmesh.runtime.state.durable_calls import DurableCall, call_name, parts_beside, plain, turn_name
+from crdtmesh.runtime.state.durable_calls import (
+    CANCEL_COMMAND,
+    DurableCall,
+    call_name,
+    is_named,
+    parts_beside,
+    plain,
+    problem_of,
+    turn_name,
+)
 from crdtmesh.runtime.state.history.offsets import told_in
+from crdtmesh.runtime.state.opaque_state import lineage_in
+from crdtmesh.runtime.turns.task_pins import pin_of
 from crdtmesh.runtime.workflow import Broadcast, Invocation, Workflow
 
 # The keys of a turn's metadata that its effects do not get.
@@ -47,6 +60,7 @@ class OutboxCalls:
 
     Attributes:
         are_kept: all nodes that could drop them understand calls that are kept in states.
+        calls_named: returns the stored calls that have a caller's id, given the system and the id.
     """
 
     def __init__(self, kernel: Kernel, instances: Instances, messages: Publisher) -> None:
@@ -54,6 +68,7 @@ class OutboxCalls:
         self._instances = instances
         self._messages = messages
         self.are_kept = False
+        self.calls_named: Callable[[str, str], list[EntryKey]] = lambda system, call_id: []
 
     def take(self, turn: Turn, workflow: Workflow, state: EntryKey) -> Workflow | None:
         """Notes in a turn the calls that are to be written with its state; the rest of its workflow, or None."""
@@ -63,7 +78,12 @@ class OutboxCalls:
         if not turn.left:
             kept = [pair for pair in enumerate(workflow.effects) if pair[1].scheduled_ms]
             self._kernel.replica.note_kept_calls()
-            left = [self._kept(turn, number, effect) for number, effect in kept]
+            left: list[DurableCall] = []
+            for number, effect in kept:
+                if CALL_ID_METADATA in effect.metadata:
+                    left = self._cancelling(turn, number, effect, left, state)
+                if effect.action != CANCEL_ACTION:
+                    left.append(self._kept(turn, number, effect))
             if workflow.broadcast is not None and has_message:
                 left += self._messages.calls(workflow.broadcast, turn.call[1], self.turn_name(turn), state)
             turn.left = tuple(left)
@@ -86,6 +106,11 @@ class OutboxCalls:
 
     def refusal(self, turn: Turn, workflow: Workflow) -> tuple[ErrorCode, str] | None:
         """Returns why the turn must fail: an older node would lose its work, or its message cannot be accepted."""
+        for effect in workflow.effects:
+            if effect.scheduled_ms and (
+                problem := problem_of(effect.scheduled_ms, effect.metadata, wall_ms=self._kernel.wall_ms)
+            ):
+                return ErrorCode.INVALID_REQUEST, problem
         broadcast = workflow.broadcast
         if broadcast is not None and broadcast.is_kept:
             if self._kernel.keeps_work:
@@ -101,6 +126,25 @@ class OutboxCalls:
             is_own = workflow is None or workflow.route is None
             is_short = len(type_url) + len(payload) <= ANSWER_BYTES_MAX
             turn.answer = Answer(type_url, payload) if is_own and is_short else Answer(STATE_REPEATED)
+
+    def _cancelling(
+        self, turn: Turn, number: int, effect: Invocation, left: list[DurableCall], state: EntryKey
+    ) -> list[DurableCall]:
+        """Returns the turn's calls so far without those that have the effect's call id, and cancels earlier ones."""
+        system, call_id = effect.actor.system or turn.call[1].system, effect.metadata[CALL_ID_METADATA]
+        left = [call for call in left if not is_named(call, system, call_id)]
+        keys = self.calls_named(system, call_id)
+        entry = self._kernel.replica.written(state) if state.type_name == OPAQUE_TYPE else None
+        if entry is not None:  # calls that are still inside the value are relayed before the cancellation
+            keys += [call.part(state)[0] for call in lineage_in(entry.store).calls if is_named(call, system, call_id)]
+        extra = turn.call[6]
+        if extra is not None and extra.guard is not None:  # its own completion must remove it, to release its pin
+            keys = [key for key in keys if pin_of(key) != extra.guard.pin]
+        if not keys:
+            return left
+        nobody, payload = ActorAddress(system, ""), encode([list(key) for key in keys])
+        name = call_name(self.turn_name(turn), number, nobody, CANCEL_COMMAND, payload)
+        return [*left, DurableCall(0, name, plain(nobody, CANCEL_COMMAND, "", payload, {}, turn.call[1]))]
 
     def _kept(self, turn: Turn, number: int, effect: Invocation) -> DurableCall:
         name = self._name(turn, number, effect)

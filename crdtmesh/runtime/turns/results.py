@@ -25,7 +25,7 @@ from crdtmesh.runtime.state.durable_calls import parts_beside
 from crdtmesh.runtime.state.history.recording import UPGRADE_NEEDED
 from crdtmesh.runtime.state.linearizable_registers import is_nothing
 from crdtmesh.runtime.state.opaque_state import OpaqueState
-from crdtmesh.runtime.state.state_lineage import Lineage
+from crdtmesh.runtime.state.state_lineage import Lineage, stamp
 from crdtmesh.runtime.turns import revisions
 from crdtmesh.runtime.turns.ballot_writes import write_found, write_state
 from crdtmesh.runtime.turns.history_writes import (
@@ -40,6 +40,7 @@ from crdtmesh.runtime.turns.host_copies import is_foreseen
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.superseded_states import put_aside
+from crdtmesh.runtime.turns.task_pins import TaskPins
 from crdtmesh.runtime.workflow import Workflow
 
 _UNDONE: Final = "a turn before it was refused, so its own was undone; call again"
@@ -78,10 +79,12 @@ class Results:
 
     Attributes:
         left: finds the calls that turns leave.
+        pins: keeps opaque states from applying a durable task twice.
     """
 
     def __init__(self, kernel: Kernel, replies: Replies, left: OutboxCalls) -> None:
         self.left = left
+        self.pins = TaskPins(kernel)
         self._kernel = kernel
         self._replica = kernel.replica
         self._replies = replies
@@ -192,7 +195,7 @@ class Results:
                 self._replica,
                 activation,
                 after,
-                history._replace(calls=(*history.calls, *turn.left)) if turn.left else history,
+                self._with_tasks(activation, turn, history),
                 operation_id=turn.operation_id,
                 answer=turn.answer,
                 wall_ms=wall_ms,
@@ -212,6 +215,17 @@ class Results:
         if activation.moving is not None:
             check_retention(self._kernel, activation)
         return True
+
+    def _with_tasks(self, activation: Activation, turn: Turn, history: Lineage) -> Lineage:
+        """Returns the lineage with the turn's outbox calls, and with a pin if the turn runs a durable task."""
+        if turn.left:
+            history = history._replace(calls=(*history.calls, *turn.left))
+        extra, claim = turn.call[6], activation.claim
+        if extra is None or extra.guard is None or not claim.is_agreed:
+            return history
+        assert activation.key is not None
+        written = stamp(claim.ballot_bytes, claim.write_count)
+        return history._replace(pins=self.pins.updated(activation.key, extra.guard, history.pins, written))
 
     def _revise(self, activation: Activation, is_written: bool, before: OpaqueState, wall_ms: int) -> None:
         """Keeps the state that a turn replaces, if it is time for a revision and a turn had left it."""

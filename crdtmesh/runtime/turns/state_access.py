@@ -17,7 +17,7 @@ from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.replication.update import Part, Update
 from crdtmesh.runtime.definition import OPAQUE_TYPE, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_CHANGED, STATE_UNCHANGED, STATE_VALUE
+from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_CHANGED, STATE_UNCHANGED, STATE_VALUE, TaskGuard
 from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import TimedTask, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Turn
@@ -34,6 +34,7 @@ from crdtmesh.runtime.turns.register_updates import RegisterUpdates, StateEncode
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import Results, cause_of, refusal
 from crdtmesh.runtime.turns.superseded_states import put_aside
+from crdtmesh.runtime.turns.task_pins import Admission
 
 __all__ = ["StateAccess", "StateEncoder"]
 
@@ -241,6 +242,18 @@ class StateAccess:
         level = turn.write_level or activation.write_level
         self._hold(turn, key, level, *self._answer(turn, key, wall_ms), now_ns=now_ns)
         return True
+
+    def admit_task(self, activation: Activation, turn: Turn, guard: TaskGuard, *, now_ns: int) -> Admission:
+        """Checks a durable task against the pins of an opaque state, and ends its turn if it must not run."""
+        assert activation.key is not None
+        admission = self._results.pins.admission(activation, guard, self._history(activation.key).pins)
+        wall_ms = self._kernel.wall_ms
+        if admission is Admission.SKIP:
+            answer = self._answer(turn, activation.key, wall_ms)
+            self._results.show(activation, turn, *answer, now_ns=now_ns, wall_ms=wall_ms)
+        elif admission is Admission.DROP:
+            self._replies.fail(turn, ErrorCode.UNDONE, Outcome.NOT_APPLIED, "the task was completed or cancelled")
+        return admission
 
     def _has_taken(self, activation: Activation, turn: Turn, told: EventDelivery, *, now_ns: int, wall_ms: int) -> bool:
         """Ends a turn that tells a follower an event, unless that is the one which comes next; whether it ended."""

@@ -29,8 +29,9 @@ from crdtmesh.runtime.durable.jobs import records
 from crdtmesh.runtime.durable.jobs.records import Job, Run
 from crdtmesh.runtime.durable.jobs.store import JobStore, Kind
 from crdtmesh.runtime.durable.jobs.waiters import JobWaiters
+from crdtmesh.runtime.durable.retry import UPGRADE_MS_MAX
 from crdtmesh.runtime.durable.scheduled_calls import RECHECK_NS, ScheduledCall
-from crdtmesh.runtime.durable.scheduler import UPGRADE_MS_MAX, Scheduler
+from crdtmesh.runtime.durable.scheduler import Scheduler
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallerId, CallExtra, CallFailure, HostId
 from crdtmesh.runtime.refusals import with_refusal

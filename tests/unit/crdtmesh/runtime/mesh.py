@@ -413,6 +413,22 @@ def link(a: Node, b: Node) -> None:
     deliver(a, b)
 
 
+def link_voters(a: Node, b: Node) -> None:
+    """Links two nodes as the voters of a mesh, and lets time pass until both are current."""
+    for node in (a, b):
+        node.enlist(node.name)
+    link(a, b)
+    run(500, a, b)
+
+
+def run(ms: int, a: Node, b: Node) -> None:
+    """Lets time pass on two linked nodes, in steps that are short enough for their leases."""
+    for start in range(0, ms, 500):
+        for node in (a, b):
+            node.advance(min(500, ms - start))
+        deliver(a, b)
+
+
 def unlink(a: Node, b: Node) -> None:
     """The link is down; what was under way is gone."""
     for node, other in ((a, b), (b, a)):

@@ -399,6 +399,8 @@ def test_call_for_later_that_ran_while_another_node_went_on_with_the_actor_is_ma
     deliver(owner, other)
     owner.advance(5_000)
     deliver(owner, other)
+    owner.advance(1)
+    deliver(owner, other)
     assert ["echo"] == [turn.action for turn in host.take()]
 
 

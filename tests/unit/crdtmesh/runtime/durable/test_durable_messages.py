@@ -10,7 +10,7 @@ from crdtmesh.replication.options import KEYS_PER_EVENT_MAX
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Channel
 from crdtmesh.runtime.durable import durable_messages
-from crdtmesh.runtime.durable.scheduler import REDELIVERIES_MAX
+from crdtmesh.runtime.durable.retry import MESSAGE_DEFAULTS
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import TurnEffects
 from crdtmesh.runtime.messaging.message_blocks import MESSAGES_MAX
@@ -86,7 +86,7 @@ def test_a_rejected_message_comes_again_after_growing_pauses_and_is_given_up_the
     shop, bills = node.connect(*SHOP), node.connect(listening())
     publish(node, shop, b"one")
     node.advance(1)
-    for number in range(REDELIVERIES_MAX + 1):
+    for number in range(MESSAGE_DEFAULTS.policy.attempts):
         (turn,) = bills.take()
         bills.answer([], [(turn.number, "not now", ErrorCode.HANDLER_ERROR)])
         node.advance((1_000 << number) - 1)
@@ -107,16 +107,19 @@ def test_a_message_that_ends_its_host_each_time_costs_those_beside_it_no_try() -
     payloads = [str(number).encode() for number in range(4)]
     for payload in payloads:
         publish(node, shop, payload)
-    for _ in range(REDELIVERIES_MAX + 1):
+    poison, delivered = payloads[2], []
+    for _ in range(MESSAGE_DEFAULTS.policy.attempts + 3):
         bills = node.connect(listening())
         node.advance(300_000)
-        assert payloads == sorted(turn.payload for turn in bills.take()), "they go out together"
+        # The host dies before it has sent any answer of the batch.
+        while (batch := [turn.payload for turn in bills.take()]) and poison not in batch:
+            delivered += batch
+            bills.run()
+            node.advance(1)
         node.lose(bills)
     (found,) = node.runtime.given_up
-    assert payloads[0] == found.call.payload
-    bills = node.connect(listening())
-    node.advance(300_000)
-    assert payloads[1:] == sorted(turn.payload for turn in bills.take())
+    assert poison == found.call.payload
+    assert [b"0", b"1", b"3"] == sorted(delivered)
 
 
 def test_a_node_whose_disk_has_failed_leaves_messages_to_others() -> None:
@@ -220,7 +223,8 @@ def test_a_message_in_order_waits_for_an_earlier_one_however_long_its_repair_tak
 def test_a_message_in_order_goes_on_without_an_earlier_one_that_nobody_within_reach_has() -> None:
     publisher, listener, bills = overtaken()
     unlink(publisher, listener)
-    listener.advance(14_999)
+    listener.advance(2_000)
+    listener.advance(12_999)
     assert [] == bills.take()
     listener.advance(1_000)
     assert [b"second"] == [turn.payload for turn in bills.take()]
@@ -257,7 +261,7 @@ def test_a_publisher_is_told_what_each_listener_answered_or_why_it_was_given_up(
     (told,) = shop.take()
     assert (STOCK, "echo", b"fine") == (told.actor, told.action, told.payload)
     shop.run()
-    for number in range(REDELIVERIES_MAX + 1):
+    for number in range(MESSAGE_DEFAULTS.policy.attempts):
         (turn,) = lists.take()
         lists.answer([], [(turn.number, "no paper", ErrorCode.HANDLER_ERROR)])
         node.advance(1_000 << number)
@@ -300,7 +304,7 @@ def test_operators_see_what_waits_and_drop_it() -> None:
     node.lose(bills)
     publish(node, shop, b"one")
     scheduler = node.runtime._scheduler
-    ((_, key),) = scheduler.schedules.all()
+    ((_, key),) = node.runtime._messages.keys(10)
     rows, _ = scheduler.list.rows(10, scheduler.list.told())
     assert [("message", "bills", b"one")] == [(row.kind, row.actor, row.payload) for row in rows]
     scheduler.schedules.clear(key, wall_ms=node.wall_ms)

@@ -8,8 +8,9 @@ from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.durable.completions import CLEAR_BATCH_NS
+from crdtmesh.runtime.durable.retry import UPGRADE_MS_MAX
 from crdtmesh.runtime.durable.scheduled_calls import RECHECK_NS
-from crdtmesh.runtime.durable.scheduler import CLEAR_BATCH_NS, UPGRADE_MS_MAX
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.events import OneWayCallFailed
 from crdtmesh.runtime.messages import TurnEffects

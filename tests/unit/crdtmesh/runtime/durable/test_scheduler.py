@@ -9,8 +9,9 @@ from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Kind
+from crdtmesh.runtime.durable.dispatcher import IN_FLIGHT_PER_ACTOR_MAX
+from crdtmesh.runtime.durable.retry import CALL_DEFAULTS
 from crdtmesh.runtime.durable.scheduled_calls import RECHECK_NS
-from crdtmesh.runtime.durable.scheduler import IN_FLIGHT_PER_ACTOR_MAX, UNKNOWN_RETRIES_MAX
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import OneWayCallFailed
 from crdtmesh.runtime.messages import NOOP_URL, Call, CallExtra
@@ -30,6 +31,7 @@ from tests.unit.crdtmesh.runtime.mesh import (
     definition,
     deliver,
     link,
+    link_voters,
     unlink,
 )
 
@@ -180,7 +182,7 @@ def test_call_for_later_to_an_action_that_is_not_there_is_refused_at_once() -> N
 def test_call_for_later_is_made_by_one_node_and_outlives_the_one_that_took_it() -> None:
     a, b = Node("a"), Node("b")
     hosts = [node.connect(definition(ECHO)) for node in (a, b)]
-    link(a, b)
+    link_voters(a, b)
     calls = [a.call(ECHO, "echo", extra=later(a, 1_000)) for _ in range(8)]
     deliver(a, b)
     assert all(a.reply(call) for call in calls)
@@ -192,7 +194,9 @@ def test_call_for_later_is_made_by_one_node_and_outlives_the_one_that_took_it() 
     deliver(a, b)
     unlink(a, b)
     b.runtime.remote_offers_changed({})
-    b.advance(1_000)
+    b.advance(2_000)
+    assert [] == hosts[1].take(), "the grace period"
+    b.advance(10_000)
     assert 8 == len(answer_all(hosts[1]))
 
 
@@ -200,7 +204,7 @@ def test_call_for_later_is_made_by_one_node_and_outlives_the_one_that_took_it() 
 def test_call_that_is_due_at_once_is_made_at_once_where_clocks_differ_by_minutes(ahead: str) -> None:
     nodes = {name: Node(name) for name in "ab"}
     hosts = [node.connect(definition(ECHO)) for node in nodes.values()]
-    link(*nodes.values())
+    link_voters(*nodes.values())
     nodes[ahead].wall_ms += 300_000
     nodes[ahead].call(ECHO, "echo", extra=later(nodes[ahead], 1))
     nodes[ahead].call(ECHO, "echo", extra=later(nodes[ahead], 120_000))
@@ -350,12 +354,12 @@ def test_call_for_later_that_kills_its_host_again_and_again_is_given_up() -> Non
     node.runtime.register([definition(ECHO)])
     node.call(ECHO, "echo", extra=later(node, 1_000))
     made = 0
-    for _ in range(2 * UNKNOWN_RETRIES_MAX):
+    for _ in range(2 * (CALL_DEFAULTS.policy.attempts - 1)):
         host = node.connect(definition(ECHO))
         node.advance(5_000)
         made += len(host.take())
         node.lose(host)
-    assert UNKNOWN_RETRIES_MAX + 1 == made
+    assert CALL_DEFAULTS.policy.attempts == made
 
 
 def test_calls_for_later_behind_one_that_takes_all_their_time_are_made_again() -> None:
@@ -383,8 +387,6 @@ def test_clock_that_was_ahead_does_not_put_off_what_is_looked_at_again() -> None
     node.advance(0)
     node.wall_ms = right_ms + 5_000
     host = node.connect(definition(ECHO))
-    node.advance(4_999)
-    assert [] == host.take()
     node.advance(1)
     assert ["echo"] == answer_all(host)
 

@@ -1,0 +1,127 @@
+"""Failed attempts of calls and messages: their count, the pause before the next attempt, and poison tasks.
+
+Attempts are counted in the owner's memory, because a write that is concurrent with a task's removal would bring the
+task back. The count therefore restarts when the owner changes or restarts.
+
+When a host dies with several tasks in flight, any of them may be the cause, so none is charged an attempt. A task that
+sees this happen twice becomes a *suspect*, and a node runs one suspect at a time. A death is charged to the only task,
+or the only suspect, that was in flight. Suspicion begins at the second death so that an ordinary crash does not make
+thousands of tasks run one after the other.
+"""
+
+from collections import Counter, OrderedDict
+from collections.abc import Callable, Iterator, Sequence
+from heapq import heapify, heappop, heappush
+from typing import Final
+
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.durable.task import Partition, ScheduledCall
+
+SUSPECT_LOSSES: Final = 2
+
+
+class Failures:
+    """What went wrong with one task so far.
+
+    Attributes:
+        attempts: how many executions count toward the retry policy.
+        losses: how many hosts died while it was in flight.
+        reason: how its last execution failed.
+        retry_ns: when its pause ends; 0 if it is not pausing.
+        is_transient: its last failure was transient, so a change of the hosts ends the pause.
+    """
+
+    __slots__ = ("attempts", "is_transient", "losses", "partition", "reason", "retry_ns", "task")
+
+    def __init__(self, partition: Partition, task: ScheduledCall) -> None:
+        self.partition = partition
+        self.task = task
+        self.attempts = self.losses = self.retry_ns = 0
+        self.reason = ""
+        self.is_transient = False
+
+
+class Attempts:
+    """The `Failures` of the open tasks that have failed at this node."""
+
+    def __init__(self) -> None:
+        self._failures: OrderedDict[EntryKey, Failures] = OrderedDict()
+        self._by_actor: Counter[ActorAddress] = Counter()
+        self._pauses: list[tuple[int, EntryKey]] = []
+
+    def __len__(self) -> int:
+        return len(self._failures)
+
+    def __iter__(self) -> Iterator[Failures]:
+        return iter(self._failures.values())
+
+    def find(self, key: EntryKey) -> Failures | None:
+        """Returns the failures of a task, or None if it has had none."""
+        return self._failures.get(key)
+
+    def of(self, partition: Partition, task: ScheduledCall) -> Failures:
+        """Returns the failures of a task, and starts to record them if there were none."""
+        failures = self._failures.get(task.key)
+        if failures is None:
+            failures = self._failures[task.key] = Failures(partition, task)
+            self._by_actor[task.actor] += 1
+        return failures
+
+    def has_any(self, actor: ActorAddress) -> bool:
+        """Whether a task of this actor has failed and is still open."""
+        return actor in self._by_actor
+
+    def forget(self, key: EntryKey) -> None:
+        """Forgets a task that has ended."""
+        failures = self._failures.pop(key, None)
+        if failures is not None:
+            self._by_actor[failures.task.actor] -= 1
+            if not self._by_actor[failures.task.actor]:
+                del self._by_actor[failures.task.actor]
+
+    def is_suspect(self, key: EntryKey) -> bool:
+        """Whether a task may be what kills hosts."""
+        failures = self._failures.get(key)
+        return failures is not None and failures.losses >= SUSPECT_LOSSES
+
+    def culprit(self, lost: Sequence[EntryKey]) -> EntryKey | None:
+        """Returns the task that is charged with a host's death, of those that were in flight; None if it is unclear."""
+        candidates = lost if len(lost) == 1 else [key for key in lost if self.is_suspect(key)]
+        return candidates[0] if len(candidates) == 1 else None
+
+    def pause(self, failures: Failures, until_ns: int) -> None:
+        """Makes `due` return a task at this time."""
+        failures.retry_ns = until_ns
+        heappush(self._pauses, (until_ns, failures.task.key))
+
+    def hurry(self, now_ns: int) -> None:
+        """Ends the pauses that followed transient failures. Complexity: O(failed tasks)."""
+        for failures in self._failures.values():
+            if failures.is_transient and failures.retry_ns:
+                failures.retry_ns = now_ns
+        self._pauses = [(each.retry_ns, key) for key, each in self._failures.items() if each.retry_ns]
+        heapify(self._pauses)
+
+    def due(self, most: int, now_ns: int) -> list[Failures]:
+        """Returns the tasks whose pause has ended."""
+        found: list[Failures] = []
+        while self._pauses and self._pauses[0][0] <= now_ns and len(found) < most:
+            until_ns, key = heappop(self._pauses)
+            failures = self._failures.get(key)
+            if failures is not None and failures.retry_ns == until_ns:
+                failures.retry_ns = 0
+                found.append(failures)
+        return found
+
+    def next_ns(self) -> int | None:
+        """Returns when the next pause ends; may be early."""
+        return self._pauses[0][0] if self._pauses else None
+
+    def sweep(self, most: int, is_open: Callable[[Failures], bool]) -> None:
+        """Checks the next few tasks in turn, and forgets those that another node has ended."""
+        for _ in range(min(most, len(self._failures))):
+            key = next(iter(self._failures))
+            self._failures.move_to_end(key)
+            if not is_open(self._failures[key]):
+                self.forget(key)

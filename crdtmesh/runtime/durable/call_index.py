@@ -1,0 +1,117 @@
+"""An index of stored calls by id and by target, for lists, counts and cancellation.
+
+Keys are decoded lazily, so a call that completes at once is never indexed. The scheduler works off a long backlog in
+slices, so that the first lookup after a start does not decode every call in one loop iteration.
+"""
+
+from collections import Counter
+from collections.abc import Callable, ItemsView, Iterable, Mapping
+from hashlib import blake2b
+from typing import Final, NamedTuple
+
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.runtime.address import ActorAddress, declared_as
+from crdtmesh.runtime.durable.jobs.records import job_in
+from crdtmesh.runtime.durable.task import ScheduledCall
+from crdtmesh.runtime.state.durable_calls import CallKind
+
+SLICE: Final = 1_000
+
+_ID_BYTES: Final = 6
+
+
+class Indexed(NamedTuple):
+    """What the index knows of one call."""
+
+    kind: CallKind
+    actor: ActorAddress
+    action: str
+    call_id: str
+
+
+class CallIndex:
+    """The calls of one store.
+
+    Args:
+        find: decodes the call under a key; None if there is none.
+        keys: those that are stored at the start.
+    """
+
+    def __init__(self, find: Callable[[EntryKey], ScheduledCall | None], keys: Iterable[EntryKey]) -> None:
+        self._find = find
+        self._pending: dict[EntryKey, None] = dict.fromkeys(keys)
+        self._calls: dict[EntryKey, Indexed] = {}
+        self._by_id: dict[str, tuple[EntryKey, ...]] = {}
+        self._totals: Counter[tuple[CallKind, ActorAddress, str]] = Counter()
+
+    @property
+    def has_backlog(self) -> bool:
+        """Whether a lookup would decode more than `SLICE` calls."""
+        return len(self._pending) > SLICE
+
+    def changed(self, key: EntryKey, *, is_stored: bool) -> None:
+        """Records that a call was stored or removed."""
+        if is_stored:
+            if key not in self._calls:
+                self._pending[key] = None
+            return
+        self._pending.pop(key, None)
+        indexed = self._calls.pop(key, None)
+        if indexed is None:
+            return
+        group = _group_of(indexed)
+        self._totals[group] -= 1
+        if not self._totals[group]:
+            del self._totals[group]
+        for name in _ids_of(key, indexed):
+            if others := tuple([each for each in self._by_id.pop(name) if each != key]):
+                self._by_id[name] = others
+
+    def work_off(self, most: int) -> None:
+        """Indexes up to this many of the calls that are not indexed yet."""
+        for _ in range(min(most, len(self._pending))):
+            key = self._pending.popitem()[0]
+            if (call := self._find(key)) is not None:
+                indexed = self._calls[key] = Indexed(call.about.kind, call.actor, call.action, call.call_id)
+                self._totals[_group_of(indexed)] += 1
+                for name in _ids_of(key, indexed):
+                    self._by_id[name] = (*self._by_id.get(name, ()), key)
+
+    def keys(self, name: str) -> tuple[EntryKey, ...]:
+        """Returns the calls with this id, which is either `id_of` their key or the id that their caller gave."""
+        self.work_off(len(self._pending))
+        return self._by_id.get(name, ())
+
+    def named(self, system: str, call_id: str) -> list[EntryKey]:
+        """Returns the calls to actors of a system that their callers gave this id."""
+        found = [(key, self._calls[key]) for key in self.keys(call_id)]
+        return [key for key, indexed in found if indexed.call_id == call_id and indexed.actor.system == system]
+
+    def items(self) -> ItemsView[EntryKey, Indexed]:
+        """Returns all calls."""
+        self.work_off(len(self._pending))
+        return self._calls.items()
+
+    def totals(self) -> Mapping[tuple[CallKind, ActorAddress, str], int]:
+        """Returns the number of calls by kind, actor or template, and action."""
+        self.work_off(len(self._pending))
+        return self._totals
+
+
+def id_of(key: EntryKey) -> str:
+    """Returns the id of a stored task that is the same on every node: a job's own id, or 12 hexadecimal digits."""
+    return job_in(key) or hashed_id(*key)
+
+
+def hashed_id(*names: str) -> str:
+    """Returns 12 hexadecimal digits that stand for these names."""
+    return blake2b("\0".join(names).encode(), digest_size=_ID_BYTES).hexdigest()
+
+
+def _ids_of(key: EntryKey, indexed: Indexed) -> list[str]:
+    name = id_of(key)
+    return [name, indexed.call_id] if indexed.call_id and indexed.call_id != name else [name]
+
+
+def _group_of(indexed: Indexed) -> tuple[CallKind, ActorAddress, str]:
+    return indexed.kind, declared_as(indexed.actor), indexed.action

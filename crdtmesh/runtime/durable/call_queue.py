@@ -1,0 +1,144 @@
+"""The source of durable and delayed calls: the calls that are due, in one ready queue for each target."""
+
+from collections import OrderedDict
+from collections.abc import Iterable
+from heapq import heapify, heappop, heappush
+from typing import Final
+
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.state.durable_calls import CALLS_MARK
+from crdtmesh.runtime.address import ActorAddress, declared_as
+from crdtmesh.runtime.durable.own_work import is_own
+from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
+from crdtmesh.runtime.durable.task import Partition, ScheduledCall
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.state.durable_calls import CallKind
+
+_DAY_MS: Final = 24 * 3_600_000
+
+
+class _Ready:
+    """The due calls of one target.
+
+    Attributes:
+        count: how many there are, including those that were taken.
+        heap: (due time, key) of those that were not taken. Removed calls are skipped when they come up.
+        foreign: the same for calls that were skipped because they are not this node's own.
+    """
+
+    __slots__ = ("count", "foreign", "heap")
+
+    def __init__(self) -> None:
+        self.count = 0
+        self.heap: list[tuple[int, EntryKey]] = []
+        self.foreign: list[tuple[int, EntryKey]] = []
+
+
+class CallQueue:
+    """Every node holds the due calls of all targets, and does no further work for a call that it does not run.
+
+    Attributes:
+        by_action: by actor or template and action, the due calls and since when each has waited, oldest first.
+    """
+
+    def __init__(self, kernel: Kernel, calls: ScheduledCalls) -> None:
+        self._kernel = kernel
+        self._calls = calls
+        self._ready: dict[Partition, _Ready] = {}
+        self.by_action: dict[tuple[ActorAddress, str], OrderedDict[EntryKey, int]] = {}
+        # For each due call: its partition, its due time, and its key in `by_action`.
+        self._due: dict[EntryKey, tuple[Partition, int, tuple[ActorAddress, str]]] = {}
+        self._taken: set[EntryKey] = set()
+        self._woken: dict[Partition, None] = {}
+
+    def add(self, call: ScheduledCall) -> None:
+        """Queues a call that has become due."""
+        if call.key in self._due:
+            return
+        now_ms = self._kernel.agreed_ms
+        partition, due_ms = Partition(CallKind.CALL, call.actor), self._calls.due_ms(call.key, now_ms)
+        action = declared_as(call.actor), call.action
+        # A call without a delay is stored as due in 1970, so that no clock holds it back.
+        self.by_action.setdefault(action, OrderedDict())[call.key] = call.asked_ms if due_ms > _DAY_MS else now_ms
+        ready = self._ready.setdefault(partition, _Ready())
+        ready.count += 1
+        heappush(ready.heap, (due_ms, call.key))
+        self._due[call.key] = partition, due_ms, action
+        self._woken[partition] = None
+
+    def remove(self, key: EntryKey) -> None:
+        """Forgets a call that was completed, cancelled or dead-lettered. Complexity: O(1), amortised."""
+        found = self._due.pop(key, None)
+        if found is None:
+            return
+        self._taken.discard(key)
+        del self.by_action[found[2]][key]
+        if not self.by_action[found[2]]:
+            del self.by_action[found[2]]
+        ready = self._ready[found[0]]
+        ready.count -= 1
+        if not ready.count:
+            del self._ready[found[0]]
+            self._woken[found[0]] = None
+        elif len(ready.heap) > 2 * ready.count + 64:
+            ready.heap = [item for item in ready.heap if item[1] in self._due]
+            heapify(ready.heap)
+
+    def overdue(self, partition: Partition, before_ms: int, most: int) -> list[EntryKey]:
+        """Returns some of the calls of a partition that have waited since before this time."""
+        ready = self._ready.get(partition)
+        while ready is not None and ready.heap and ready.heap[0][1] not in self._due:
+            heappop(ready.heap)
+        keys = [] if ready is None else [key for _, key in ready.heap[:most] if key in self._due]
+        return [key for key in keys if self.by_action[self._due[key][2]][key] < before_ms]
+
+    # --- `Source`
+
+    def take_woken(self) -> Iterable[Partition]:
+        """See `Source`."""
+        woken, self._woken = self._woken, {}
+        return woken
+
+    def next_ns(self) -> int | None:
+        """See `Source`."""
+        return self._kernel.now_ns if self._woken else None
+
+    def has_tasks(self, partition: Partition) -> bool:
+        """See `Source`."""
+        return partition in self._ready
+
+    def take(self, partition: Partition, most: int, *, only_own: bool) -> list[ScheduledCall]:
+        """See `Source`."""
+        ready, now_ms = self._ready[partition], self._kernel.agreed_ms
+        while ready.foreign and not only_own:
+            heappush(ready.heap, ready.foreign.pop())
+        found: list[ScheduledCall] = []
+        while ready.heap and len(found) < most:
+            due_ms, key = heappop(ready.heap)
+            call = self._calls.find(key) if key in self._due and key not in self._taken else None
+            if call is None:
+                continue
+            if due_ms > now_ms:  # it became due by a wrong clock, which the voters' readings have corrected since
+                self.remove(key)
+                self._calls.note(due_ms, key)
+            elif only_own and not self._is_own(key):
+                ready.foreign.append((due_ms, key))
+            else:
+                self._taken.add(key)
+                found.append(call)
+        return found
+
+    def put_back(self, partition: Partition, task: ScheduledCall) -> None:
+        """See `Source`."""
+        if task.key in self._taken:
+            self._taken.remove(task.key)
+            heappush(self._ready[partition].heap, (self._due[task.key][1], task.key))
+
+    def is_open(self, task: ScheduledCall) -> bool:
+        """See `Source`."""
+        return self._kernel.replica.peek(task.key) is not None
+
+    def _is_own(self, key: EntryKey) -> bool:
+        view = self._kernel.replica.read(key)
+        state_key, mark, _ = key.key.partition(CALLS_MARK)
+        return view is not None and is_own(self._kernel, key, min(view.store), state_key if mark else "")

@@ -1,0 +1,63 @@
+"""Cancelling calls by the id that their caller gave, from a client and from a turn.
+
+A call that is far from due is simply removed. Otherwise its owner may be about to start it, so the node first asks all
+linked nodes to *withhold* the call. Each node reports whether it has started the call, and if none has, it is removed.
+An unreachable node cannot be asked, so cancelling is best effort during a partition.
+
+A turn's cancellation is an outbox call that names the keys to remove (`turns.outbox_calls`), so it takes effect only if
+the turn does. The node that wrote it carries it out at once, and any other node does if it is still there later.
+"""
+
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import Final
+
+from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.runtime.durable.call_index import CallIndex
+from crdtmesh.runtime.durable.dispatcher import Dispatcher
+from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
+from crdtmesh.runtime.durable.task import ScheduledCall, time_of
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.state.durable_calls import cancelled_keys
+
+FAR_MS: Final = 5_000
+"""A call that is due later than this cannot have started on any node, and its removal has time to replicate."""
+
+
+class Cancellation:
+    """This node's part in cancelling calls."""
+
+    def __init__(self, kernel: Kernel, calls: ScheduledCalls, index: CallIndex, dispatcher: Dispatcher) -> None:
+        self._kernel = kernel
+        self._calls = calls
+        self._index = index
+        self._dispatcher = dispatcher
+
+    def far(self, system: str, call_id: str) -> list[ScheduledCall]:
+        """Returns the calls with this id if none of them is nearly due; otherwise an empty list."""
+        keys = self._index.named(system, call_id)
+        if any(time_of(key) <= self._kernel.agreed_ms + FAR_MS for key in keys):
+            return []
+        return [call for call in map(self._calls.find, keys) if call is not None]
+
+    def withhold(self, system: str, call_id: str) -> list[tuple[ScheduledCall, bool]]:
+        """Keeps the calls with this id from starting here. Returns each with whether it has started here."""
+        calls = [call for call in map(self._calls.find, self._index.named(system, call_id)) if call is not None]
+        found = [(call, not self._dispatcher.withhold(call.key)) for call in calls]
+        return [*found, *[(call, True) for call in self._dispatcher.recently_ended(system, call_id)]]
+
+    def remove(self, keys: Iterable[EntryKey]) -> None:
+        """Removes the tasks that are still stored. A handler that has started goes on, and is not retried.
+
+        Raises:
+            ReplicationError: the node is read-only.
+        """
+        for key in keys:
+            self._calls.clear(key, wall_ms=self._kernel.wall_ms)
+
+    def carry_out(self, request: ScheduledCall) -> None:
+        """Carries out the cancellation that a turn has stored, then removes it."""
+        with suppress(ReplicationError):  # another node does it
+            calls = [call for call in map(self._calls.find, cancelled_keys(request.payload)) if call is not None]
+            self.remove([*[call.key for call in calls if call.call_id], request.key])

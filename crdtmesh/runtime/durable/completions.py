@@ -1,0 +1,114 @@
+"""The end of a task: its removal in a batch, the reply call of a message, or its dead letter."""
+
+from collections.abc import Hashable, Sequence
+from contextlib import suppress
+from typing import Final
+
+from crdtmesh.common.call_metadata import ANSWERED_SEPARATOR, FAILURE_METADATA, MESSAGE_METADATA
+from crdtmesh.common.levels import MAJORITY, OPERATION_METADATA
+from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.update import Part
+from crdtmesh.runtime.durable.dead_letters import DeadLetters
+from crdtmesh.runtime.durable.retry import reason_of
+from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
+from crdtmesh.runtime.durable.task import ScheduledCall
+from crdtmesh.runtime.events import OneWayCallFailed
+from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_REPEATED, CallFailure
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.state.durable_calls import ANSWERS, plain
+from crdtmesh.runtime.turns.task_pins import TaskPins, pin_of
+
+CLEAR_BATCH_NS: Final = 20_000_000
+CLEAR_BATCH_MAX: Final = 64
+"""Tasks that complete within this time share one event. If the node is killed before that, they run again."""
+
+CONFIRM_TIMEOUT_NS: Final = 60_000_000_000
+"""How long a removal may take to reach a majority. After that its task stays pinned (`turns.task_pins`)."""
+
+
+class Completions:
+    """Writes the ends of tasks."""
+
+    def __init__(self, kernel: Kernel, calls: ScheduledCalls, dead_letters: DeadLetters, pins: TaskPins) -> None:
+        self._kernel = kernel
+        self._calls = calls
+        self._dead_letters = dead_letters
+        self._pins = pins
+        self._batch: list[ScheduledCall] = []
+        self._batch_ns = 0
+        # For the tasks of the batch that are pinned: the state that holds the pin.
+        self._pinned: dict[EntryKey, EntryKey] = {}
+        self._confirming: dict[Hashable, list[tuple[EntryKey, bytes]]] = {}
+        self._tickets = 0
+
+    def complete(self, task: ScheduledCall, type_url: str, payload: bytes, pinned_in: EntryKey | None) -> None:
+        """Adds a task that has succeeded to the batch of removals.
+
+        Raises:
+            ReplicationError: the node is read-only; the next owner runs the task again.
+        """
+        self._reply(task, type_url, payload)
+        if not self._batch:
+            self._batch_ns = self._kernel.now_ns + CLEAR_BATCH_NS
+        self._batch.append(task)
+        if pinned_in is not None:
+            self._pinned[task.key] = pinned_in
+
+    def fail(self, task: ScheduledCall, failure: CallFailure, others: Sequence[Part] = ()) -> None:
+        """Makes a task a dead letter; see `DeadLetters.add`.
+
+        Raises:
+            ReplicationError: the node is read-only; the next owner runs the task again.
+        """
+        self._reply(task, failure, b"")
+        self._kernel.emit(OneWayCallFailed(task.actor, task.action, failure))
+        self._dead_letters.add(task, reason_of(failure), others, wall_ms=self._kernel.wall_ms)
+
+    def flush(self, *, is_urgent: bool) -> list[ScheduledCall]:
+        """Writes the batch if it is full, old enough or urgent. Returns the tasks that it held."""
+        batch = self._batch
+        if not batch or not (is_urgent or len(batch) >= CLEAR_BATCH_MAX or self._kernel.now_ns >= self._batch_ns):
+            return []
+        pinned, self._batch, self._pinned = self._pinned, [], {}
+        with suppress(ReplicationError):  # read-only, as above
+            for key, event, tasks in self._calls.end(batch, wall_ms=self._kernel.wall_ms):
+                pins = [(pinned[task.key], pin_of(task.key)) for task in tasks if task.key in pinned]
+                if pins and event is not None:
+                    self._tickets += 1
+                    ticket = ("removal", self._tickets)
+                    self._confirming[ticket] = pins
+                    self._kernel.replica.acknowledge(
+                        ticket, key, event, level=MAJORITY, timeout_ns=CONFIRM_TIMEOUT_NS, now_ns=self._kernel.now_ns
+                    )
+        return batch
+
+    def answered(self, ticket: Hashable, *, is_confirmed: bool) -> None:
+        """Releases the pins of the tasks whose removal a majority has confirmed. Other tickets are ignored."""
+        pins = self._confirming.pop(ticket, None)
+        if pins is not None and is_confirmed:
+            for state, pin in pins:
+                self._pins.release(state, pin)
+
+    def next_ns(self) -> int | None:
+        """Returns when the batch is to be written."""
+        return self._batch_ns if self._batch else None
+
+    def _reply(self, task: ScheduledCall, answer: CallFailure | str, payload: bytes) -> None:
+        """Stores the call of the publisher's reply action, if the task is a message that has one.
+
+        The call is stored before the message is removed. If the node stops in between, it is stored twice under one
+        operation id.
+        """
+        if not task.about.notes.get(ANSWERS):
+            return
+        assert task.caller is not None
+        metadata = {OPERATION_METADATA: f"{task.metadata[OPERATION_METADATA]}-answer"}
+        action, _, message = str(task.about.notes[ANSWERS]).partition(ANSWERED_SEPARATOR)
+        if message:
+            metadata[MESSAGE_METADATA] = message
+        if isinstance(answer, CallFailure):
+            metadata[FAILURE_METADATA] = reason_of(answer)
+        type_url = NO_PAYLOAD if isinstance(answer, CallFailure) or answer == STATE_REPEATED else answer
+        call = plain(task.caller, action, type_url, payload, metadata, task.actor)
+        self._calls.add(self._kernel.agreed_ms, call, wall_ms=self._kernel.wall_ms)

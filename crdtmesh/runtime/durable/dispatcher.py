@@ -1,0 +1,422 @@
+"""The dispatcher: starts due calls and messages within the in-flight limits, and retries those that fail.
+
+It takes tasks from a `Source` when `Ownership` permits it, and knows no stored format. Events drive it: a source has
+new tasks, a task ends, or the lease, the hosts or a queue's register change. A sweep with a fixed budget per second
+covers conditions that depend on time alone, and any missed wake-up.
+"""
+
+from collections import Counter, deque
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from functools import partial
+from typing import Final, NamedTuple
+
+from crdtmesh.common.call_metadata import ATTEMPT_METADATA, JOB_METADATA
+from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.quorum.lease import LeaseState
+from crdtmesh.runtime.address import ActorAddress, state_key
+from crdtmesh.runtime.definition import OPAQUE_TYPE
+from crdtmesh.runtime.durable.attempts import Attempts, Failures
+from crdtmesh.runtime.durable.completions import Completions
+from crdtmesh.runtime.durable.ownership import Ownership, Permit, Queue
+from crdtmesh.runtime.durable.parking import Parking
+from crdtmesh.runtime.durable.retry import MS_NS, Defaults, Retry, decide, is_transient, reason_of
+from crdtmesh.runtime.durable.task import Partition, ScheduledCall, Source
+from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.messages import CallExtra, CallFailure, TaskGuard
+from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
+from crdtmesh.runtime.registry.instances import Instances
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.routing.peers import PeerCalls
+from crdtmesh.runtime.routing.router import Router
+from crdtmesh.runtime.state.durable_calls import ANSWERS, CallKind
+from crdtmesh.runtime.turns.task_pins import pin_of
+
+# Both are far below the capacity of a mailbox and of a node, so any number of tasks may be due at the same moment
+# without being refused.
+IN_FLIGHT_PER_ACTOR_MAX: Final = 256
+IN_FLIGHT_MAX: Final = 16_384
+
+SLICE: Final = 1_000
+"""Partitions and tasks handled in one loop iteration. Each takes about 20 µs."""
+
+SWEEP_NS: Final = 1_000_000_000
+SWEEP_MAX: Final = 256
+
+WITHHOLD_NS: Final = 5_000_000_000
+"""How long a task does not start after another node has asked to cancel it."""
+
+RECENT_MAX: Final = 1_024
+"""Ended calls with a caller's id that are remembered, for a node that cancels one before it has the removal."""
+
+
+class Terms(NamedTuple):
+    """How the tasks of one kind are run: their default retries, and the timeout of an attempt."""
+
+    defaults: Defaults
+    timeout_ms: int
+
+
+class _Run:
+    """A task that was taken from its source.
+
+    Attributes:
+        number: of its call; 0 if the call has not started or has ended.
+        pinned_in: the opaque state that pins the task; None for other targets.
+        result: the payload of its reply, if that is needed.
+    """
+
+    __slots__ = ("number", "partition", "pinned_in", "queue", "result", "task")
+
+    def __init__(self, partition: Partition, queue: Queue, task: ScheduledCall) -> None:
+        self.partition = partition
+        self.queue = queue
+        self.task = task
+        self.number = 0
+        self.pinned_in: EntryKey | None = None
+        self.result = b""
+
+    def read(self, payload: bytes) -> None:
+        """Keeps the payload of the reply."""
+        self.result = payload
+
+
+class _Lane:
+    """The number of an actor's tasks in flight, and its partitions that wait for one of them to end."""
+
+    __slots__ = ("blocked", "count")
+
+    def __init__(self) -> None:
+        self.count = 0
+        self.blocked: dict[Partition, None] = {}
+
+
+class Dispatcher:
+    """Runs the calls and messages that are this node's to run.
+
+    Args:
+        sources: by the kind of their partitions.
+        terms: by the kind of a task.
+
+    Attributes:
+        attempts: the tasks that have failed here and are still open.
+    """
+
+    def __init__(
+        self,
+        kernel: Kernel,
+        sources: Mapping[CallKind, Source],
+        terms: Mapping[CallKind, Terms],
+        *,
+        instances: Instances,
+        workflows: WorkflowRunner,
+        router: Router,
+        routes: PeerCalls,
+        completions: Completions,
+    ) -> None:
+        self._kernel = kernel
+        self._sources = sources
+        self._terms = terms
+        self._hosts = instances.hosts
+        self._workflows = workflows
+        self._router = router
+        self._completions = completions
+        self._parking = Parking()
+        self._ownership = Ownership(kernel, instances, workflows, routes, self._parking.wake_queue)
+        self.attempts = Attempts()
+        self._per_actor_max = min(IN_FLIGHT_PER_ACTOR_MAX, kernel.options.mailbox_max)
+        self._lanes: dict[ActorAddress, _Lane] = {}
+        self._in_flight = 0
+        # The tasks from their start until their end is written, and how many of them each queue has.
+        self._runs: dict[EntryKey, _Run] = {}
+        self._busy: Counter[str] = Counter()
+        # Tasks whose host died in this loop iteration; the suspect in flight, and the suspects that wait for it.
+        self._lost: list[tuple[_Run, CallFailure]] = []
+        self._suspect: EntryKey | None = None
+        self._suspects: deque[_Run] = deque()
+        self._withheld: dict[EntryKey, int] = {}
+        self._recent: deque[ScheduledCall] = deque(maxlen=RECENT_MAX)
+        self._lease_seen = LeaseState.WAITING, -1
+        self._sweep_ns = 0
+        self._has_news = False
+
+    # --- for lists and cancellation
+
+    def __iter__(self) -> Iterator[ScheduledCall]:
+        """The tasks that have started and whose end is not written yet."""
+        return (run.task for run in self._runs.values())
+
+    def is_running(self, key: EntryKey) -> bool:
+        """Whether a task has started and its end is not written yet."""
+        return key in self._runs
+
+    def withhold(self, key: EntryKey) -> bool:
+        """Keeps a task from starting for `WITHHOLD_NS`. Returns False if its handler has already started."""
+        if key in self._runs and not self._recall(self._runs[key]):
+            return False
+        now_ns = self._kernel.now_ns
+        self._withheld = {each: until_ns for each, until_ns in self._withheld.items() if until_ns > now_ns}
+        self._withheld[key] = now_ns + WITHHOLD_NS
+        return True
+
+    def recently_ended(self, system: str, call_id: str) -> list[ScheduledCall]:
+        """Returns the calls with this id that have ended here recently, without their payloads."""
+        return [call for call in self._recent if call.call_id == call_id and call.actor.system == system]
+
+    # --- events
+
+    def hosts_changed(self) -> None:
+        """Serves all partitions again, because hosts have connected or left, here or on another node."""
+        self.attempts.hurry(self._kernel.now_ns)
+        self._parking.wake_all()
+
+    def lease_changed(self) -> None:
+        """Handles a new state of the lease, or the progress of a catch-up."""
+        self._ownership.catch_up_progressed()
+        lease = self._kernel.replica.lease
+        if self._lease_seen == (lease.state, lease.since_ns):
+            return
+        self._lease_seen = lease.state, lease.since_ns
+        for run in list(self._runs.values()):
+            self._recall(run)
+        for name in self._ownership.standing_in:
+            if name not in self._busy:
+                self._ownership.stand_down(name)
+        self._parking.wake_all()
+
+    def mesh_entry_changed(self, key: EntryKey) -> None:
+        """Handles a change in the system `_mesh`, where the owners of queues are recorded."""
+        if name := self._ownership.changed(key):
+            if name in self._busy and not self._ownership.is_held(name):
+                for run in [run for run in self._runs.values() if run.queue.name == name]:
+                    self._recall(run)
+            self._parking.wake_queue(name)
+
+    def closed(self, key: EntryKey) -> None:
+        """Handles the removal of a call. If it still waits in a mailbox, it is taken out."""
+        self.attempts.forget(key)
+        if key in self._runs:
+            self._recall(self._runs[key])
+
+    # --- verbs
+
+    def tick(self) -> list[Partition]:
+        """Starts the tasks that may start now. Returns the parked partitions that the sweep has checked."""
+        now_ns, parking = self._kernel.now_ns, self._parking
+        for failures in self.attempts.due(SLICE, now_ns):
+            self._put_back(failures.partition, failures.task)
+        if self._suspects and self._suspect is None:  # it is taken again, because its queue may have a new owner
+            suspect = self._suspects.popleft()
+            self._put_back(suspect.partition, suspect.task)
+        for source in self._sources.values():
+            for partition in source.take_woken():
+                parking.wake(partition)
+        probed: list[Partition] = []
+        if now_ns >= self._sweep_ns:
+            self._sweep_ns = now_ns + SWEEP_NS
+            self.attempts.sweep(SWEEP_MAX, self._is_open)
+            probed = parking.probe(SWEEP_MAX)
+        self._serve_ready()
+        return probed
+
+    def settle(self) -> bool:
+        """Handles lost hosts, writes completions, and uses freed capacity. Returns True if `next_ns` may differ."""
+        if self._lost:
+            self._charge_losses()
+        written = self._completions.flush(is_urgent=self._router.is_draining or not self._in_flight)
+        for task in written:
+            self._release(self._runs[task.key])
+        has_news, self._has_news = self._has_news or bool(written) or self._parking.has_ready, False
+        if not self._router.is_draining:
+            self._serve_ready()
+        return has_news
+
+    def next_ns(self) -> int | None:
+        """Returns when `tick` or `settle` has work; may be early."""
+        if self._workflows.has_replies:
+            return self._kernel.now_ns
+        has_room = self._in_flight < IN_FLIGHT_MAX
+        if has_room and (self._parking.has_ready or (self._suspects and self._suspect is None)):
+            return self._kernel.now_ns
+        times = [source.next_ns() for source in self._sources.values()]
+        times += self.attempts.next_ns(), self._completions.next_ns()
+        if self._parking.has_parked or self.attempts:
+            times.append(self._sweep_ns)
+        return min([time_ns for time_ns in times if time_ns is not None], default=None)
+
+    # --- starting
+
+    def _serve_ready(self) -> None:
+        budget = SLICE
+        while self._parking.has_ready and budget > 0 and self._in_flight < IN_FLIGHT_MAX:
+            budget -= 1 + self._serve(self._parking.next())
+
+    def _serve(self, partition: Partition) -> int:
+        """Starts as many tasks of a partition as ownership and the limits allow. Returns how many."""
+        source = self._sources[partition.kind]
+        if not source.has_tasks(partition) or self._kernel.replica.is_read_only:
+            return 0
+        queue = self._ownership.queue_of(partition)
+        permit = self._ownership.permit(queue, is_busy=queue.name in self._busy)
+        if permit is Permit.ALL:
+            self._parking.wake_queue(queue.name)
+        else:
+            self._parking.park(partition, queue.name)
+        if permit is Permit.NONE:
+            return 0
+        lane = self._lanes.get(partition.actor)
+        room = min(self._per_actor_max - (0 if lane is None else lane.count), IN_FLIGHT_MAX - self._in_flight)
+        tasks = source.take(partition, room, only_own=permit is Permit.OWN) if room > 0 else []
+        if tasks:
+            self._ownership.stand_in(queue)
+        for task in tasks:
+            self._admit(_Run(partition, queue, task))
+        if len(tasks) >= room:
+            lane = self._lanes.get(partition.actor)
+            if lane is not None and lane.count >= self._per_actor_max:
+                lane.blocked[partition] = None
+            else:
+                self._parking.wake(partition)
+        return len(tasks)
+
+    def _admit(self, run: _Run) -> None:
+        key = run.task.key
+        if key in self._runs:
+            return  # it was removed and stored again while it ran, and the end of that run decides
+        if self._withheld and self._withheld.get(key, 0) > self._kernel.now_ns:
+            self.attempts.pause(self.attempts.of(run.partition, run.task), self._withheld[key])
+        elif not self.attempts.is_suspect(key):
+            self._start(run)
+        elif self._suspect is None:
+            self._suspect = key
+            self._start(run)
+        else:
+            self._suspects.append(run)
+
+    def _start(self, run: _Run) -> None:
+        task, kernel = run.task, self._kernel
+        self._runs[task.key] = run
+        self._busy[run.queue.name] += 1
+        self._in_flight += 1
+        self._lanes.setdefault(task.actor, _Lane()).count += 1
+        metadata, failures, guard = task.metadata, self.attempts.find(task.key), None
+        if failures is not None and failures.attempts:
+            metadata = {**metadata, ATTEMPT_METADATA: str(failures.attempts + 1)}
+        if run.queue.needs_majority and kernel.records_owners and OPERATION_METADATA in metadata:
+            run.pinned_in = EntryKey(task.actor.system, state_key(run.queue.actor), OPAQUE_TYPE)
+            is_open = partial(self._sources[run.partition.kind].is_open, task)
+            guard = TaskGuard(pin_of(task.key), is_open, partial(self._is_only_task, task.actor))
+        # A call that a turn has requested with a job id submits that job.
+        submitted_ms = kernel.wall_ms if JOB_METADATA in metadata else 0
+        run.number = self._workflows.call(
+            task.actor,
+            task.action,
+            task.type_url,
+            task.payload,
+            CallExtra(metadata, task.caller, scheduled_ms=submitted_ms, is_kept=True, guard=guard),
+            now_ns=kernel.now_ns,
+            done=partial(self._ended, run),
+            timeout_ms=self._terms[task.about.kind].timeout_ms,
+        )
+        if task.about.notes.get(ANSWERS):
+            self._workflows.read_reply(run.number, run.read)
+
+    def _is_only_task(self, actor: ActorAddress) -> bool:
+        lane = self._lanes.get(actor)
+        return lane is not None and lane.count == 1 and not lane.blocked and not self.attempts.has_any(actor)
+
+    def _recall(self, run: _Run) -> bool:
+        """Takes a task back if it still waits in a mailbox of this node. Returns whether it did."""
+        if not run.number or not self._workflows.recall(run.number):
+            return False
+        self._leave(run)
+        self._release(run)
+        self._put_back(run.partition, run.task)
+        return True
+
+    def _put_back(self, partition: Partition, task: ScheduledCall) -> None:
+        self._sources[partition.kind].put_back(partition, task)
+        self._parking.wake(partition)
+
+    def _is_open(self, failures: Failures) -> bool:
+        return self._sources[failures.partition.kind].is_open(failures.task)
+
+    # --- ending
+
+    def _ended(self, run: _Run, answer: CallFailure | str) -> None:
+        self._leave(run)
+        if not isinstance(answer, CallFailure):
+            self._forget(run.task)
+            try:
+                self._completions.complete(run.task, answer, run.result, run.pinned_in)
+            except ReplicationError:
+                self._release(run)
+        elif answer.code is ErrorCode.HOST_LOST:
+            self._lost.append((run, answer))
+        else:
+            # An unknown outcome without a majority says nothing about the task.
+            is_excused = answer.outcome is Outcome.UNKNOWN and run.queue.needs_majority
+            self._failed(run, answer, is_charged=not is_excused or self._kernel.lease.is_current)
+
+    def _leave(self, run: _Run) -> None:
+        """Frees the capacity that a task used while it was in flight."""
+        run.number, self._has_news = 0, True
+        self._in_flight -= 1
+        lane = self._lanes[run.task.actor]
+        lane.count -= 1
+        blocked, lane.blocked = lane.blocked, {}
+        for partition in blocked:
+            self._parking.wake(partition)
+        if not lane.count:
+            del self._lanes[run.task.actor]
+        if self._suspect == run.task.key:
+            self._suspect = None
+
+    def _release(self, run: _Run) -> None:
+        """Forgets a task that has ended, or that pauses. Its queue may change owners once it has no others."""
+        name = run.queue.name
+        del self._runs[run.task.key]
+        self._busy[name] -= 1
+        if not self._busy[name]:
+            del self._busy[name]
+            self._ownership.stand_down(name)
+            self._parking.wake_queue(name)
+
+    def _forget(self, task: ScheduledCall) -> None:
+        self.attempts.forget(task.key)
+        if task.call_id:
+            self._recent.append(task._replace(payload=b""))
+
+    def _charge_losses(self) -> None:
+        lost, self._lost = self._lost, []
+        culprit = self.attempts.culprit([run.task.key for run, _ in lost])
+        for run, failure in lost:
+            self.attempts.of(run.partition, run.task).losses += 1
+            self._failed(run, failure, is_charged=run.task.key == culprit)
+
+    def _failed(self, run: _Run, failure: CallFailure, *, is_charged: bool) -> None:
+        """Pauses a task that has failed until its next attempt, or makes it a dead letter."""
+        task, failures = run.task, self.attempts.of(run.partition, run.task)
+        is_open = self._is_open(failures)
+        retry = self._decide(run, failure, failures.attempts, is_charged=is_charged) if is_open else None
+        if retry is None:
+            self._forget(task)
+            with suppress(ReplicationError):  # the node is read-only, and the next owner runs the task again
+                if is_open:
+                    self._completions.fail(task, failure)
+        else:
+            failures.attempts, failures.reason = retry.attempts, reason_of(failure)
+            failures.is_transient = is_transient(failure) or not is_charged
+            self.attempts.pause(failures, self._kernel.now_ns + retry.delay_ns)
+        self._release(run)
+
+    def _decide(self, run: _Run, failure: CallFailure, attempts: int, *, is_charged: bool) -> Retry | None:
+        task, defaults = run.task, self._terms[run.task.about.kind].defaults
+        if not is_charged:
+            return Retry(defaults.policy.backoff_ms * MS_NS, attempts)
+        definition = self._hosts.definition(run.queue.actor)
+        declared = None if definition is None else definition.retry_policy(task.action)
+        age_ms = self._kernel.agreed_ms - task.at_ms
+        return decide(defaults, declared, failure, attempts=attempts, age_ms=age_ms, name=task.key.key)

@@ -1,0 +1,26 @@
+"""Which tasks a node may run without a majority: those that were submitted at this node.
+
+A task that was written under a ballot belongs to no node. Another node may adopt the same value and relay the task too.
+"""
+
+from crdtmesh.crdts.core.dots import Dot
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.runtime.definition import OPAQUE_TYPE
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.state.opaque_state import lineage_in
+
+
+def is_own(kernel: Kernel, key: EntryKey, dot: Dot, state_key: str) -> bool:
+    """Whether a run of this node wrote a task without a ballot.
+
+    Args:
+        key: the entry that holds the task.
+        dot: the event that wrote the task.
+        state_key: the key of the state whose turn requested the task; empty if there is none.
+    """
+    replica = kernel.replica
+    writer = replica.writer_of(key, dot)
+    if writer != replica.replica_id and writer not in kernel.earlier_runs:
+        return False
+    state = replica.written(EntryKey(key.system, state_key, OPAQUE_TYPE)) if state_key else None
+    return state is None or not lineage_in(state.store).stamps or kernel.lease.is_indispensable

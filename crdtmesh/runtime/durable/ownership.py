@@ -1,0 +1,330 @@
+"""Ownership of queues: which node runs the durable calls and messages of an actor.
+
+An actor's tasks form one *queue*. A template's instances share `BUCKETS` queues. Each queue has a linearizable
+register that names its owner. The rendezvous hash only proposes owners, so work that is running stays where it is when
+members change:
+
+    acquire    the proposed node, or the node that the register names, writes its name by compare-and-set. It then
+               catches up with a majority and with the previous owner, whose completions it must not repeat.
+    transfer   the owner writes the name of the proposed node, once it has nothing in flight.
+    takeover   the proposed node replaces an owner that is missing, if it has itself been current for a while.
+
+An opaque state under ballots needs no register: its activation's ballot fences other nodes, and the state remembers
+which tasks it has applied (`turns.task_pins`).
+
+Without a majority nobody can write a register. A node then runs its own tasks, or all tasks if it is one of two voters.
+It lists those queues in its *stand-in* set, and an owner that returns waits until the set no longer names its queue.
+"""
+
+import enum
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final, NamedTuple
+from zlib import crc32
+
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.quorum.lease import LeaseState
+from crdtmesh.replication.update import Update
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE, Kind, StateKind
+from crdtmesh.runtime.durable.task import Partition
+from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
+from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
+from crdtmesh.runtime.registry.instances import Instances
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.routing.peers import PeerCalls
+from crdtmesh.runtime.state.linearizable_registers import current
+
+BUCKETS: Final = 64
+
+WRITE_TIMEOUT_MS: Final = 5_000
+
+WRITE_PAUSE_NS: Final = 1_000_000_000
+"""Pause before a failed write is repeated or an acquired queue is transferred, while views of the members differ."""
+
+TRANSFER_WAIT_NS: Final = 2_000_000_000
+TRANSFER_CYCLE_NS: Final = 12_000_000_000
+"""In each cycle, an owner that wants to transfer a busy queue starts no task for `TRANSFER_WAIT_NS`. It does not wait
+longer, because one slow handler would hold up all instances that share the queue."""
+
+_QUEUE_PREFIX: Final = "queue\x1f"
+_STAND_IN_PREFIX: Final = "stand-in\x1f"
+_STAND_IN_TYPE: Final = "ORSet"
+
+
+class Permit(enum.Enum):
+    """Which tasks of a queue this node may start now."""
+
+    NONE = enum.auto()
+    OWN = enum.auto()
+    """Those that were submitted at this node."""
+    ALL = enum.auto()
+
+
+class Queue(NamedTuple):
+    """The unit of ownership.
+
+    Attributes:
+        name: the same on every node.
+        actor: the resolved target of the partition for which the queue was looked up.
+        hashed: the address whose rendezvous hash proposes the owner.
+        needs_majority: the target has an opaque state under ballots, so its activation owns the queue.
+    """
+
+    name: str
+    actor: ActorAddress
+    hashed: ActorAddress
+    needs_majority: bool
+
+
+class _Record(NamedTuple):
+    """The value of a queue's register. `epoch` grows with each write, so that no value occurs twice."""
+
+    owner: str
+    previous: str
+    epoch: int
+
+
+class _Holding:
+    """A queue that this run of the node has acquired.
+
+    Attributes:
+        record: what it wrote.
+        catch_up: the round that must end before the first task starts; 0 once it has.
+        unwanted_ns: since when the hash has proposed another node; None while it proposes this node.
+    """
+
+    __slots__ = ("catch_up", "record", "unwanted_ns")
+
+    def __init__(self, record: _Record, catch_up: int) -> None:
+        self.record = record
+        self.catch_up = catch_up
+        self.unwanted_ns: int | None = None
+
+
+class Ownership:
+    """Decides which queues this node serves, and acquires, transfers and takes over queues on demand.
+
+    Args:
+        wake: called with the name of a queue whose permit may have changed.
+    """
+
+    def __init__(
+        self,
+        kernel: Kernel,
+        instances: Instances,
+        workflows: WorkflowRunner,
+        routes: PeerCalls,
+        wake: Callable[[str], None],
+    ) -> None:
+        self._kernel = kernel
+        self._node = kernel.placement.node
+        self._instances = instances
+        self._hosts = instances.hosts
+        self._offers = instances.remote_offers
+        self._workflows = workflows
+        self._routes = routes
+        self._wake = wake
+        self._held: dict[str, _Holding] = {}
+        self._acquiring: dict[str, None] = {}
+        self._writing: set[str] = set()
+        # By queue: when the last write ended, and whether it failed.
+        self._written: dict[str, tuple[int, bool]] = {}
+        self._stand_ins: dict[str, set[str]] = {}
+        for key in kernel.replica.keys(MESH_SYSTEM, _STAND_IN_PREFIX):
+            self._read_stand_in(key)
+
+    def queue_of(self, partition: Partition) -> Queue:
+        """Returns the queue that a partition belongs to."""
+        system, name, _ = actor = partition.actor
+        is_pool = self._instances.kind(ActorAddress(system, name)) is Kind.POOLED
+        actor = ActorAddress(system, name) if is_pool else self._instances.resolve(actor)
+        if self._needs_majority(actor):
+            return Queue("\x1e".join(actor), actor, actor, True)
+        if not actor.parent:
+            return Queue(f"{system}\x1f{name}", actor, actor, False)
+        bucket = crc32(name.encode("utf-8", "surrogatepass")) % BUCKETS
+        hashed = ActorAddress(system, f"{actor.parent}\x1f{bucket}")
+        return Queue(f"{system}\x1f{hashed.name}", actor, hashed, False)
+
+    def permit(self, queue: Queue, *, is_busy: bool) -> Permit:
+        """Returns which due tasks of a queue may start, and begins a change of its owner if one is needed.
+
+        Args:
+            is_busy: this node has tasks of the queue in flight, or completions that are not written yet.
+        """
+        state = self._kernel.lease.state
+        if state is LeaseState.WAITING:
+            return Permit.NONE
+        if state is not LeaseState.CURRENT:
+            return self._without_majority(queue, is_survivor=state is LeaseState.SURVIVOR)
+        if queue.needs_majority or not self._kernel.records_owners:
+            return Permit.ALL if self._proposed(queue.actor, queue.actor) == self._node else Permit.NONE
+        return Permit.ALL if queue.name not in self._writing and self._holds(queue, is_busy=is_busy) else Permit.NONE
+
+    def is_held(self, name: str) -> bool:
+        """Whether the register of a queue still has the value by which this node acquired it."""
+        holding = self._held.get(name)
+        return holding is not None and holding.record == self._record(name)
+
+    def changed(self, key: EntryKey) -> str:
+        """Handles a change in the system `_mesh`. Returns the name of the queue if the entry is its register."""
+        if key.key.startswith(_STAND_IN_PREFIX) and key.type_name == _STAND_IN_TYPE:
+            self._read_stand_in(key)
+        elif key.key.startswith(_QUEUE_PREFIX) and key.type_name == OPAQUE_TYPE:
+            return key.key.removeprefix(_QUEUE_PREFIX)
+        return ""
+
+    def catch_up_progressed(self) -> None:
+        """Wakes the queues that wait for a catch-up."""
+        acquiring, self._acquiring = self._acquiring, {}
+        for name in acquiring:
+            self._wake(name)
+
+    @property
+    def standing_in(self) -> list[str]:
+        """The queues in this node's stand-in set."""
+        return sorted(self._stand_ins.get(self._node, ()))
+
+    def stand_in(self, queue: Queue) -> None:
+        """Adds a queue to this node's stand-in set, if its tasks are about to start without a majority."""
+        if self._kernel.records_owners and not self._kernel.lease.is_current:
+            self._change_stand_in("add", queue.name, is_listed=False)
+
+    def stand_down(self, name: str) -> None:
+        """Removes a queue that has nothing in flight from this node's stand-in set, once there is a majority."""
+        if self._stand_ins.get(self._node) and self._kernel.lease.is_current:
+            self._change_stand_in("remove", name, is_listed=True)
+
+    # --- with a majority
+
+    def _holds(self, queue: Queue, *, is_busy: bool) -> bool:
+        """Whether this node owns a queue and may start its tasks. Otherwise takes the next step toward that."""
+        name, record, proposed = queue.name, self._record(queue.name), self._proposed(queue.hashed, queue.actor)
+        holding = self._held.get(name)
+        if holding is not None and holding.record != record:
+            del self._held[name]
+            holding = None
+        if record is None or record.owner != self._node:
+            if proposed == self._node and (record is None or self._may_replace(record.owner)):
+                self._write(name, record, self._node, "" if record is None else record.owner)
+            return False
+        if proposed != self._node and proposed in self._routes.reachable:
+            if not is_busy and not self._wrote_recently(name):
+                # A node that has started no task passes on whose completions the next owner must fetch.
+                has_served = holding is not None and not holding.catch_up
+                self._write(name, record, proposed, self._node if has_served else record.previous)
+                return False
+            if holding is not None and is_busy and self._pauses_for_transfer(holding):
+                return False
+        elif holding is not None:
+            holding.unwanted_ns = None
+        if not self._hosts.has_host(queue.actor):
+            return False
+        if holding is None:
+            self._write(name, record, self._node, record.previous)
+            return False
+        return self._has_caught_up(name, holding) and not self._has_stand_in(name)
+
+    def _may_replace(self, owner: str) -> bool:
+        """Whether an owner is gone or cannot write, in a view of the members that can be trusted."""
+        is_missing = owner not in self._routes.reachable and not self._offers.is_live(owner)
+        return (is_missing or owner in self._offers.read_only) and self._kernel.lease.may_take_over
+
+    def _pauses_for_transfer(self, holding: _Holding) -> bool:
+        if holding.unwanted_ns is None:
+            holding.unwanted_ns = self._kernel.now_ns
+        return (self._kernel.now_ns - holding.unwanted_ns) % TRANSFER_CYCLE_NS < TRANSFER_WAIT_NS
+
+    def _has_caught_up(self, name: str, holding: _Holding) -> bool:
+        if holding.catch_up:
+            lease = self._kernel.lease
+            peers = [peer for peer in (holding.record.previous, *self._stand_ins) if self._is_working(peer)]
+            if not (lease.has_caught_up(holding.catch_up) and lease.has_caught_up_with(holding.catch_up, peers)):
+                self._acquiring[name] = None
+                return False
+            holding.catch_up = 0
+        return True
+
+    def _has_stand_in(self, name: str) -> bool:
+        return any(name in names and self._is_working(node) for node, names in self._stand_ins.items())
+
+    def _is_working(self, peer: str) -> bool:
+        return peer in self._routes.reachable and peer not in self._offers.read_only
+
+    def _proposed(self, hashed: ActorAddress, actor: ActorAddress) -> str:
+        """Returns the node that wins the hash among those with a host of the actor; empty if there is none."""
+        own = (self._node,) if self._hosts.has_host(actor) else ()
+        return self._kernel.placement.winner(hashed, (*self._offers.nodes(actor), *own))
+
+    def _record(self, name: str) -> _Record | None:
+        match current(self._kernel.replica.read(_register(name)))[0]:
+            case (str(owner), str(previous), int(epoch)):
+                return _Record(owner, previous, epoch)
+        return None
+
+    def _wrote_recently(self, name: str) -> bool:
+        return name in self._written and self._kernel.now_ns < self._written[name][0] + WRITE_PAUSE_NS
+
+    def _write(self, name: str, before: _Record | None, owner: str, previous: str) -> None:
+        """Changes a register by compare-and-set. This node holds the queue only after a majority has confirmed that."""
+        if self._wrote_recently(name) and self._written[name][1]:
+            return
+        after = _Record(owner, previous, 1 if before is None else before.epoch + 1)
+
+        def done(answer: CallFailure | str) -> None:
+            self._writing.discard(name)
+            self._written[name] = self._kernel.now_ns, answer != STATE_CHANGED
+            if answer == STATE_CHANGED and owner == self._node:
+                self._held[name] = _Holding(after, self._kernel.lease.begin_catch_up())
+            self._wake(name)
+
+        self._held.pop(name, None)
+        self._writing.add(name)
+        swap = Operation("compare_and_set", (None if before is None else list(before), list(after)))
+        update = Update(_register(name), (swap,), timeout_ms=WRITE_TIMEOUT_MS, wants_value=False)
+        self._workflows.change(update, (), now_ns=self._kernel.now_ns, done=done)
+
+    # --- without a majority
+
+    def _without_majority(self, queue: Queue, *, is_survivor: bool) -> Permit:
+        remote = any(node in self._routes.reachable for node in self._offers.nodes(queue.actor))
+        if queue.needs_majority or not (remote or self._hosts.has_host(queue.actor)):
+            return Permit.NONE
+        return Permit.ALL if is_survivor else Permit.OWN
+
+    def _needs_majority(self, actor: ActorAddress) -> bool:
+        declared = ActorAddress(actor.system, actor.parent or actor.name)
+        definition = self._hosts.definition(declared)
+        if definition is not None:
+            is_local = definition.write_level is not None and definition.write_level.is_local
+            return definition.state is StateKind.OPAQUE and not definition.is_available and not is_local
+        offer = self._offers.offer(declared)
+        return offer is not None and offer.state is StateKind.OPAQUE and not offer.is_available
+
+    def _change_stand_in(self, operation: str, name: str, *, is_listed: bool) -> None:
+        names = self._stand_ins.setdefault(self._node, set())
+        if (name in names) is is_listed:
+            names ^= {name}
+            key = EntryKey(MESH_SYSTEM, _STAND_IN_PREFIX + self._node, _STAND_IN_TYPE)
+            with suppress(ReplicationError):  # a read-only node starts nothing, and nobody waits for it
+                self._kernel.replica.update(
+                    key, [Operation(operation, (name,))], ticket=None, wall_ms=self._kernel.wall_ms
+                )
+
+    def _read_stand_in(self, key: EntryKey) -> None:
+        """Reads a node's stand-in set. A queue that has left the set needs a catch-up, for that node's completions."""
+        node, view = key.key.removeprefix(_STAND_IN_PREFIX), self._kernel.replica.read(key)
+        value = None if view is None else view.value()
+        names = {str(name) for name in value} if isinstance(value, list | tuple) else set()
+        before, self._stand_ins[node] = self._stand_ins.get(node, set()), names
+        for name in sorted(before - names):
+            if name in self._held:
+                self._held[name].catch_up = self._kernel.lease.begin_catch_up()
+            self._wake(name)
+
+
+def _register(name: str) -> EntryKey:
+    return EntryKey(MESH_SYSTEM, _QUEUE_PREFIX + name, OPAQUE_TYPE)

@@ -1,0 +1,113 @@
+"""The terms of the delivery core: a task, the partition in which it waits, and the source that stores it."""
+
+from collections.abc import Iterable
+from typing import Final, NamedTuple, Protocol
+
+from crdtmesh.common.call_metadata import CALL_ID_METADATA
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import PlainValue
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.state.durable_calls import CALLS_MARK
+from crdtmesh.replication.update import Part
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.state.durable_calls import ASKED_NOTE, NOTHING, CallDetails, CallKind, plain
+
+PREFIX: Final = "schedule\x1f"
+"""Begins the keys of the calls that are stored in the system `_mesh`."""
+
+TIME_MS_MAX: Final = (1 << 63) - 1
+"""The latest time that fits the 16 hexadecimal digits in a key."""
+
+
+class ScheduledCall(NamedTuple):
+    """A task: one stored call, message for one subscriber, cron occurrence or job.
+
+    Attributes:
+        key: identifies the task, and contains its due time.
+        removal: the change that removes a message from its block. Other tasks have an entry of their own.
+    """
+
+    key: EntryKey
+    actor: ActorAddress
+    action: str
+    type_url: str
+    payload: bytes
+    metadata: dict[str, str]
+    caller: ActorAddress | None
+    about: CallDetails = NOTHING
+    removal: Part | None = None
+
+    @property
+    def ending(self) -> Part:
+        """The change that removes the task from the store."""
+        return (self.key, [Operation("clear")]) if self.removal is None else self.removal
+
+    @property
+    def at_ms(self) -> int:
+        """The due time, in Unix milliseconds."""
+        return time_of(self.key)
+
+    @property
+    def asked_ms(self) -> int:
+        """The due time to show. For a task that is due by every clock, this is when it was requested."""
+        asked_ms = self.about.notes.get(ASKED_NOTE)
+        return asked_ms if isinstance(asked_ms, int) else self.at_ms
+
+    @property
+    def call_id(self) -> str:
+        """The id that the caller gave the call; empty if there is none."""
+        return self.metadata.get(CALL_ID_METADATA, "")
+
+    @property
+    def value(self) -> PlainValue:
+        """The value of the task's entry."""
+        return plain(self.actor, self.action, self.type_url, self.payload, self.metadata, self.caller, self.about)
+
+
+class Partition(NamedTuple):
+    """Due tasks of one source that are handed out together, oldest first.
+
+    Attributes:
+        kind: selects the source.
+        actor: the target of all of its tasks.
+        action: their action, if the source separates actions.
+    """
+
+    kind: CallKind
+    actor: ActorAddress
+    action: str = ""
+
+
+class Source(Protocol):
+    """Knows one stored format of tasks, and hands due tasks to the dispatcher."""
+
+    def take_woken(self) -> Iterable[Partition]:
+        """Returns the partitions that have got due tasks, or lost their last task, since the previous call."""
+
+    def next_ns(self) -> int | None:
+        """Returns when `take_woken` has something to return."""
+
+    def has_tasks(self, partition: Partition) -> bool:
+        """Whether the partition has due tasks. It may count tasks that were taken."""
+
+    def take(self, partition: Partition, most: int, *, only_own: bool) -> list[ScheduledCall]:
+        """Returns the next tasks, which are not returned again before `put_back`.
+
+        Args:
+            only_own: leave out the tasks that were not submitted at this node.
+        """
+
+    def put_back(self, partition: Partition, task: ScheduledCall) -> None:
+        """Makes a task that was taken available again, unless it has been removed."""
+
+    def is_open(self, task: ScheduledCall) -> bool:
+        """Whether the task is still stored at this node."""
+
+
+def time_of(key: EntryKey) -> int:
+    """Returns the due time in a task's key, in Unix milliseconds."""
+    name = key.key.partition(CALLS_MARK)[2] or key.key.removeprefix(PREFIX)
+    try:
+        return int(name[:16], 16)
+    except ValueError:
+        return TIME_MS_MAX

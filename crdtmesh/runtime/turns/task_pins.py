@@ -1,0 +1,148 @@
+"""Pins: how an opaque state applies a durable call or message exactly once, regardless of counts and clocks.
+
+An operation id is forgotten after ten minutes or 1,024 later ids, but a node that was away may hold its task for
+longer. So a turn also *pins* its task in the value that it writes:
+
+1. A pinned task is not run again.
+2. A later write drops the pin once a majority has the task's removal, and sets a new *mark* in the value.
+3. A node that finds a mark which it has not seen catches up with a majority before it starts a task. It then has the
+   removal of every task whose pin was dropped.
+4. A turn starts only if its task is still stored at this node.
+
+    "crdtmesh.pins": mark (8 bytes), then for each task the second when it was pinned (4) and a hash of its key (8)
+
+A node that stops between a removal and the next write leaves an *orphan* pin. Orphans are dropped when the mesh has
+been whole for `ORPHAN_S` and the actor has no other open task, because every copy of their tasks is gone by then.
+"""
+
+import enum
+from collections import OrderedDict
+from hashlib import blake2b
+from typing import Final
+
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.runtime.messages import TaskGuard
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.records import Activation
+
+ORPHAN_S: Final = 600
+
+PINS_MAX: Final = 4_096
+"""Per state; the oldest pins give way. A node leaves at most a few hundred orphans when it stops."""
+
+STATES_MAX: Final = 65_536
+"""States whose marks and released pins a node remembers. Forgetting one costs a catch-up, and leaves orphans."""
+
+_MARK_BYTES: Final = 8
+_SECOND_BYTES: Final = 4
+_PIN_BYTES: Final = 12
+_NO_MARK: Final = bytes(_MARK_BYTES)
+
+
+class Admission(enum.Enum):
+    """What to do with the turn of a task."""
+
+    RUN = enum.auto()
+    WAIT = enum.auto()
+    """The node is catching up."""
+    SKIP = enum.auto()
+    """The state has applied the task."""
+    DROP = enum.auto()
+    """The task has been completed or cancelled."""
+
+
+class _Known:
+    """What this node knows about one state.
+
+    Attributes:
+        mark: the latest mark that it has seen.
+        catch_up: the round that began after it saw the mark; 0 once that has ended, or if it wrote the mark.
+        released: hashes of the tasks whose removal a majority has.
+    """
+
+    __slots__ = ("catch_up", "mark", "released")
+
+    def __init__(self) -> None:
+        self.mark = _NO_MARK
+        self.catch_up = 0
+        self.released: set[bytes] = set()
+
+
+class TaskPins:
+    """Checks and updates the pins of opaque states."""
+
+    def __init__(self, kernel: Kernel) -> None:
+        self._kernel = kernel
+        self._known: OrderedDict[EntryKey, _Known] = OrderedDict()
+        self._waiting: dict[Activation, None] = {}
+
+    def admission(self, activation: Activation, guard: TaskGuard, pins: bytes) -> Admission:
+        """Decides about the next turn of an activation that has its ballot; `pins` are those of its state."""
+        assert activation.key is not None
+        if _contains(pins, guard.pin):
+            return Admission.SKIP
+        if not self._has_removals(activation.key, pins[:_MARK_BYTES] or _NO_MARK):
+            self._waiting[activation] = None
+            return Admission.WAIT
+        return Admission.RUN if guard.is_open() else Admission.DROP
+
+    def take_waiting(self) -> list[Activation]:
+        """Returns the activations that were told to wait, to be asked again."""
+        waiting, self._waiting = self._waiting, {}
+        return list(waiting)
+
+    def release(self, state: EntryKey, pin: bytes) -> None:
+        """Lets the next task of a state drop this pin."""
+        self._of(state).released.add(pin)
+
+    def updated(self, state: EntryKey, guard: TaskGuard, pins: bytes, stamp: bytes) -> bytes:
+        """Returns the pins for the write of a task's turn, which `admission` has let run.
+
+        Args:
+            stamp: of that write; the new mark is derived from it.
+        """
+        known, now_s = self._of(state), self._kernel.wall_ms // 1_000
+        mark = pins[:_MARK_BYTES] or _NO_MARK
+        before = [pins[start : start + _PIN_BYTES] for start in range(_MARK_BYTES, len(pins), _PIN_BYTES)]
+        kept = [pin for pin in before if pin[_SECOND_BYTES:] not in known.released] if known.released else before
+        known.released.clear()
+        old = max(0, now_s - ORPHAN_S).to_bytes(_SECOND_BYTES + 1, "big")[1:]
+        if kept and kept[0] < old and self._kernel.lease.is_whole_for(ORPHAN_S * 10**9) and guard.is_only_task():
+            kept = [pin for pin in kept if pin >= old]
+        kept = kept[1 - PINS_MAX :]
+        if len(kept) < len(before):
+            known.mark = mark = blake2b(stamp, digest_size=_MARK_BYTES).digest()
+        return b"".join([mark, *kept, now_s.to_bytes(_SECOND_BYTES + 1, "big")[1:], guard.pin])
+
+    def _has_removals(self, state: EntryKey, mark: bytes) -> bool:
+        """Whether this node has the removals of all tasks whose pins were dropped before this mark was set."""
+        if mark == _NO_MARK:
+            return True
+        known, lease = self._of(state), self._kernel.lease
+        if known.mark != mark:
+            known.mark, known.catch_up = mark, lease.begin_catch_up()
+        if known.catch_up and lease.has_caught_up(known.catch_up):
+            known.catch_up = 0
+        return not known.catch_up
+
+    def _of(self, state: EntryKey) -> _Known:
+        known = self._known.get(state)
+        if known is None:
+            known = self._known[state] = _Known()
+            if len(self._known) > STATES_MAX:
+                self._known.popitem(last=False)
+        self._known.move_to_end(state)
+        return known
+
+
+def pin_of(task: EntryKey) -> bytes:
+    """Returns the hash by which a task is pinned."""
+    text = f"{task.system}\0{task.key}".encode("utf-8", "surrogatepass")
+    return blake2b(text, digest_size=_PIN_BYTES - _SECOND_BYTES).digest()
+
+
+def _contains(pins: bytes, wanted: bytes) -> bool:
+    place = pins.find(wanted, _MARK_BYTES)
+    while place >= 0 and (place - _MARK_BYTES) % _PIN_BYTES != _SECOND_BYTES:
+        place = pins.find(wanted, place + 1)
+    return place >= 0
