@@ -5,54 +5,57 @@ loaded on first use, so that importing this package costs nothing and pulls in n
 
 ## Values
 
-Elements, keys and values are None, booleans, integers of 64 bits, floats, text, bytes, lists and dicts of these with
-text keys. They are told apart by their canonical bytes: `True`, `1`, `1.0` and `"1"` are four. `-0.0` is `0.0`; NaN
-equals nothing, so it is refused. What is read is fresh and plain, and lists come back as tuples.
+Elements, keys and values can be None, booleans, 64-bit integers, floats, strings, bytes, and lists and dicts of these
+with string keys. They are compared by their canonical encoding, so `True`, `1`, `1.0` and `"1"` are four different
+values. `-0.0` equals `0.0`. NaN is rejected because it equals nothing. A read returns a plain copy, with lists as
+tuples.
 
 ## As JSON
 
-What a state reads as is shown by the commands, also with `--format json`, and by `crdtmesh.crdts.json_text`, as JSON
-that every strict parser takes: bytes are hexadecimal digits, infinities the texts `"Infinity"` and `"-Infinity"`,
-integers keep all digits (those of counters may exceed 64 bits). It is a form to read: given back as an argument, such
-a text is a text.
+The commands and `crdtmesh.crdts.json_text` print values as strict JSON. Bytes become hexadecimal strings, and
+infinities become the strings `"Infinity"` and `"-Infinity"`. Integers keep all digits, and counters may exceed 64 bits.
+This format is for output only: if you pass such a string back as an argument, it stays a string.
 
 ## As protobuf
 
-`crdtmesh.v1.Value` and `Mutations` ([grpc.md](../grpc.md)): one field for each kind of value, so nothing is confused;
-integers beyond 64 bits are decimal digits in `big_integer`, at any depth of what a state reads as and in no argument
-of an operation.
+`crdtmesh.v1.Value` and `Mutations` ([gRPC reference](../grpc.md)) have one field for each kind of value. Integers
+beyond 64 bits appear as decimal digits in `big_integer`. They can occur anywhere in a value that is read, but are not
+allowed as arguments.
 
-## Where others answer otherwise
+## Differences from other libraries
 
-For those who come from another library. `tests/unit/crdtmesh/crdts/test_known_cases*.py` hold these and the cases in
-which all agree.
-- a key is removed while its value is updated. Akka's `ORMap`: the old content comes back with the update. Here:
-  `ORMap`: the update alone; `UWMap`: with the old content; `RWMap`: nothing
-- a value is removed and put anew. Akka's `ORMap`: may be merged with the old one. Here: never merged; nor is a
-  counter continued
-- a binding is removed while another is added to its key. Akka's `ORMultiMap`, without value deltas: the removal may
-  be lost. Here: it holds
-- an object is made under one key by two. Automerge: one of the two is shown. Here: one object with the fields of both
-- a list is set under one key by two. Automerge, Yjs, Loro: one of the two is shown. Here: one list with the elements
-  of both
-- two write the first words of one text. Yjs, Loro: both are there. Here: the text of one is read
-- a number in a document is counted up by two. Automerge has counters within documents. Here: one of the two counts;
-  keep a `PNCounter` beside the document, in an `ORMap`
-- a field is written in an object that is deleted. Automerge: it is deleted. Here: the field survives, alone
-- removing what is not there. Riak: an error. Here: no effect, no delta
-- adding what is in a set, enabling what is on. Cloudstate: no event, so a concurrent removal wins. Here: an event,
-  which a removal that has not seen it does not undo
-- a key is added to a map without content. Cloudstate: it shows, with an empty value. Here: it is not there until
-  something is in it
-- clocks of a register. Cloudstate: wall clock, reversed, or numbers of the caller's, of which a smaller one loses at
-  once. Here: `LWWRegister`; reversed: `FWWRegister`; a write always replaces what it has seen, whatever its time
-- two writes of one time. Cloudstate: the lower address wins. Here: the greater replica id
-- switching a flag off. Cloudstate: not possible. Here: `disable`; or never call it
-- a vote read. Cloudstate: own ballot, yes of members, members. Here: all ballots; `VOTE.tally` counts those of the
-  members it is given
-- a flag that disabling wins, never used. Lasp: on. Here: off
-- a set whose changes bring times. Roshi: the greater time wins, of equal ones the first to arrive. Here: `LWWMap`: a
-  removal takes what it has seen, a put that it has not seen holds
+`tests/unit/crdtmesh/crdts/test_known_cases*.py` test these cases, and those in which the libraries agree.
+
+- **A key is removed while its value is updated.** Akka's `ORMap` restores the old content along with the update. In
+  crdtmesh: `ORMap` keeps only the update, `UWMap` also the old content, and `RWMap` nothing.
+- **A value is removed and put again.** Akka's `ORMap` may merge it with the old value. In crdtmesh: it is never merged,
+  and a counter starts from zero.
+- **A binding is removed while another is added to its key.** Akka's `ORMultiMap` without value deltas may lose the
+  removal. In crdtmesh: the removal is kept.
+- **Two replicas create an object under the same key.** Automerge shows one of them. In crdtmesh: there is one object
+  with the fields of both.
+- **Two replicas set a list under the same key.** Automerge, Yjs and Loro show one of them. In crdtmesh: there is one
+  list with the elements of both.
+- **Two replicas write the first words of a text.** Yjs and Loro keep both. In crdtmesh: `Text` shows only one of them.
+- **Two replicas increment a number in a document.** Automerge has counters inside documents. In crdtmesh: one write
+  wins. Keep a `PNCounter` next to the document, in an `ORMap`.
+- **A field is written in an object that is concurrently deleted.** Automerge deletes it. In crdtmesh: only that field
+  survives.
+- **An absent element is removed.** Riak reports an error. In crdtmesh: it has no effect and produces no delta.
+- **A present element is added, or an enabled flag is enabled.** Cloudstate records nothing, so a concurrent removal
+  wins. In crdtmesh: it is an update, which survives a concurrent removal.
+- **A key is added to a map without content.** Cloudstate shows it with an empty value. In crdtmesh: the key is absent
+  until it has content.
+- **A register needs a clock.** Cloudstate offers the wall clock, a reversed clock, or the caller's numbers, where a
+  smaller number loses immediately. In crdtmesh: use `LWWRegister`, or `FWWRegister` for the reversed clock. In an
+  `LWWRegister`, a write always replaces the values that it has seen, whatever its time.
+- **Two writes have the same time.** In Cloudstate the lower address wins. In crdtmesh: the greater replica id wins.
+- **A flag is switched off.** Cloudstate cannot do that. In crdtmesh: call `disable`.
+- **A vote is read.** Cloudstate returns the node's own ballot, the members' yes votes and the number of members. In
+  crdtmesh: the value has all ballots, and `VOTE.tally` counts those of the members that you name.
+- **A disable-wins flag was never used.** In Lasp it is on. In crdtmesh: it is off.
+- **A set's changes carry timestamps.** In Roshi the greater time wins, and among equal times the first to arrive. In
+  crdtmesh: use `LWWMap`, where a removal affects only the puts that it has seen.
 """
 
 import importlib

@@ -1,11 +1,11 @@
 """OpenAPI document of `/mesh/v1/`: its paths, and one for each action whose host has told its schema. No I/O.
 
-The page of a node reads the data that any program may read here. The role that a request takes is that of the [gRPC
-method](grpc.md) behind it. A path that one of your own services names is that service's.
+This is the API of the web UI, and any program may use it. A request needs the same role as the corresponding [gRPC
+method](grpc.md). If one of your own services declares the same path, that service takes precedence.
 
-Names are escaped as everywhere in URLs; a key with slashes may have them as they are, and `?key=` is there for any
-key. A failure is `{"error": {"code", "message", "outcome"}}`, with the codes of all other doors, or `not_found` (404)
-where there is no such path, node or entry.
+Names are percent-encoded as usual. Slashes in a key need no encoding, and `?key=` accepts any key. An error is
+`{"error": {"code", "message", "outcome"}}`, with the same codes as on other endpoints, or `not_found` (404) if the
+path, node or entry does not exist.
 """
 
 from __future__ import annotations

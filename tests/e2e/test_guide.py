@@ -20,7 +20,9 @@ STARTS = "crdtmesh up "
 READS = tuple(f"crdtmesh {name}" for name in ("state get", "sql", "history", "members", "status"))
 TESTED_ELSEWHERE = {"getting-started/installation.md", "getting-started/tutorial.md", "guides/recipes.md"}
 PAGES = sorted(
-    {str(page.relative_to(DOCS)) for page in DOCS.rglob("*.md") if CONSOLE.search(page.read_text())} - TESTED_ELSEWHERE
+    name
+    for name in {str(page.relative_to(DOCS)) for page in DOCS.rglob("*.md")} - TESTED_ELSEWHERE
+    if CONSOLE.search((DOCS / name).read_text()) and not name.startswith("reference/")  # which shows excerpts
 )
 
 

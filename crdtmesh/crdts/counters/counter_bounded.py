@@ -63,7 +63,7 @@ lasts one run, and handing rights to a thousand others within a run is a loop th
 
 
 class BoundedCounter(DotFunType[Sums]):
-    """A counter that never goes below zero, and asks nobody at the time of a decrement.
+    """A counter that never goes below zero, without coordination at the time of a decrement (escrow).
 
     Each replica holds *rights*: it creates them by incrementing and spends them by decrementing.
 
@@ -79,25 +79,25 @@ class BoundedCounter(DotFunType[Sums]):
     - `increment(amount=1)`: creates rights here
     - `decrement(amount=1)`: spends rights of this replica; `InsufficientRights` if it holds fewer, and nothing
       happens
-    - `transfer(receiver, amount)`: hands rights to another replica, named by its id in hex
-    - `reclaim(gone)`: takes over all rights of a replica that is gone for good, named by its id in hex
+    - `transfer(receiver, amount)`: transfers rights to another replica, named by its id in hex
+    - `reclaim(gone)`: takes over all rights of a replica that is permanently gone, named by its id in hex
 
-    Reads as `{"value": 5, "rights": {"<replica id>": 3, ...}}`. Where acts that others rely on have not arrived yet,
-    the value reads 0 rather than less.
+    Reads as `{"value": 5, "rights": {"<replica id>": 3, ...}}`. If a decrement arrives before the increment that it
+    relies on, the value reads 0 instead of a negative number.
 
-    **Restarts.** Rights belong to a replica id, and a node draws a new one at each start. A node that is stopped
-    hands its rights to one that runs on. After a crash, or when it was the last one, its next run takes back what the
-    earlier ones could still spend, once a majority of the voters answers. An update that lacks such rights while the
-    node starts waits for them, within its deadline, and so does a call of an actor with such a state; for at most
-    five seconds after the node has joined. Of two copies of a data directory at most one gets them; two copies that
-    try at the same moment both go without (`rights.claimed_elsewhere` in the log). A node that is the only voter has
-    nobody to ask, so two copies of its directory that run apart both get them.
+    **Restarts.** Rights belong to a replica id, and a node gets a new id at each start. A node that stops gracefully
+    transfers its rights to a running peer. After a crash, or if it had no peer, the restarted node reclaims its earlier
+    rights once a majority of the voters responds. An update or actor call that needs those rights waits for them,
+    within its deadline and for at most five seconds after the node has joined. If a data directory was copied, at most
+    one copy gets the rights, and neither does if both try at the same moment (`rights.claimed_elsewhere` in the log). A
+    node that is the only voter cannot check this, so two copies of its directory that run separately both get the
+    rights.
 
-    **Too few rights.** A `decrement` that is refused asks the other nodes, and each gives half of its own: try again
-    after a moment.
+    **Too few rights.** When a `decrement` is rejected, the node asks its peers for rights, and each peer transfers half
+    of its own. Retry after a moment.
 
     **A node that never comes back** leaves its rights stranded: they count in the value, and nobody can spend them
-    until you say that this run of the node is over. `InsufficientRights` names the command:
+    until you reclaim them. `InsufficientRights` names the command:
 
     ```console
     $ crdtmesh state update shop/stock decrement 1
@@ -106,24 +106,24 @@ class BoundedCounter(DotFunType[Sums]):
     $ crdtmesh state update shop/stock decrement 1
     ```
 
-    **Reclaim** only what is over for good, such as a node whose machine is lost, on one node only, and when that node
-    has what the gone one let out: its own earlier run's is on its disk, others repair within seconds. Then the count
-    never falls below zero. No timeout decides it, because a node that is silent may still be spending. `crdtmesh
-    state explain` names the node of each replica id that it is linked with; `?` is an earlier run, or out of reach.
-    If it was not true:
+    **Reclaim** only the rights of a replica that is permanently gone, such as a node whose machine is lost. Do it on
+    one node only, and only after that node has received all updates of the lost replica, which takes seconds. Then the
+    count never falls below zero. Rights are not reclaimed after a timeout, because an unreachable node may still be
+    spending them. `crdtmesh state explain` names the node of each replica id that it is linked with; `?` means an
+    earlier run or an unreachable node. If these conditions were not met:
 
-    - The replica still ran, or some of its acts were still on their way: what it spent is owed by the one that
-      reclaimed, which may spend again once increments have paid for it. One that still runs is refused decrements
-      until its node is restarted.
-    - Two nodes reclaimed the same at once: one of them keeps it, the same one everywhere. The other owes what it had
-      spent of it before it heard.
+    - If the replica was still running, or some of its updates were still in flight, the reclaiming node owes what the
+      replica spent, and can spend again once increments have paid the debt. The replica itself cannot decrement until
+      its node is restarted.
+    - If two nodes reclaimed the same rights concurrently, all nodes choose the same winner. The other node owes what it
+      spent before it learned of the conflict.
 
-    So the count falls below zero, and reads 0, by no more than what was spent in ignorance. `rights` shows a debt as
-    a negative number.
+    In both cases the count can fall below zero, and then reads 0, by at most the amount that was spent twice. `rights`
+    shows a debt as a negative number.
 
     **Removal.** There is no reset, and a mesh refuses to delete the entry. With the library, remove the key only of a
     counter that nobody uses: a decrement concurrent with the removal survives with its replica's whole earlier sums,
-    and its holder may have to work off rights that came from a removed replica before it can spend again.
+    and its holder may have to repay rights that came from a removed replica before it can spend again.
     """
 
     name: ClassVar[str] = "BoundedCounter"

@@ -27,7 +27,7 @@ AmountStore = dict[Dot, int]
 
 
 class ExactCounter(DotFunType[int]):
-    """A counter whose reset takes away exactly what it has seen.
+    """A counter whose reset removes exactly what it has seen.
 
     ```
     both read 5
@@ -38,11 +38,11 @@ class ExactCounter(DotFunType[int]):
 
     - `increment(amount=1)`: adds 0 or more; 0 has no effect
     - `decrement(amount=1)`: subtracts 0 or more; 0 has no effect
-    - `reset()`: takes away the updates that it has seen
+    - `reset()`: removes the updates that it has seen
 
-    Reads as an integer, the sum of all updates that no reset has seen. Updates never conflict. It keeps an amount and
-    a dot for each update until a `reset`; where that is too much, `PNCounter` keeps one entry for each replica.
-    Removing the key does what `reset` does. In a `UWMap` this is the counter to take.
+    Reads as an integer, the sum of all updates that no reset has seen. Updates never conflict. It keeps an amount and a
+    dot for each update until a `reset`; if that takes too much space, `PNCounter` keeps one entry for each replica.
+    Removing the key does what `reset` does. In a `UWMap` this is the counter to use.
     """
 
     name: ClassVar[str] = "ExactCounter"

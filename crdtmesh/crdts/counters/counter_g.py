@@ -26,7 +26,7 @@ SumStore = dict[Dot, int]
 
 
 class GCounter(DotFunType[int]):
-    """A counter that goes up on every node at once.
+    """A grow-only counter that all nodes can increment concurrently.
 
     ```
     A   increment(5) ──┐
@@ -35,12 +35,12 @@ class GCounter(DotFunType[int]):
     ```
 
     - `increment(amount=1)`: adds 0 or more; 0 has no effect
-    - `reset()`: takes away the counts that it has seen
+    - `reset()`: removes the counts that it has seen
 
     Reads as an integer, the sum over all replicas. Increments never conflict. An increment concurrent with a `reset`
-    survives with its replica's whole earlier count; where it should survive alone, take `ExactCounter`. A negative
-    amount or a float is refused: `PNCounter` goes down, and floats don't add up to the same in every order. What one
-    replica adds must stay below 2^63. Removing the key does what `reset` does.
+    survives with its replica's whole earlier count; if only the concurrent update should survive, use `ExactCounter`. A
+    negative amount or a float is refused: `PNCounter` goes down, and floats don't add up to the same in every order.
+    What one replica adds must stay below 2^63. Removing the key does what `reset` does.
     """
 
     name: ClassVar[str] = "GCounter"

@@ -30,7 +30,7 @@ CounterStore = dict[Dot, tuple[int, int]]
 
 
 class PNCounter:
-    """A counter that goes up and down on every node at once.
+    """A counter that all nodes can increment and decrement concurrently.
 
     ```
     5 counted at A, both read 5
@@ -41,13 +41,13 @@ class PNCounter:
 
     - `increment(amount=1)`: adds 0 or more; 0 has no effect
     - `decrement(amount=1)`: subtracts 0 or more; 0 has no effect
-    - `reset()`: takes away the counts that it has seen
+    - `reset()`: removes the counts that it has seen
 
-    Reads as an integer, the sum over all replicas. Updates never conflict. An update concurrent with a `reset`
-    survives with its replica's whole earlier count, as drawn; where it should survive alone, take `ExactCounter`.
-    There is no lower bound: concurrent decrements may take it below zero. Where they must not, take `BoundedCounter`.
-    A negative amount or a float is refused. What one replica adds, and what it subtracts, must stay below 2^63.
-    Removing the key does what `reset` does.
+    Reads as an integer, the sum over all replicas. Updates never conflict. An update concurrent with a `reset` survives
+    with its replica's whole earlier count, as drawn; if only the concurrent update should survive, use `ExactCounter`.
+    There is no lower bound: concurrent decrements may take it below zero. To prevent that, use `BoundedCounter`. A
+    negative amount or a float is refused. What one replica adds, and what it subtracts, must stay below 2^63. Removing
+    the key does what `reset` does.
     """
 
     name: Final = "PNCounter"

@@ -25,7 +25,7 @@ FlagStore = dict[Dot, bool]
 
 
 class DWFlag(DotFunType[bool]):
-    """A flag that a disable turns off over every concurrent enable.
+    """A disable-wins flag: a disable wins over a concurrent enable.
 
     ```
     A   enable() ───┐
@@ -33,12 +33,12 @@ class DWFlag(DotFunType[bool]):
     B   disable() ──┘
     ```
 
-    - `enable()`: turns it on, and takes back the disables that it has seen
-    - `disable()`: turns it off, and beats enables elsewhere: also where it is off
+    - `enable()`: turns it on, and cancels the disables that it has seen
+    - `disable()`: turns it off, and wins over concurrent enables, even if it was already off
     - `reset()`: forgets what it has seen, and turns nothing off
 
-    Reads as true or false; false at first. It is on if an enable stands and no disable does. An operation takes the
-    place of what it has seen, so a later enable turns it on again, and of concurrent ones the disable wins. An enable
+    Reads as true or false; false at first. It is on if there is a current enable and no current disable. An operation
+    replaces what it has seen, so a later enable turns it on again, and of concurrent ones the disable wins. An enable
     concurrent with a `reset` survives. A flag that is off keeps a dot until it is enabled or reset. Removing the key
     does what `reset` does.
     """

@@ -24,7 +24,7 @@ FlagStore = dict[Dot, bool]
 
 
 class EWFlag(DotFunType[bool]):
-    """A flag that an enable turns on over every concurrent disable.
+    """An enable-wins flag: an enable wins over a concurrent disable.
 
     ```
     both read on
@@ -33,11 +33,11 @@ class EWFlag(DotFunType[bool]):
     B   disable() ──┘
     ```
 
-    - `enable()`: turns it on; enabling what is on is an event too: it saves the flag from disables elsewhere
-    - `disable()`: turns it off as far as it has seen; no effect where it is off
+    - `enable()`: turns it on; this wins over concurrent disables, even if it was already on
+    - `disable()`: turns it off as far as it has seen; no effect if it is off
 
     Reads as true or false; false at first. It is on if and only if some enable happened that no disable has seen.
-    Nothing is kept after a disable. Removing the key is a disable. Where off should win, take `DWFlag`.
+    Nothing is kept after a disable. Removing the key is a disable. If a disable should win, use `DWFlag`.
     """
 
     name: ClassVar[str] = "EWFlag"

@@ -66,7 +66,7 @@ class JsonDocument:
       nothing is
     - `extend(path, items)`: puts elements at the end of a list
     - `move(path, index, to)`: takes an element elsewhere in its list; it stays the same element
-    - `delete(path)`: takes a key or an element away
+    - `delete(path)`: removes a key or an element
     - `clear()`: empties the document
 
     A path is a list of keys and indices, such as `["order", "lines", 0, "n"]`, at most 16 steps long; keys have at
@@ -100,17 +100,17 @@ class JsonDocument:
     - an element is moved and changed: both
     - an element is deleted and changed: it stays, with what was changed
     - an element is deleted and moved: it is deleted
-    - a list is set anew twice, also as a part of what is set: the elements of both, one list after the other: what
+    - a list is replaced twice, even as part of a larger value: the elements of both, one list after the other: what
       both wrote is there twice
     - a list is replaced, and an element is inserted into the old one: the new list, with the inserted element
 
     `JSON_DOCUMENT.shapes(store, path)` of the library reads everything that is kept at a place.
 
-    Who saves a list as a whole, such as the tags of an article, should keep it as one value of an `LWWMap` or
+    If you save a list as a whole, such as the tags of an article, store it as one value of an `LWWMap` or
     `LWWRegister`, or change only what differs.
 
-    A container that survived its deletion only by what was put into it lives as long as that; `set` it anew to keep
-    it.
+    A container that survived its deletion only by what was put into it exists only as long as that content; `set` it
+    again to keep it.
     """
 
     name: Final = "JsonDocument"

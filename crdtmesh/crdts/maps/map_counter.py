@@ -20,7 +20,7 @@ from crdtmesh.crdts.maps.typed_maps import TypedMap
 
 
 class PNCounterMap(TypedMap):
-    """A map from text to counters.
+    """A map from strings to counters.
 
     ```
     A   increment(k, 3) ──┐
@@ -30,12 +30,12 @@ class PNCounterMap(TypedMap):
 
     - `increment(key, amount=1)`: adds 0 or more under a key, and makes it; 0 has no effect
     - `decrement(key, amount=1)`: subtracts 0 or more under a key; 0 has no effect
-    - `remove(key)`: takes away the counts of the key that it has seen
+    - `remove(key)`: removes the counts of the key that it has seen
     - `clear()`: does so for all keys that it has seen
 
-    Reads as key to integer. For each key it does what `PNCounter` does: updates add up, and one that is concurrent
-    with a removal of its key survives with its replica's whole earlier count under that key. Keys are text. A count
-    of zero stays until its key is removed.
+    Reads as key to integer. For each key it does what `PNCounter` does: updates add up, and one that is concurrent with
+    a removal of its key survives with its replica's whole earlier count under that key. Keys are strings. A count of
+    zero stays until its key is removed.
     """
 
     name: ClassVar[str] = "PNCounterMap"

@@ -20,7 +20,7 @@ from crdtmesh.crdts.registers.register_lww import LWW_REGISTER
 
 
 class LWWMap(TypedMap):
-    """A map from text to values; the later write of a key holds.
+    """A map from strings to values, in which the last writer of a key wins.
 
     ```
     both read {k: 1}
@@ -29,13 +29,14 @@ class LWWMap(TypedMap):
     B   remove(k) ──┘
     ```
 
-    - `put(key, value)`: writes the value of a key over all that it has seen; the same value again is an event
-    - `remove(key)`: removes the values of the key that it has seen; no effect where there are none
+    - `put(key, value)`: writes the value of a key in place of all values that it has seen; writing the same value again
+      counts as a new write
+    - `remove(key)`: removes the values of the key that it has seen; no effect if there are none
     - `clear()`: does so for all keys that it has seen
 
-    Reads as key to value. For each key it does what `LWWRegister` does: of concurrent puts the later one holds, by
-    the hybrid clock, then the greater replica id. A put wins over a removal that has not seen it, whatever the stamps
-    say. Keys are text. Nothing is kept of a removed key.
+    Reads as key to value. For each key it does what `LWWRegister` does: of concurrent puts the later write wins, by the
+    hybrid clock, then the greater replica id. A put wins over a removal that has not seen it, whatever the timestamps
+    say. Keys are strings. Nothing is kept of a removed key.
     """
 
     name: ClassVar[str] = "LWWMap"

@@ -85,7 +85,7 @@ class KeyAndType(MixedMap):
 
 
 class ORMap(KeyAndType):
-    """A map from text to values of any type, maps included.
+    """A map from strings to values of any type, maps included.
 
     ```
     both read {k: ORSet {old}}
@@ -104,7 +104,7 @@ class ORMap(KeyAndType):
 
     Concurrent updates of one entry merge as their type says. An update concurrent with a removal of its key survives,
     as far as it would survive the type's own reset: of a set the elements added meanwhile, of an `ExactCounter` the
-    amounts added meanwhile, of a `PNCounter` its replica's whole count. `UWMap` and `RWMap` answer otherwise.
+    amounts added meanwhile, of a `PNCounter` its replica's whole count. `UWMap` and `RWMap` resolve this differently.
 
     Types that can't be reset (`BoundedCounter`) are refused as values; there is no `put` of a ready-made value:
     `remove` and `update` in one turn replace. Maps nest up to 4 deep; for one in another, the arguments are again

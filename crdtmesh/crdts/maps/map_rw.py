@@ -46,7 +46,7 @@ _NAMES_REMEMBERED: Final = 1_024
 
 
 class RWMap(MixedMap):
-    """A map from text to values of any type, in which the removal of a key wins over every concurrent update of it.
+    """A map from strings to values of any type, in which the removal of a key wins over every concurrent update of it.
 
     ```
     both read {k: ORSet {old}}
@@ -56,7 +56,7 @@ class RWMap(MixedMap):
         update(k, ORSet, add, "late") ──────────┘
     ```
 
-    A's update has not seen B's removal, so it is beaten for good; B's own has.
+    A's update has not seen B's removal, so it is discarded. B's own update has seen the removal, so it survives.
 
     Operations: `update(key, type, operation, *arguments)`, `remove(key)`, `reset()`. It reads as key to type to
     value. Maps nest up to 4 deep. `remove` counts for an absent key too. A removed key keeps its name until a

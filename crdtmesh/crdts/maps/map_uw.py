@@ -64,7 +64,7 @@ _TYPES_REMEMBERED: Final = 64
 
 
 class UWMap(KeyAndType):
-    """A map from text to values of any type, in which an update wins over a concurrent removal of its key.
+    """A map from strings to values of any type, in which an update wins over a concurrent removal of its key.
 
     All that was under the key survives with it.
 
@@ -77,10 +77,10 @@ class UWMap(KeyAndType):
 
     `ORMap` would read `{new}` here, and `RWMap` nothing.
 
-    Operations: `update(key, type, operation, *arguments)`, `remove(key, type=any)`, `clear()`. It reads as key to
-    type to value. Maps nest up to 4 deep. Each update writes and sends the whole content of its key, so it is for
-    small values; up to about 240 KiB. `PNCounter`, `GCounter`, `PNCounterMap` and `Vote` can't be in it: take
-    `ExactCounter`. Nor can `Text`: take an `ORMap` for it.
+    Operations: `update(key, type, operation, *arguments)`, `remove(key, type=any)`, `clear()`. It reads as key to type
+    to value. Maps nest up to 4 deep. Each update writes and sends the whole content of its key, so it is for small
+    values; up to about 240 KiB. `PNCounter`, `GCounter`, `PNCounterMap` and `Vote` can't be in it: use `ExactCounter`.
+    Nor can `Text`: use an `ORMap` for it.
     """
 
     name: ClassVar[str] = "UWMap"

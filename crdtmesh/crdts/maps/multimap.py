@@ -30,7 +30,7 @@ from crdtmesh.crdts.sets.set_aw import OR_SET
 
 
 class ORMultiMap(TypedMap):
-    """A map from text to sets. A binding that is added wins over every concurrent removal of it.
+    """A map from strings to sets. A binding that is added wins over every concurrent removal of it.
 
     ```
     both read {k: [x, y]}

@@ -31,7 +31,7 @@ FirstStore = dict[Dot, Cell]
 
 
 class FWWRegister(DotFunType[Cell]):
-    """A register of which the first write holds.
+    """A first-writer-wins register.
 
     A write that has seen a value has no effect. Of concurrent first writes the one with the smaller hybrid time wins,
     on every replica alike; then the smaller replica id.

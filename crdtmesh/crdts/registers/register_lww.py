@@ -31,7 +31,7 @@ RegisterStore = dict[Dot, Cell]
 
 
 class LWWRegister:
-    """A register of which the later write holds.
+    """A last-writer-wins register.
 
     ```
     A   set(1) at 10:00:01 ──┐
@@ -39,13 +39,14 @@ class LWWRegister:
     B   set(2) at 10:00:02 ──┘
     ```
 
-    - `set(value)`: writes a value over all that it has seen; the same value again is an event
+    - `set(value)`: writes a value in place of all values that it has seen; writing the same value again counts as a new
+      write
     - `clear()`: removes the values that it has seen
 
     Reads as the value, or none. A write beats every write that it has seen, whatever the clocks say. Of concurrent
-    writes the later one holds, by a hybrid clock that follows the wall clock and is always ahead of what it has seen;
-    ties go to the greater replica id. The other write is lost: where none may be, take `MVRegister`. A write
-    concurrent with a `clear` survives. A stamp from the future does not freeze the register: the next write is
+    writes the later write wins, by a hybrid clock that follows the wall clock and is always ahead of what it has seen;
+    ties go to the greater replica id. The other write is lost: if no write may be lost, use `MVRegister`. A write
+    concurrent with a `clear` survives. A timestamp from the future does not freeze the register: the next write is
     stamped above it. Removing the key does what `clear` does.
     """
 

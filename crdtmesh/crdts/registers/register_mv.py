@@ -29,7 +29,7 @@ SiblingStore = dict[Dot, bytes]
 
 
 class MVRegister(DotFunType[bytes]):
-    """A register that keeps all concurrently written values until somebody decides.
+    """A multi-value register, which keeps all concurrently written values until the next write.
 
     ```
     A   set(1) ──┐
@@ -44,7 +44,7 @@ class MVRegister(DotFunType[bytes]):
     B   set(3)     ──┘
     ```
 
-    - `set(value)`: writes a value over all that it has seen
+    - `set(value)`: writes a value in place of all values that it has seen
     - `resolve(value)`: the same, where it sees several values; elsewhere it has no effect
     - `clear()`: removes what it has seen; a concurrent write survives
 

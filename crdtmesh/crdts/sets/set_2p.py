@@ -36,10 +36,10 @@ class TwoPhaseSet(AddRemoveType):
     later:  A   add("k17")                   no effect
     ```
 
-    Use it for what is used up once: revoked keys, spent vouchers. Where elements return, use `ORSet`.
+    Use it for what is used up once: revoked keys, spent vouchers. If elements may be added again, use `ORSet`.
 
-    - `add(element)`: puts the element in, unless it was removed
-    - `remove(element)`: takes it out for good, whether or not it is in
+    - `add(element)`: adds the element, unless it was removed
+    - `remove(element)`: removes it permanently, whether or not it is in
     - `reset()`: forgets the adds and removals it has seen; those concurrent with it survive
 
     Reads as the elements. Each removed element keeps its bytes and one dot until `reset` or until the key is removed;

@@ -23,7 +23,7 @@ from crdtmesh.crdts.core.values import PlainValue
 
 
 class ORSet(KeyedDotsType):
-    """A set in which an add wins over every concurrent removal.
+    """An observed-remove set, in which an add wins over every concurrent removal.
 
     ```
     both read {x}
@@ -32,17 +32,15 @@ class ORSet(KeyedDotsType):
     B   remove("x") ──┘
     ```
 
-    - `add(element)`: puts the element in; adding what is in is an event too: it saves the element from removals
-      elsewhere
-    - `remove(element)`: takes the element out; no effect where it is not in
-    - `clear()`: takes all out that it has seen
+    - `add(element)`: adds the element; this wins over concurrent removals, even if the element was already present
+    - `remove(element)`: removes the element; no effect if it is absent
+    - `clear()`: removes all elements that it has seen
 
     Reads as the elements, in the order of their canonical bytes. An element is in if and only if some add of it
-    happened that no removal has seen; so a `remove` or `clear` never takes out what it has not heard of, and an add
-    that has seen a removal brings the element back.
+    happened that no removal has seen; so a `remove` or `clear` never removes what it has not heard of, and an add that
+    has seen a removal brings the element back.
 
-    Nothing is kept of a removed element. Removing the key does what `clear` does. Where a removal should win, take
-    `RWSet`.
+    Nothing is kept of a removed element. Removing the key does what `clear` does. If a removal should win, use `RWSet`.
     """
 
     name: ClassVar[str] = "ORSet"

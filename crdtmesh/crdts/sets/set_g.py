@@ -24,7 +24,7 @@ from crdtmesh.crdts.core.values import PlainValue
 
 
 class GSet(KeyedDotsType):
-    """A set that grows, until all of it is reset.
+    """A grow-only set, which can only be reset as a whole.
 
     ```
     A   add("x") ──┐
@@ -32,12 +32,12 @@ class GSet(KeyedDotsType):
     B   add("y") ──┘
     ```
 
-    - `add(element)`: puts the element in; no effect where it is in
-    - `reset()`: takes out all adds that it has seen
+    - `add(element)`: adds the element; no effect if it is present
+    - `reset()`: removes all adds that it has seen
 
-    Reads as the elements, in the order of their canonical bytes. No element can be taken out alone, so adds never
-    conflict. An add concurrent with a `reset` survives it, and only that: nothing of what was reset comes back with
-    it. Removing the key does what `reset` does. Where elements are removed one by one, take `ORSet`.
+    Reads as the elements, in the order of their canonical bytes. No element can be removed individually, so adds never
+    conflict. An add concurrent with a `reset` survives it, and only that: nothing of what was reset comes back with it.
+    Removing the key does what `reset` does. To remove single elements, use `ORSet`.
     """
 
     name: ClassVar[str] = "GSet"

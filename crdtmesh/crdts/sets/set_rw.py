@@ -31,13 +31,13 @@ class RWSet(AddRemoveType):
     B   remove("x") ──┘
     ```
 
-    - `add(element)`: puts the element in, and takes back the removals that it has seen
-    - `remove(element)`: takes the element out, and beats adds elsewhere: also where the element is not in
+    - `add(element)`: adds the element, and cancels the removals that it has seen
+    - `remove(element)`: removes the element, and wins over concurrent adds, even if the element was absent
     - `reset()`: forgets the adds and removals that it has seen
 
-    Reads as the elements, in the order of their canonical bytes. An element is in if an add of it stands and no
-    removal does. An operation takes the place of what it has seen of its element, so a later add brings the element
-    back, and of concurrent ones the removal wins. `reset` removes nothing: an add concurrent with it survives.
+    Reads as the elements, in the order of their canonical bytes. An element is in if it has a current add and no
+    current removal. An operation replaces what it has seen of its element, so a later add brings the element back, and
+    of concurrent ones the removal wins. `reset` removes nothing: an add concurrent with it survives.
 
     A removed element keeps its bytes and a dot until it is added again or reset. Removing the key does what `reset`
     does.

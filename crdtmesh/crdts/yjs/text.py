@@ -151,7 +151,7 @@ class Pieces:
 
 
 class Text:
-    """Characters that many replicas write at once, each insert and each deletion where its writer meant it.
+    """Collaborative plain text, in which concurrent insertions and deletions keep their intended positions.
 
     ```
     both read "milk"
@@ -170,25 +170,25 @@ class Text:
     - `insert(index, text)`: inserts before the character at an index
     - `delete(index, count)`: deletes characters
     - `set(text)`: begins a new text in place of this one
-    - `clear()`: takes the whole text away
+    - `clear()`: removes the whole text
 
     It reads as text. Indices and counts are Unicode code points, as in Python, whatever the library counts.
 
     Concurrent inserts are all kept, and what one replica writes in a row stays together. `clear` and `set` win over
-    concurrent inserts and deletions: those belong to a text that is gone. Of two texts that were begun concurrently
-    the one with the smaller dot is read; they are never mixed. So of the first words that two write into an empty
-    text while they are cut off from each other only those of one show: let one node begin it.
+    concurrent inserts and deletions: those belong to a text that is gone. Of two texts that were begun concurrently the
+    one with the smaller dot is read; they are never mixed. So if two partitioned nodes both start writing into an empty
+    text, only one version survives. Create the text on one node first.
 
-    For what people have open in an editor take [YDocument](y_document.md): it holds formats, pictures and tables too,
-    and its editors keep their places.
+    For rich-text editors, use [YDocument](y_document.md): it holds formats, pictures and tables too, and its editors
+    keep their places.
 
     Changing and reading texts needs the extra: `pip install 'crdtmesh[text]'`. A node without it keeps, joins,
     repairs and passes on texts like any other state, and reads them as null. Updates from peers are checked before
     the library (pycrdt) gets them, with and without the extra: one that is not made of characters, or is beyond a
     bound, is refused whole ([decision](../../decisions/crdts/texts-are-updates-under-dots.md)).
 
-    An edit shows when all earlier edits of its writer in this text are there, and what it was put next to: in
-    whatever order they arrive, replicas that hold the same read the same.
+    An edit becomes visible once its writer's earlier edits and its neighbouring characters have arrived. Replicas with
+    the same edits read the same text, in whatever order the edits arrived.
 
     What it keeps, and when updates are merged: [decision](../../decisions/crdts/texts-are-updates-under-dots.md).
     """

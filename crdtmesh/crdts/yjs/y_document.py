@@ -218,7 +218,7 @@ class Updates:
 
 
 class YDocument:
-    """A whole Yjs document, as the editors for it write it: texts, XML, maps and arrays under any names.
+    """A whole Yjs document, as Yjs editors write it: texts, XML, maps and arrays under any names.
 
     ```
     both have the paragraph "milk"
@@ -228,25 +228,24 @@ class YDocument:
     ```
 
     - `merge(update)`: takes in an update of Yjs, version 1; one that brings nothing has no effect
-    - `clear()`: takes the whole document away
-    - `rewrite()`: writes some of it anew where that makes it smaller; it reads the same. Nodes do it by themselves
+    - `clear()`: removes the whole document
+    - `rewrite()`: compacts the stored updates without changing the content. Nodes do this automatically
 
     It reads as bytes: one update with the whole document, which `Y.applyUpdate` and its relatives take; `0000` when
     it is empty. Equal documents read as equal bytes on all nodes.
 
-    Nothing that editors write concurrently is lost; who comes first is Yjs's rule. A client id that two editors use
-    at once would leave their libraries apart for ever: here the update of the smaller replica id holds on all nodes,
-    and a node refuses an update that contradicts what it has. An update whose predecessors are missing is kept, and
-    shows when they come. `clear` takes away what it has seen; an editor that still has the document open brings it
-    back.
+    Nothing that editors write concurrently is lost; Yjs's rules decide the order. If two editors use the same client
+    id, Yjs alone would diverge permanently. Here the update with the smaller replica id wins on all nodes, and a node
+    refuses an update that contradicts what it has. An update whose predecessors are missing is kept, and shows when
+    they come. `clear` removes what it has seen; an editor that still has the document open brings it back.
 
-    An update has less than 8 MiB, a document 64 MiB or [what the settings say](../settings.md), and
-    4,096 names of texts, maps and arrays; what is more is refused and changes nothing. A node reads a document of 10
-    MiB in some 20 ms. It writes to its disk what has changed of one. Nodes merge updates, so that a document takes
-    about what a library writes for it. What is deleted keeps its place, some bytes each, for ever.
+    An update has less than 8 MiB, a document 64 MiB or [what the settings say](../settings.md), and 4,096 names of
+    texts, maps and arrays; anything larger is rejected. A node reads a document of 10 MiB in some 20 ms. It writes only
+    the changed parts to disk. Nodes merge updates, so that a document takes about what a library writes for it. Each
+    deletion leaves a permanent tombstone of a few bytes.
 
-    Take [Text](text.md) for characters that actors and commands write by index, and `YDocument` for what people have
-    open in an editor. No key of an `ORMap`, `UWMap` or `RWMap` can hold one.
+    Use [Text](text.md) for plain text that actors and commands edit by index, and `YDocument` for editors. No key of an
+    `ORMap`, `UWMap` or `RWMap` can hold one.
 
     Nodes need no library for it: updates are checked, joined and put together by [our own
     code](../../decisions/crdts/documents-need-no-library.md).
