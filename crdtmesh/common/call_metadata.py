@@ -29,6 +29,9 @@ JOB_METADATA: Final = "crdtmesh.job"
 FOLD_METADATA: Final = "crdtmesh.fold"
 """The key of the place up to which a host is to fold the events of an actor, which are then cut."""
 
+UPCAST_ACTION: Final = "crdtmesh.upcast"
+"""The action by which a host converts stored events to their present classes: a `HistoryResponse` in and out."""
+
 FORCE_METADATA: Final = "crdtmesh.force"
 """Makes a rebuild proceed although it loses changes that no event accounts for."""
 

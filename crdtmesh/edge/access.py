@@ -97,6 +97,7 @@ METHODS: Final[Mapping[str, frozenset[str]]] = {
     "crdtmesh.v1.Actors/Consume": _CLIENTS,
     "crdtmesh.v1.Actors/CreateSubscription": _CLIENTS,
     "crdtmesh.v1.Actors/Unsubscribe": _CLIENTS,
+    "crdtmesh.v1.Actors/RebuildProjection": _OPERATORS,
     "crdtmesh.v1.Actors/Stop": _OPERATORS,
     "crdtmesh.v1.Actors/Delete": _OPERATORS,
     "crdtmesh.v1.Actors/Register": _HOSTS,

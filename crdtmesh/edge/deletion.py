@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import Iterable
+from typing import Final
+
 from crdtmesh.crdts import registry
 from crdtmesh.crdts.removals import removal_of
 from crdtmesh.edge.unary_calls import PendingCalls
@@ -12,9 +16,16 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE
+from crdtmesh.runtime.durable.projection_gaps import gaps_key
+from crdtmesh.runtime.durable.projection_tracks import tracks_key
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
-from crdtmesh.runtime.state.history.reading import entries_of
+from crdtmesh.runtime.state.history.offsets import PLACE_TYPE, PLACES_MARK
+from crdtmesh.runtime.state.history.reading import EventsLost, entries_of, tail_in
+from crdtmesh.runtime.state.history.rows import ROWS_MARK
+
+# Offsets and rows that are removed in one loop iteration and share one commit.
+_REMOVED_AT_ONCE: Final = 128
 
 
 class Removal:
@@ -34,10 +45,49 @@ class Removal:
         After a failure some of its entries may be removed: calling again removes the rest.
         """
         actor = self._engine.runtime.instances.resolve(named)
-        found = False
-        # The state comes last: it names the entries of its history, also for a new call after a failure.
+        is_projection = bool(self._engine.runtime.projections.followings.tracks.active(actor))
+        found = await self._remove_state(actor, is_projection=is_projection)
+        if is_projection and not isinstance(found, CallFailure):
+            removed = await self._remove([tracks_key(actor)])
+            found = removed if isinstance(removed, CallFailure) else found
+        if isinstance(found, CallFailure):
+            return found
+        try:
+            # Last, so that an instance whose removal failed half way is still found by its name.
+            found = self._engine.woken().forget(actor) or found
+            await self._engine.committed()
+        except (ReplicationError, CommitLost) as error:
+            return CallFailure(0, ErrorCode.STORAGE_FAILED, Outcome.UNKNOWN, str(error))
+        return found
+
+    async def reset_projection(self, actor: ActorAddress) -> CallFailure | None:
+        """Deletes a projection's state, offsets, rows and gaps. Its subscriptions and timers stay."""
+        found = await self._remove_state(actor, is_projection=True)
+        return found if isinstance(found, CallFailure) else None
+
+    async def _remove_state(self, actor: ActorAddress, *, is_projection: bool) -> bool | CallFailure:
+        replica = self._engine.replica
         state = EntryKey(actor.system, state_key(actor), OPAQUE_TYPE)
-        for key in [*entries_of(self._engine.replica, state), *self._entries(actor)]:
+        if last := tail_in(replica, state).last:  # now, while the events can still be read
+            self._engine.woken().projections.gaps.events_lost(EventsLost(state, last, True))
+        # These are listed first, because the projection starts to write new ones as soon as its state is gone.
+        obsolete = self._offsets_and_rows(state) if is_projection else []
+        # The state comes after its history, because it names these entries for a new call after a failure.
+        gaps = [] if replica.read(gaps_key(actor)) is None else [gaps_key(actor)]
+        found = await self._remove([*entries_of(replica, state), *self._entries(actor), *gaps])
+        if isinstance(found, CallFailure):
+            return found
+        for start in range(0, len(obsolete), _REMOVED_AT_ONCE):
+            removals = [self._remove([key]) for key in obsolete[start : start + _REMOVED_AT_ONCE]]
+            for result in await asyncio.gather(*removals):
+                if isinstance(result, CallFailure):
+                    return result
+        return found
+
+    async def _remove(self, keys: Iterable[EntryKey]) -> bool | CallFailure:
+        """Removes entries one after the other. Returns True if one of them existed."""
+        found = False
+        for key in keys:
             removal = removal_of(key.type_name)
             if removal is None:
                 message = f"a {key.type_name} can't be removed; its rights are spent where they are"
@@ -46,13 +96,16 @@ class Removal:
             if isinstance(reply, CallFailure):
                 return reply
             found = found or reply[0] == STATE_CHANGED
-        try:
-            # Last, so that an instance whose removal failed half way is still found by its name.
-            found = self._engine.woken().forget(actor) or found
-            await self._engine.committed()
-        except (ReplicationError, CommitLost) as error:
-            return CallFailure(0, ErrorCode.STORAGE_FAILED, Outcome.UNKNOWN, str(error))
         return found
+
+    def _offsets_and_rows(self, state: EntryKey) -> list[EntryKey]:
+        replica = self._engine.replica
+        return [
+            key
+            for type_name, mark in ((PLACE_TYPE, PLACES_MARK), (OPAQUE_TYPE, ROWS_MARK))
+            for key in replica.marked(type_name, f"{state.key}{mark}")
+            if key.system == state.system and key.key.startswith(f"{state.key}{mark}")
+        ]
 
     def _entries(self, actor: ActorAddress) -> list[EntryKey]:
         """The entries of the state, of any type, including those that were put aside."""

@@ -117,6 +117,7 @@ class Follow(NamedTuple):
         routes: by the action that was called there, the one that gets its events in place of `action`; the others are
             left out. Empty for none.
         since_ms: with `from_start`, events before this time are left out.
+        track: the name under which the node stores the offsets, if it has assigned one (`durable.projection_tracks`).
     """
 
     action: str
@@ -124,10 +125,24 @@ class Follow(NamedTuple):
     from_start: bool = False
     routes: tuple[tuple[str, str], ...] = ()
     since_ms: int = 0
+    track: str = ""
 
     def action_for(self, called: str) -> str:
         """The action that runs for an event of a call; empty for none."""
         return dict(self.routes).get(called, "") if self.routes else self.action
+
+
+class Handler(NamedTuple):
+    """What identifies an action that follows events, besides its name.
+
+    Attributes:
+        events: the names of the event classes that it takes, sorted; empty if it takes all, or if that is unknown.
+        was: earlier names of the action, if the program states them.
+    """
+
+    action: str
+    events: tuple[str, ...] = ()
+    was: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -154,6 +169,7 @@ class ActorDefinition:
         snapshot_interval_ms: the least time between two of them; 0 or less means the default.
         history_ms: for how long its events are kept; 0 for an actor without a history.
         follows: whose events it gets.
+        handlers: details of the actions in `follows`.
         tells_states: its events are the states that its turns leave, in place of its calls.
         limits: (action, how many of its turns one host has beside each other): of jobs, and of TASK actors.
         retries: (action, its retry policy as a job, durable call or subscriber).
@@ -177,6 +193,7 @@ class ActorDefinition:
     snapshot_interval_ms: int = SNAPSHOT_INTERVAL_MS
     history_ms: int = 0
     follows: tuple[Follow, ...] = ()
+    handlers: tuple[Handler, ...] = ()
     tells_states: bool = False
     limits: tuple[tuple[str, int], ...] = ()
     retries: tuple[tuple[str, RetryPolicy], ...] = ()
@@ -230,6 +247,10 @@ class ActorDefinition:
     def runs_apart(self) -> bool:
         """Each of its turns goes on beside the others, as Spawn's TASK actors have it."""
         return self.kind is Kind.TASK and self.state is StateKind.NONE
+
+    def handler(self, action: str) -> Handler:
+        """Returns the details of an action that follows events."""
+        return next((each for each in self.handlers if each.action == action), Handler(action))
 
     def retry_policy(self, action: str) -> RetryPolicy | None:
         """Returns the retry policy that an action declares, or None."""

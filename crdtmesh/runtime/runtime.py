@@ -42,6 +42,7 @@ from crdtmesh.runtime.turns.open_calls import OpenCall, open_calls
 from crdtmesh.runtime.turns.results import Cause, cause_of
 from crdtmesh.runtime.turns.state_access import StateEncoder
 from crdtmesh.runtime.wiring import Parts
+from crdtmesh.runtime.work_counts import Lag
 from crdtmesh.runtime.workflow import Broadcast
 from gossip.timers import NEVER_NS
 
@@ -94,6 +95,7 @@ class Runtime:
         self._commands = parts.commands
         self.given_up, self.crons = parts.scheduler.given_up, parts.scheduler.crons
         self.calls = parts.calls
+        self.projections, self.views = parts.scheduler.followers, parts.views
         self._conflicts = parts.conflicts
         self._type_rules = parts.type_rules
         self.jobs = parts.jobs
@@ -304,6 +306,10 @@ class Runtime:
         return self._messages.backlogs(
             lambda actor: self._hosts.has_host(actor) or bool(self._remote_offers.nodes(actor))
         )
+
+    def projection_lags(self) -> list[Lag]:
+        """Returns how far each projection is behind each actor or template that it follows."""
+        return self.projections.lags()
 
     def end_subscription(self, subscription: ActorAddress, topic: str) -> bool:
         """Ends a named subscription, and drops the messages that wait for it; whether there was one.

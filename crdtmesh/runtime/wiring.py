@@ -8,6 +8,7 @@ from crdtmesh.runtime.durable.jobs.jobs import Jobs
 from crdtmesh.runtime.durable.jobs.store import JobStore
 from crdtmesh.runtime.durable.jobs.submissions import Submissions
 from crdtmesh.runtime.durable.outbox_relay import OutboxRelay
+from crdtmesh.runtime.durable.projection_views import ViewCalls
 from crdtmesh.runtime.durable.scheduler import Scheduler
 from crdtmesh.runtime.messaging.channels import Channels
 from crdtmesh.runtime.messaging.publishing import Publishing
@@ -113,6 +114,9 @@ class Parts:
             messages=self.messages,
             activations=self.lifecycle.by_key,
         )
+        self.views = ViewCalls(kernel, self.replies)
+        self.scheduler.followers.followings.observers.append(self.views.changed)
+        self.scheduler.followers.followings.remote_actions = self.remote_offers.actions
         self.calls = CallCommands(
             kernel,
             scheduler=self.scheduler,
@@ -157,7 +161,8 @@ class Parts:
                 Need.RIGHTS: (self.router.await_rights,),
                 Need.CONFIRM: (self.workflows.confirm,),
                 Need.UNROUTE: (self.workflows.unroute,),
-                Need.EVENTS_LOST: (),
+                Need.EVENTS_LOST: (self.scheduler.followers.gaps.events_lost,),
+                Need.VIEW: (self.views.take,),
                 Need.ACTIVATED: (self.scheduler.activated, self.channels.activated),
             }
         )

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from crdtmesh.sdk.actors.applies import applies
     from crdtmesh.sdk.actors.context import Context
     from crdtmesh.sdk.actors.decorators import action, follows, listens, timer
+    from crdtmesh.sdk.actors.evolution import evolves
     from crdtmesh.sdk.actors.status_error import StatusError
     from crdtmesh.sdk.actors.system import System
     from crdtmesh.sdk.client.client import Client
@@ -216,6 +217,7 @@ __all__ = [
     "YDocumentHandle",
     "action",
     "applies",
+    "evolves",
     "follows",
     "listens",
     "timer",
@@ -226,6 +228,7 @@ _MODULES: Final = {
     "ActorRef": "actors.context",
     "Context": "actors.context",
     "action": "actors.decorators",
+    "evolves": "actors.evolution",
     "follows": "actors.decorators",
     "listens": "actors.decorators",
     "timer": "actors.decorators",

@@ -19,7 +19,7 @@ import importlib
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from crdtmesh.testing.actors import ActorTestKit
+    from crdtmesh.testing.actors import ActorTestKit, ProjectionFailed
     from crdtmesh.testing.checks import check_convergence, check_laws
     from crdtmesh.testing.histories import Event, History, Recorder
     from crdtmesh.testing.product import Product
@@ -31,6 +31,7 @@ __all__ = [
     "Event",
     "History",
     "Product",
+    "ProjectionFailed",
     "Recorder",
     "Step",
     "World",
@@ -44,6 +45,7 @@ _MODULES: Final = {
     "Event": "histories",
     "History": "histories",
     "Product": "product",
+    "ProjectionFailed": "actors",
     "Recorder": "histories",
     "Step": "worlds",
     "World": "worlds",

@@ -6,6 +6,7 @@
         assert 3 == await kit.actor(Order, "anna").place("milk", 2)
 
 Each kit begins with nothing. Leaves out the features that only a node has: timers, levels, policies, other nodes.
+Projections get the events of a call before that call returns.
 """
 
 from __future__ import annotations
@@ -13,10 +14,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
+import time
+from collections import deque
 from collections.abc import Mapping
 from typing import Any, NamedTuple, TypeVar, overload
 
-from crdtmesh.common.call_metadata import WAITING_METADATA
+from crdtmesh.common.call_metadata import EVENT_METADATA, WAITING_METADATA
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.refusals import told, with_refusal
@@ -54,6 +57,20 @@ class Asked(NamedTuple):
     value: Any
 
 
+class _Delivery(NamedTuple):
+    """An event that a handler of a projection has yet to get."""
+
+    projection: ActorRef
+    action: str
+    source: ActorRef
+    value: tuple[str, bytes]
+    metadata: dict[str, str]
+
+
+class ProjectionFailed(AssertionError):
+    """A projection's handler failed in an `ActorTestKit`. A node would retry the event and report the projection."""
+
+
 class ActorTestKit:
     """The actors of one system, in this process and in the event loop of the test.
 
@@ -70,9 +87,12 @@ class ActorTestKit:
         users = {name: spec.actor_class() for name, spec in system.actors.items() if not spec.is_template}
         self._turns = Turns(system, users, _Calls(self), answered=self._hand_out)
         self._numbers = itertools.count(1)
-        self._waiting: dict[int, asyncio.Future[tuple[str, bytes, protocol_pb2.Workflow]]] = {}
+        self._waiting: dict[int, asyncio.Future[tuple[str, bytes, pb.TurnEffects]]] = {}
         self._actors: dict[int, ActorRef] = {}  # whose turns are under way
         self._type_urls = {0: ""}
+        self._places: dict[ActorRef, int] = {}  # the sequence number of each actor's latest event
+        self._undelivered: deque[_Delivery] = deque()
+        self._is_delivering = False
 
     @overload
     def actor(self, system: str, name: str, *, parent: str = "", timeout: float | None = None) -> ActorProxy: ...
@@ -141,12 +161,20 @@ class ActorTestKit:
         self._turns.spawn(self._run(batch))
         try:
             async with asyncio.timeout_at(deadline):
-                found, data, workflow = await answer
+                found, data, effects = await answer
         except TimeoutError:
             self._turns.accept(pb.TurnBatch(cancelled=[number]))
             raise CallTimeout(f"{action} of {actor} did not answer in time", outcome="unknown") from None
+        except CallError:
+            del self._actors[number]
+            await self._deliver()  # calls that the failed turn made have taken effect
+            raise
         finally:
-            del self._waiting[number], self._actors[number]
+            del self._waiting[number]
+            self._actors.pop(number, None)
+        self._record(actor, action, caller, effects, (type_url, payload))
+        await self._deliver()
+        workflow = effects.workflow
         for effect in workflow.effects:
             await self._effect(effect.request, actor)
         if workflow.HasField("broadcast"):
@@ -163,6 +191,63 @@ class ActorTestKit:
         else:
             return found, data
         return await self.call(target, action, type_url=type_url, payload=payload, deadline=deadline, caller=actor)
+
+    def _record(
+        self,
+        actor: ActorRef,
+        action: str,
+        caller: ActorRef | None,
+        effects: pb.TurnEffects,
+        argument: tuple[str, bytes],
+    ) -> None:
+        """Queues a turn's events for the projections that follow its actor."""
+        declared = actor.parent or actor.name
+        if not self._system.actors[declared].has_history:
+            return
+        events = [(event.name, (event.value.type_url, event.value.value)) for event in effects.events]
+        if not events and effects.HasField("state"):  # the call itself is the event
+            events = [("", argument)]
+        handlers = [
+            (ActorRef(actor.system, name), handler.name)
+            for name, spec in self._system.actors.items()
+            for handler in spec.actions.values()
+            if declared in dict(handler.follows)
+        ]
+        for name, value in events:
+            place = self._places[actor] = self._places.get(actor, 0) + 1
+            facts = {"place": place, "at": time.time_ns() // 1_000_000, "name": name, "action": action}
+            facts["caller"] = "local" if caller is None else str(caller)
+            metadata = {f"{EVENT_METADATA}.{label}": str(fact) for label, fact in facts.items() if fact}
+            self._undelivered += [_Delivery(*handler, actor, value, metadata) for handler in handlers]
+
+    async def _deliver(self) -> None:
+        """Runs the projections, in the order of the events. Waits for other turns, which a projection might be in.
+
+        Raises:
+            ProjectionFailed: a handler raised.
+        """
+        if self._actors or self._is_delivering:
+            return
+        self._is_delivering = True
+        try:
+            while self._undelivered:
+                projection, action, source, (type_url, payload), metadata = self._undelivered.popleft()
+                deadline = asyncio.get_running_loop().time() + TIMEOUT_DEFAULT_S
+                try:
+                    await self.call(
+                        *(projection, action),
+                        type_url=type_url,
+                        payload=payload,
+                        deadline=deadline,
+                        metadata=metadata,
+                        caller=source,
+                    )
+                except CallError as error:
+                    raise ProjectionFailed(
+                        f"{action} of {projection} failed at an event of {source}: {error}"
+                    ) from error
+        finally:
+            self._is_delivering = False
 
     async def _effect(self, request: protocol_pb2.InvocationRequest, caller: ActorRef) -> None:
         """Makes a call that nobody waits for: its failure is told to nobody."""
@@ -192,11 +277,11 @@ class ActorTestKit:
         """Gives the answers that are there to their callers."""
         for batch in self._turns.answers.take_batches():
             self._type_urls |= {binding.handle: binding.type_url for binding in batch.bindings}
-            workflows = {each.turn: each.workflow for each in batch.effects}
+            effects = {each.turn: each for each in batch.effects}
             handles, contents = batch.type_url or [0] * len(batch.turn), batch.payload or [b""] * len(batch.turn)
             for turn, handle, payload in zip(batch.turn, handles, contents, strict=True):
                 if (answer := self._waiting.get(turn)) is not None and not answer.done():
-                    answer.set_result((self._type_urls[handle], payload, workflows.get(turn, protocol_pb2.Workflow())))
+                    answer.set_result((self._type_urls[handle], payload, effects.get(turn, pb.TurnEffects())))
             for failed in batch.failures:
                 if (answer := self._waiting.get(failed.turn)) is not None and not answer.done():
                     answer.set_exception(_error(failed))

@@ -22,6 +22,11 @@ CRON_TAG: Final = "crdtmesh.cron"
 FOLLOWS_TAG: Final = "crdtmesh.follows"
 """Whose events an actor gets, as JSON: `[["sold", "cart", true]]` has that action told all events of carts, those that
 are kept already included."""
+
+HANDLERS_TAG: Final = "crdtmesh.handlers"
+"""The event classes and the earlier names of the actions in FOLLOWS_TAG, as JSON: `[["sold", ["ItemPut"], ["count"]]]`.
+The node uses them to recognise an action that was renamed."""
+
 IN_ORDER_TAG: Final = "crdtmesh.in-order"
 """Actions that get kept messages one after the other, in the order in which they were published: `["bill"]`."""
 

@@ -5,18 +5,15 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import json
-import secrets
 from typing import TYPE_CHECKING
 
 import click
 
-from crdtmesh.cli.support.client import client_command, fail, split_name
+from crdtmesh.cli.actors import rebuild
+from crdtmesh.cli.support.client import client_command, split_name
 from crdtmesh.cli.support.tables import echo, echo_table
-from crdtmesh.common.call_metadata import FORCE_METADATA
 from crdtmesh.common.terminal_text import json_text, visible
 from crdtmesh.sdk.entries.json_values import payload_json
-from crdtmesh.sdk.errors import UnknownAction
-from crdtmesh.sdk.transport.refs import ActorRef
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client
@@ -104,32 +101,7 @@ async def stop(client: Client, *, output: str, actor: str, parent: str) -> None:
     click.echo(json.dumps({"stopped": stopped}) if output == "json" else "stopped" if stopped else "not in memory")
 
 
-@command.command(name="rebuild")
-@click.argument("actor", metavar="[SYSTEM/]ACTOR")
-@click.option("--parent", default="", metavar="TEMPLATE", help="The template, for an instance that was not spawned.")
-@click.option("--force", is_flag=True, help="Rebuild even if that loses changes which no stored event accounts for.")
-@client_command
-async def rebuild(client: Client, *, output: str, actor: str, parent: str, force: bool) -> None:
-    """Recompute an actor's state from its events. For a template, rebuild all instances."""
-    from crdtmesh.sdk.actors.folding import REBUILD_ACTION
-
-    system, name = split_name(actor)
-    instances = [] if parent else await client.instances(system, parent=name)
-    events = 0
-    try:
-        for ref in instances or [ActorRef(system, name, parent)]:
-            events += await client.invoke(
-                *(system, ref.name, REBUILD_ACTION),
-                parent=ref.parent,
-                operation_id=secrets.token_hex(16),
-                metadata={FORCE_METADATA: "1"} if force else None,
-                returns=int,
-            )
-    except UnknownAction:
-        fail(f"{visible(actor)} has no @applies, so its state is not made of events", output=output)
-    count = len(instances) or 1
-    told = f"rebuilt {count} of {events} events"
-    click.echo(json.dumps({"rebuilt": count, "events": events}) if output == "json" else told)
+command.add_command(rebuild.command)
 
 
 @command.command(name="subscribe")

@@ -14,7 +14,7 @@ from crdtmesh.common.levels import LevelInvalid
 from crdtmesh.edge.adapters.projections import projected
 from crdtmesh.replication.levels import Level, parse_level
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.definition import DEACTIVATION_TIMEOUT_MS, ActorDefinition, Channel, Follow, Kind
+from crdtmesh.runtime.definition import DEACTIVATION_TIMEOUT_MS, ActorDefinition, Channel, Follow, Handler, Kind
 from crdtmesh.runtime.errors import RegistrationRefused
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.version import __version__
@@ -22,6 +22,7 @@ from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
 from crdtmesh.wire.tags import (
     CRON_TAG,
     FOLLOWS_TAG,
+    HANDLERS_TAG,
     HISTORY_TAG,
     IN_ORDER_TAG,
     LIMIT_MAX,
@@ -131,6 +132,7 @@ def _definition(system: str, name: str, actor: actor_pb2.Actor) -> ActorDefiniti
         timers=tuple((timer.action.name, timer.seconds) for timer in actor.timer_actions),
         crons=_crons(name, tags.get(CRON_TAG, "[]"), actions),
         follows=_follows(name, tags.get(FOLLOWS_TAG, "[]"), actions),
+        handlers=_handlers(name, tags.get(HANDLERS_TAG, "[]")),
         in_order=_in_order(name, tags.get(IN_ORDER_TAG, "[]"), actions),
         is_eager=actor.HasField("metadata"),
         is_available=_is_available(name, tags.get(PLACEMENT_TAG, _PLACEMENTS[0])),
@@ -174,6 +176,20 @@ def _follows(name: str, text: str, actions: Collection[str]) -> tuple[Follow, ..
             f'actor {name!r:.64}: tag {FOLLOWS_TAG} of [["action", "cart", true]] expected, got {text!r:.64}'
         ) from None
     return tuple(follows)
+
+
+def _handlers(name: str, text: str) -> tuple[Handler, ...]:
+    try:
+        rows = [(action, events, was) for action, events, was in json.loads(text)]
+        if all(isinstance(events, list) and isinstance(was, list) for _, events, was in rows):
+            return tuple(
+                Handler(str(a), tuple(sorted(map(str, events))), tuple(map(str, was))) for a, events, was in rows
+            )
+    except (ValueError, TypeError, RecursionError):
+        pass
+    raise RegistrationRefused(
+        f'actor {name!r:.64}: tag {HANDLERS_TAG} of [["sold", ["ItemPut"], []]] expected, got {text!r:.64}'
+    )
 
 
 def _in_order(name: str, text: str, actions: Collection[str]) -> frozenset[str]:

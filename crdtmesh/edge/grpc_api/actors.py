@@ -21,6 +21,7 @@ from crdtmesh.edge.grpc_api.history import history
 from crdtmesh.edge.grpc_api.host_stream import HostStream
 from crdtmesh.edge.grpc_api.jobs import job_state
 from crdtmesh.edge.grpc_api.kept_calls import KeptCallsServicer
+from crdtmesh.edge.grpc_api.projections import rebuild_projection
 from crdtmesh.edge.grpc_api.pubsub import Messages
 from crdtmesh.edge.grpc_api.subscription import subscribe
 from crdtmesh.edge.spawn_api import SpawnApi
@@ -29,8 +30,10 @@ from crdtmesh.engine.engine import Engine
 from crdtmesh.observability import tracing
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.announcements import Announcements
+from crdtmesh.runtime.definition import ActorDefinition
 from crdtmesh.runtime.errors import ErrorCode, Outcome, RegistrationRefused
 from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
+from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc
 from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
 
@@ -217,6 +220,7 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
                     nodes=nodes,
                     lost=self._announcements.lost(offer.address),
                     times=times.get((offer.address.system, offer.address.name), ()),
+                    state_fields=_state_fields(self._engine.runtime.instances.hosts.definition(offer.address)),
                     schemas=self._schemas.of(offer.address.system, offer.address.name),
                 )
                 for offer, nodes in self._announcements.actors(self._engine.runtime.offers())
@@ -232,6 +236,15 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
         return await history(
             self._engine, self._pending, request, self._engine.runtime.instances.resolve(named), context
         )
+
+    async def RebuildProjection(  # noqa: N802
+        self, request: actors_pb2.RebuildRequest, context: Context
+    ) -> actors_pb2.RebuildProgress:
+        """Resets a projection, or reports the progress of its rebuild."""
+        (actor,) = self._named((request.actor,))
+        offers = self._announcements.actors(self._engine.runtime.offers())
+        is_offered = any(offer.address == actor for offer, _ in offers)
+        return await rebuild_projection(self._engine, self._removal, request, actor, is_offered=is_offered)
 
     async def Job(  # noqa: N802
         self, request: actors_pb2.JobRequest, context: Context
@@ -256,6 +269,17 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
                 left_ms=call.left_ms,
             )
         return response
+
+
+def _state_fields(definition: ActorDefinition | None) -> list[str]:
+    """Returns the fields of an initial state that is a JSON object."""
+    if definition is None or not payloads.is_json(definition.initial.type_url):
+        return []
+    try:
+        state = payloads.decode(definition.initial.type_url, definition.initial.data)
+    except payloads.PayloadError:
+        return []
+    return [name.encode(errors="replace").decode() for name in state] if isinstance(state, dict) else []
 
 
 class ActorHostServicer(actors_pb2_grpc.ActorHostServicer):

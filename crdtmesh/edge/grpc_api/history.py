@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
+from crdtmesh.common.call_metadata import UPCAST_ACTION
 from crdtmesh.edge.grpc_api.context import Context, timeout_ms_of
 from crdtmesh.edge.grpc_api.failures import Failed
 from crdtmesh.edge.grpc_api.linearizable_registers import written_again
@@ -17,6 +18,7 @@ from crdtmesh.replication.watch.subscription import Selection
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.state.history.blocks import BLOCK
 from crdtmesh.runtime.state.history.reading import Page, beginning_of, events_after
 from crdtmesh.runtime.state.linearizable_registers import current
@@ -26,6 +28,11 @@ EVENTS_MAX: Final = 4_096
 # A node takes and gives messages of 16 MiB.
 EVENTS_BYTES_MAX: Final = 4 * 1024 * 1024
 WAIT_MS_MAX: Final = 60_000
+
+# Of the events in one call of the upcaster. Its result may be several times as large, and must fit into one reply.
+_UPCAST_BYTES_MAX: Final = 512 * 1024
+_PAGE_URL: Final = "type.googleapis.com/crdtmesh.v1.HistoryResponse"
+_NO_UPCASTER: Final = (ErrorCode.NO_HOST, ErrorCode.UNKNOWN_ACTOR, ErrorCode.UNKNOWN_ACTION)
 
 _TIMEOUT_MS: Final = 10_000
 _MS_NS: Final = 1_000_000
@@ -48,7 +55,43 @@ async def history(
     except LevelUnreached as error:
         words = f"{error.needed} voters are asked for the history, {error.acks} answered; read it later"
         raise Failed(ErrorCode.TIMEOUT, words) from None
-    return _response(engine, key, request, page)
+    response = _response(engine, key, request, page)
+    await _upcast(engine, pending, actor, response, timeout_ms)
+    return response
+
+
+async def _upcast(
+    engine: Engine, pending: PendingCalls, actor: ActorAddress, response: actors_pb2.HistoryResponse, timeout_ms: int
+) -> None:
+    """Has the actor's host convert events of evolved classes. Without a host they stay as they are stored."""
+    instances = engine.runtime.instances
+    offer = instances.hosts.definition(actor) or instances.remote_offers.offer(actor)
+    if offer is None or UPCAST_ACTION not in offer.actions:
+        return
+    events = {event.place: event for event in response.events if event.name}
+    page, size = actors_pb2.HistoryResponse(), 0
+    for number, event in enumerate(events.values(), 1):
+        page.events.append(event)
+        size += len(event.value.value)
+        if size < _UPCAST_BYTES_MAX and number < len(events):
+            continue
+        reply = await pending.invoke(
+            actor,
+            UPCAST_ACTION,
+            type_url=_PAGE_URL,
+            payload=page.SerializeToString(),
+            timeout_ms=timeout_ms,
+            extra=None,
+        )
+        if isinstance(reply, CallFailure):
+            if reply.code in _NO_UPCASTER:
+                return
+            raise Failed(reply.code, f"the host of {actor} did not convert its events: {reply.message}")
+        for converted in actors_pb2.HistoryResponse.FromString(reply[1]).events:
+            if converted.place in events:
+                events[converted.place].name = converted.name
+                events[converted.place].value.CopyFrom(converted.value)
+        page, size = actors_pb2.HistoryResponse(), 0
 
 
 def _response(

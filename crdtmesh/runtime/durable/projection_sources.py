@@ -1,143 +1,356 @@
-"""Followings: which actors follow which sources, and since when.
+"""The projections that this node owns, and the sources that their handlers follow.
 
-Decides which sources a follower lacks something of when this node becomes its owner: all that are there. A follower
-that does not begin with the start begins with the time at which some node first owned it. That time is kept beside its
-state.
+When a node becomes the owner of a projection, it reads the projection's tracks from a majority, matches the declared
+handlers to them (`projection_tracks`), and has a majority store the result. Then all sources are due once, because the
+projection may have missed events of any of them. They are due again when the projection's state is deleted.
 """
 
-from collections.abc import Callable, Iterator, Sequence
-from hashlib import blake2b
-from typing import Final, NamedTuple
+from collections.abc import Callable, Hashable, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Final
 
 from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.errors import ReplicationError
-from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.levels import MAJORITY
+from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.state.operation_ids import SEPARATOR
-from crdtmesh.runtime.address import ActorAddress, state_key
+from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE, ActorDefinition, Follow
+from crdtmesh.runtime.durable.projection_adoption import StoredOffsets
+from crdtmesh.runtime.durable.projection_tracks import (
+    FOLLOWS_MARK,
+    TRACKS_MARK,
+    ProjectionSource,
+    Track,
+    Tracks,
+    match_tracks,
+    owner_of,
+    state_of,
+    tracks_key,
+)
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.state.history.blocks import EVENTS_MARK
-from crdtmesh.runtime.state.history.offsets import SOURCE_BYTES
+from crdtmesh.runtime.state.history.offsets import life_of
+from crdtmesh.runtime.state.linearizable_registers import standing_history
 
-FOLLOWS_MARK: Final = f"{SEPARATOR}follows{SEPARATOR}"
-"""Between the key of a follower's state and the name of a source that it follows: since when, in Unix milliseconds."""
+ASK_TIMEOUT_NS: Final = 5_000_000_000
 
-_SINCE_TYPE: Final = "FWWRegister"
-
-
-class ProjectionSource(NamedTuple):
-    """An actor, and the source that one of its actions follows."""
-
-    actor: ActorAddress
-    follow: Follow
-
-    @property
-    def state(self) -> EntryKey:
-        """The entry of the follower's state."""
-        return EntryKey(self.actor.system, state_key(self.actor), OPAQUE_TYPE)
-
-    @property
-    def since(self) -> EntryKey:
-        """The entry that says since when."""
-        name = self.name_of(ActorAddress(self.actor.system, self.follow.source)).hex()
-        return EntryKey(self.actor.system, f"{state_key(self.actor)}{FOLLOWS_MARK}{name}", _SINCE_TYPE)
-
-    def name_of(self, source: ActorAddress) -> bytes:
-        """Names a source, and the action that follows it, in the state of the follower."""
-        return blake2b("\0".join((self.follow.action, *source)).encode(), digest_size=SOURCE_BYTES).digest()
+# The pause before the tracks are read again, after this node was not current or no majority answered.
+_RESOLVE_AGAIN_NS: Final = 500_000_000
 
 
 def is_followed(key: EntryKey) -> bool:
-    """Whether an entry may be the state of a source, or says since when somebody follows one."""
+    """Returns True if an entry may be the state of a source, or is a companion entry about a projection's sources."""
     if key.system == MESH_SYSTEM:
         return False
     return FOLLOWS_MARK in key.key if SEPARATOR in key.key else key.type_name == OPAQUE_TYPE
 
 
+class MajorityRequests:
+    """Callbacks that wait for the outcome of a request to a majority."""
+
+    def __init__(self) -> None:
+        self._waiting: dict[Hashable, Callable[[bool], None]] = {}
+        self._last = 0
+
+    def ticket(self, done: Callable[[bool], None]) -> Hashable:
+        """Returns a ticket for the replica. `done` gets True if the request succeeds."""
+        self._last += 1
+        ticket = ("follow", self._last)
+        self._waiting[ticket] = done
+        return ticket
+
+    def answered(self, ticket: Hashable, *, is_confirmed: bool) -> None:
+        """Runs the callback of a ticket. Tickets of others are ignored."""
+        if (done := self._waiting.pop(ticket, None)) is not None:
+            done(is_confirmed)
+
+
+class OwnedProjection:
+    """One projection, for as long as this node owns it and its declaration stays the same.
+
+    Attributes:
+        since_ms: when this node became the owner.
+        is_resolving: a majority is being asked about the tracks, or has answered.
+        tracks: as the majority has stored them.
+        followings: the handlers that get events; empty until the tracks are stored.
+        ambiguous: the handlers that match several tracks, with the explanation.
+        adopted: see `StoredOffsets.adopted`.
+        offsets_life: the generation of its offsets; 0 if it has none.
+    """
+
+    def __init__(self, definition: ActorDefinition, since_ms: int) -> None:
+        self.definition = definition
+        self.since_ms = since_ms
+        self.is_resolving = False
+        self.tracks: list[Track] = []
+        self.followings: list[ProjectionSource] = []
+        self.ambiguous: dict[ProjectionSource, str] = {}
+        self.adopted: dict[tuple[bytes, int], int] = {}
+        self.offsets_life = 0
+
+
 class ProjectionSources:
-    """The followings that hosts of this node declare.
+    """The projections that hosts of this node declare.
 
     Args of the constructor:
         schedules: is told which sources are due.
-        owns: whether an actor is this node's to call.
+        owns: returns whether this node runs an actor's durable work.
+        arm: is called when something may be due earlier.
+
+    Attributes:
+        owned: the projections whose events this node delivers.
+        observers: are called with each changed opaque state and companion entry.
+        on_reset: is called with a projection whose state was deleted.
+        remote_actions: returns the actions of an actor on each other node that offers it.
     """
 
-    def __init__(self, kernel: Kernel, schedules: ScheduledCalls, owns: Callable[[ActorAddress], bool]) -> None:
+    def __init__(
+        self,
+        kernel: Kernel,
+        schedules: ScheduledCalls,
+        owns: Callable[[ActorAddress], bool],
+        arm: Callable[[], None],
+    ) -> None:
         self._kernel = kernel
+        self._replica = kernel.replica
         self._schedules = schedules
-        self._has_host = owns
-        self._declared: dict[ActorAddress, tuple[ProjectionSource, ...]] = {}
-        # By system and name of an actor or template.
+        self._owns = owns
+        self._arm = arm
+        self._declared: dict[ActorAddress, ActorDefinition] = {}
         self._by_source: dict[tuple[str, str], list[ProjectionSource]] = {}
-        self._owned: set[ProjectionSource] = set()
-
-    def __iter__(self) -> Iterator[ProjectionSource]:
-        """All of them."""
-        return (each for every in self._declared.values() for each in every)
+        self.requests = MajorityRequests()
+        self.tracks = Tracks(kernel.replica)
+        self.owned: dict[ActorAddress, OwnedProjection] = {}
+        self.observers: list[Callable[[EntryKey], None]] = []
+        self.on_reset: Callable[[ActorAddress], None] = lambda _: None
+        self.remote_actions: Callable[[ActorAddress], Sequence[Sequence[str]]] = lambda _: ()
 
     def of(self, source: EntryKey) -> Sequence[ProjectionSource]:
-        """The followings whose source is the actor with this state."""
-        return self._by_source.get((source.system, source.key.partition(INSTANCE_SEPARATOR)[0]), ())
+        """Returns the handlers on this node that follow the actor with this state."""
+        return self._by_source.get((source.system, source.key.partition(INSTANCE_SEPARATOR)[0]), [])
 
     def declare(self, definition: ActorDefinition) -> None:
-        """A host offers an actor."""
+        """Takes the definition of an actor that a host offers."""
         actor = definition.address
-        followings = tuple(ProjectionSource(actor, follow) for follow in definition.follows)
-        if followings == self._declared.get(actor, ()):
+        before = self._declared.get(actor)
+        if before is not None and (before.follows, before.handlers) == (definition.follows, definition.handlers):
             return
-        self._declared[actor] = followings
-        self._by_source.clear()
-        for following in self:
-            self._by_source.setdefault((following.actor.system, following.follow.source), []).append(following)
+        # An actor that no longer follows anything is resolved once more, which retires its tracks.
+        if definition.follows or before is not None or self.tracks.active(actor):
+            self._declared[actor] = definition
+            self._release(actor)
 
     def owners_changed(self) -> None:
-        """Followers may be this node's to call now: the events that they have missed are due."""
-        for following in self:
-            if self.owns(following) and following not in self._owned:
-                self._owned.add(following)
-                self._schedules.note(0, following.since)
+        """Starts the projections that this node has come to own."""
+        for actor, definition in self._declared.items():
+            if not (self._kernel.keeps_work and self._owns(actor)):
+                self._release(actor)
+            elif actor not in self.owned:
+                self.owned[actor] = OwnedProjection(definition, self._kernel.agreed_ms)
+                self._schedules.note(0, tracks_key(actor))
 
     def owns(self, following: ProjectionSource) -> bool:
-        """Whether this node tells a follower its events; the node that does so next looks at all sources."""
-        if self._kernel.keeps_work and self._has_host(following.actor):
-            return True
-        self._owned.discard(following)
-        return False
+        """Returns True if this node delivers events to a handler."""
+        owned = self.owned.get(following.actor)
+        if owned is not None and not (self._kernel.keeps_work and self._owns(following.actor)):
+            self._release(following.actor)
+            return False
+        return owned is not None and following in owned.followings
+
+    def _release(self, actor: ActorAddress) -> None:
+        if self.owned.pop(actor, None) is not None:
+            self._index()
+
+    def _index(self) -> None:
+        self._by_source = {}
+        for actor, owned in self.owned.items():
+            for following in owned.followings:
+                self._by_source.setdefault((actor.system, following.follow.source), []).append(following)
 
     def changed(self, key: EntryKey) -> bool:
-        """An entry has changed; whether that makes a source due."""
-        if not self._by_source:
+        """Takes a change of an opaque state or a companion entry. Returns True if it has made something due."""
+        if key.key.endswith(TRACKS_MARK):
+            self.tracks.read(owner_of(key))
+        for observer in self.observers:
+            observer(key)
+        if not self.owned:
             return False
         if EVENTS_MARK in key.key:
             key = EntryKey(key.system, key.key.partition(SEPARATOR)[0], OPAQUE_TYPE)
-        if not (is_followed(key) and (SEPARATOR in key.key or self.of(key))):
+        if not is_followed(key):
             return False
-        self._schedules.note(0, key)
+        is_reset = SEPARATOR not in key.key and self._check_reset(ActorAddress(key.system, key.key))
+        if SEPARATOR in key.key or self.of(key):
+            self._schedules.note(0, key)
+            return True
+        return is_reset
+
+    def _check_reset(self, actor: ActorAddress) -> bool:
+        """Starts a projection again if its offsets were deleted, and returns True in that case."""
+        owned = self.owned.get(actor)
+        if owned is None:
+            return False
+        before, owned.offsets_life = owned.offsets_life, self._offsets_life(actor)
+        if before in (0, owned.offsets_life):
+            return False
+        self._release(actor)
+        self.on_reset(actor)
+        self.owners_changed()
         return True
 
-    def begin(self, since: EntryKey) -> None:
-        """Notes since when an actor follows others, if that is new, and has all of these looked at."""
-        replica, following = self._kernel.replica, next((each for each in self._owned if each.since == since), None)
-        if following is None:
+    def _offsets_life(self, actor: ActorAddress) -> int:
+        return life_of(standing_history(self._replica.written(state_of(actor))).places)
+
+    def begin(self, key: EntryKey) -> None:
+        """Continues the start of a projection, whose tracks or start time are due."""
+        actor = owner_of(key)
+        owned = self.owned.get(actor)
+        if owned is None:
             return
-        if not following.follow.from_start and self.since_ms(following) is None:
-            now = [Operation("set", (self._kernel.wall_ms,))]
+        for following in owned.followings:
+            if key == following.since:
+                self._scan(owned, following)
+        if key != tracks_key(actor):
+            return
+        if owned.tracks and not self.tracks.read(actor):  # the actor was deleted, but its host still declares it
+            with suppress(ReplicationError):
+                self._write(key, [track.put() for track in owned.tracks])
+        if owned.is_resolving:
+            return
+        if not self._kernel.lease.is_current:  # it may lack offsets, and would not adopt them
+            self._resolve_later(owned)
+            return
+        owned.is_resolving = True
+        ticket = self.requests.ticket(partial(self._resolve, owned))
+        self._replica.read_at(key, level=MAJORITY, ticket=ticket, timeout_ns=ASK_TIMEOUT_NS, now_ns=self._kernel.now_ns)
+
+    def _scan(self, owned: OwnedProjection, following: ProjectionSource) -> None:
+        """Stores a handler's start time if it has none, and makes all its sources due."""
+        if following.since_ms(self._replica) is None:
             try:
-                replica.update(since, now, ticket=None, wall_ms=self._kernel.wall_ms)
+                self._write(following.since, [Operation("set", (owned.since_ms,))])
             except ReplicationError:
-                self._schedules.again(since, now_ns=self._kernel.now_ns)
-                return
-        system, source = following.actor.system, following.follow.source
-        self._schedules.note(0, EntryKey(system, source, OPAQUE_TYPE))
-        for key in replica.keys(system, f"{source}{INSTANCE_SEPARATOR}", OPAQUE_TYPE):
+                self._schedules.again(following.since, now_ns=self._kernel.now_ns)
+            return  # the change of the entry makes it due again
+        for key in following.sources(self._replica):
             self._schedules.note(0, key)
 
-    def since_ms(self, following: ProjectionSource) -> int | None:
-        """Since when an actor follows others, in Unix milliseconds; None where that has not arrived here yet."""
-        if following.follow.from_start:
-            return following.follow.since_ms
-        entry = self._kernel.replica.read(following.since)
-        since_ms = None if entry is None else entry.value()
-        return since_ms if isinstance(since_ms, int) else None
+    def _write(self, key: EntryKey, operations: Sequence[Operation]) -> EventRun | None:
+        return self._replica.update(key, operations, ticket=None, wall_ms=self._kernel.wall_ms).event
+
+    def _resolve_later(self, owned: OwnedProjection) -> None:
+        owned.is_resolving = False
+        key = tracks_key(owned.definition.address)
+        self._schedules.again(key, now_ns=self._kernel.now_ns, after_ns=_RESOLVE_AGAIN_NS)
+        self._arm()
+
+    def _resolve(self, owned: OwnedProjection, is_read: bool) -> None:
+        """Matches the handlers to the tracks that a majority has, and stores the result."""
+        actor = owned.definition.address
+        if self.owned.get(actor) is not owned:
+            return
+        if not is_read:
+            self._resolve_later(owned)
+            return
+        key, stored = tracks_key(actor), self.tracks.read(actor)
+        tracks, ambiguous = self._matched(owned, stored)
+        try:
+            if not stored:
+                self._adopt_start_times(actor, tracks)
+            changes = [track.put() for track in tracks if track not in stored]
+            run = self._write(key, changes) if changes else None
+        except ReplicationError:
+            self._resolve_later(owned)
+            return
+        ticket = self.requests.ticket(partial(self._start, owned, tracks, ambiguous))
+        if changes:
+            now_ns = self._kernel.now_ns
+            self._replica.acknowledge(ticket, key, run, level=MAJORITY, timeout_ns=ASK_TIMEOUT_NS, now_ns=now_ns)
+        else:
+            self.requests.answered(ticket, is_confirmed=True)
+
+    def _matched(self, owned: OwnedProjection, stored: list[Track]) -> tuple[list[Track], dict[ProjectionSource, str]]:
+        """Returns all tracks of a projection after its present declaration, and the handlers that must wait."""
+        definition, actor = owned.definition, owned.definition.address
+        has_offsets = bool(self._offsets_life(actor))
+        legacy = None if stored else StoredOffsets(self._replica, actor)
+        tracks: list[Track] = []
+        waiting: dict[ProjectionSource, str] = {}
+        for source in sorted({each.source for each in (*definition.follows, *[track.follow for track in stored])}):
+            follows = {follow.action: follow for follow in definition.follows if follow.source == source}
+            known = [track for track in stored if track.follow.source == source]
+            matched, ambiguous = match_tracks(known, [definition.handler(action) for action in follows])
+            names = {track.follow.track for track in known}
+            for action, follow in follows.items():
+                handler = definition.handler(action)
+                if action in matched:
+                    track = matched[action].continued_by(follow, handler)
+                    tracks.append(track if has_offsets else track._replace(adopted_ms=0))
+                elif has_offsets and action in ambiguous:
+                    waiting[ProjectionSource(actor, follow)] = _ambiguity(action, ambiguous[action])
+                else:
+                    name, is_certain = (action, True) if legacy is None else self._legacy_name(owned, legacy, follow)
+                    while name in names:
+                        name += "+"
+                    names.add(name)
+                    adopted_ms = owned.since_ms if has_offsets and not is_certain else 0
+                    tracks.append(Track(follow._replace(track=name), handler.events, handler.was, True, adopted_ms))
+            undecided = [track for each in ambiguous.values() for track in each] if has_offsets else []
+            left = [track for track in known if track not in matched.values()]
+            tracks += [track if track in undecided else track._replace(is_active=False) for track in left]
+        return tracks, waiting
+
+    def _legacy_name(self, owned: OwnedProjection, offsets: StoredOffsets, follow: Follow) -> tuple[str, bool]:
+        """Returns the name for a handler of a projection that has no tracks yet, and whether the name is certain."""
+        definition = owned.definition
+        if not follow.action:  # Spawn's projections have always stored their offsets without a method name
+            return "", True
+        earlier = list(definition.handler(follow.action).was)
+        # A host on an older node may still run the method under its earlier name, and will store offsets under it.
+        for remote in () if earlier else self.remote_actions(definition.address):
+            if {each.action for each in definition.follows if each.action not in remote} == {follow.action}:
+                earlier += [action for action in remote if action not in definition.actions and action not in earlier]
+        used = [name for name in (follow.action, *earlier) if offsets.is_used(follow, name)]
+        if used:
+            return used[0], True
+        return (earlier[0] if len(earlier) == 1 else follow.action), False
+
+    def _adopt_start_times(self, actor: ActorAddress, tracks: Sequence[Track]) -> None:
+        """Gives handlers whose earlier name is unknown the start time that is stored under such a name."""
+        heirs = [track for track in tracks if track.adopted_ms and not track.follow.from_start]
+        since_ms = StoredOffsets(self._replica, actor).orphaned_since_ms(tracks) if heirs else None
+        for track in heirs if since_ms is not None else ():
+            self._write(ProjectionSource(actor, track.follow).since, [Operation("set", (since_ms,))])
+
+    def _start(
+        self, owned: OwnedProjection, tracks: list[Track], ambiguous: dict[ProjectionSource, str], is_stored: bool
+    ) -> None:
+        actor = owned.definition.address
+        if self.owned.get(actor) is not owned:
+            return
+        if not is_stored:
+            self._resolve_later(owned)
+            return
+        declared = {(follow.action, follow.source) for follow in owned.definition.follows}
+        running = [each for each in tracks if each.is_active and (each.follow.action, each.follow.source) in declared]
+        owned.followings = [ProjectionSource(actor, track.follow) for track in running]
+        owned.tracks, owned.ambiguous = tracks, ambiguous
+        owned.offsets_life = self._offsets_life(actor)
+        if any(track.adopted_ms for track in running):
+            owned.adopted = StoredOffsets(self._replica, actor).adopted(tracks)
+        self._index()
+        for following in owned.followings:
+            self._schedules.note(0, following.since)
+        self._arm()
+
+
+def _ambiguity(action: str, possible: Sequence[Track]) -> str:
+    names = " or ".join([repr(track.follow.action) for track in possible])
+    return (
+        f"it is not clear whether {action!r} continues the removed method {names}; say so with "
+        f"@follows(..., was={possible[0].follow.action!r}), or start again with crdtmesh actors rebuild"
+    )

@@ -1,29 +1,36 @@
-"""Followers: tells actors the events of those that they follow, each source in its order, each event once.
+"""Delivery of events to projections: in the order of each source, and applied exactly once.
 
-Any change of a source makes it due (`durable.scheduled_calls`). Then the node that owns a follower looks up to
-which place the follower's state has the events of this source, and calls it with those behind that place, one after the
-other. The follower's turn writes the new place with the state that it leaves (`places`), so nothing else has to be
-remembered:
+Every change of a source makes it due. The projection's owner then reads the offset for that source from the
+projection's state, and delivers the events after it. Each turn writes the new offset together with the state
+(`history.offsets`), so nothing else needs to be stored:
 
-- An event that is told twice, since two nodes took themselves for the owner, say, is left out.
-- One whose predecessor failed is refused. Both are told again later, for as long as it takes.
+- An event that is delivered twice, for example by two nodes that both consider themselves the owner, is ignored.
+- An event whose predecessor failed is refused. Both are retried until they succeed or an operator skips the first.
 
-An event counts once a majority has confirmed the value that brought it. Those that still lie in the value of their
-source alone are told after that was asked.
+An event takes effect when a majority has confirmed the value that contains it. For events that are still in the tail of
+their source, a majority is asked before they are delivered.
 """
 
 from collections.abc import Callable, Hashable, Iterator, Mapping
+from functools import partial
 from hashlib import blake2b
 from typing import Final, NamedTuple
 
-from crdtmesh.common.call_metadata import EVENT_METADATA
+from crdtmesh.common.call_metadata import EVENT_METADATA, OMITTED_METADATA, SKIP_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.common.retry_policy import ATTEMPTS_MAX, RetryPolicy
 from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress, address_of
-from crdtmesh.runtime.durable.projection_sources import ProjectionSource, ProjectionSources
+from crdtmesh.runtime.definition import OPAQUE_TYPE
+from crdtmesh.runtime.durable.projection_adoption import UNKNOWN
+from crdtmesh.runtime.durable.projection_gaps import GAPS_MARK, SKIPPED, TOO_LARGE, Gaps
+from crdtmesh.runtime.durable.projection_lag import LagMeter, start_of
+from crdtmesh.runtime.durable.projection_sources import ASK_TIMEOUT_NS, ProjectionSources
+from crdtmesh.runtime.durable.projection_tracks import ProjectionSource, owner_of
+from crdtmesh.runtime.durable.retry import MS_NS, Defaults, decide, is_transient
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import OneWayCallFailed
@@ -33,43 +40,47 @@ from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Activation
 from crdtmesh.runtime.state.history.events import Event
 from crdtmesh.runtime.state.history.offsets import EventDelivery, beside, place_in
-from crdtmesh.runtime.state.history.reading import Page, events_after, place_before, tail_in
+from crdtmesh.runtime.state.history.reading import Page, events_after, tail_in
 from crdtmesh.runtime.state.linearizable_registers import current, standing_history
+from crdtmesh.runtime.work_counts import Lag
 
-# Events that are under way to one follower. It takes one after the other; so many keep it busy, far below what its
-# mailbox holds.
 IN_FLIGHT_PER_PROJECTION_MAX: Final = 256
 
-ASK_TIMEOUT_NS: Final = 5_000_000_000
+# An event never becomes a dead letter, because the later events of its source depend on it.
+EVENT_DEFAULTS: Final = Defaults(RetryPolicy(ATTEMPTS_MAX, 1_000, 5_000, 0.0), retries_errors=True)
 
-# The next try may do better at once: the place has changed since it was looked up, or others have filled the mailbox.
-_TRANSIENT: Final = frozenset({ErrorCode.UNDONE, ErrorCode.MAILBOX_FULL})
+# Errors after which an immediate retry may succeed: the offset has changed since it was read, or the mailbox was full.
+_RETRIED_AT_ONCE: Final = frozenset({ErrorCode.UNDONE, ErrorCode.MAILBOX_FULL})
 
-_NO_QUORUM: Final = CallFailure(0, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, "no majority says what it has already")
+_NO_QUORUM: Final = CallFailure(0, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, "no majority has reported the offset")
 _UNCONFIRMED: Final = CallFailure(0, ErrorCode.UNDONE, Outcome.NOT_APPLIED, "no majority has confirmed the events yet")
+_UNKNOWN_OFFSET: Final = (
+    "its offset is stored under a method name that is no longer declared; state that name with "
+    "@follows(..., was=...), or start again with crdtmesh actors rebuild"
+)
 
 
 class Task(NamedTuple):
-    """A follower, and the state of a source whose events it is to be told."""
+    """A handler of a projection, and the state of one source whose events it gets."""
 
     following: ProjectionSource
     source: EntryKey
 
 
 def id_of(task: Task) -> str:
-    """The id under which people are shown that a follower is stuck: 12 hexadecimal digits."""
+    """Returns the id under which operators see a stuck task: 12 hexadecimal digits."""
     (actor, follow), source = task
     return blake2b("\0".join((*actor, follow.action, *source)).encode(), digest_size=6).hexdigest()
 
 
 class _Page(NamedTuple):
-    """Events of a source that come next for a follower.
+    """The next events of a source for a handler.
 
     Attributes:
-        before: up to which place the follower has it.
-        is_sure: it says so itself; else a majority has to be asked.
-        events: with their places.
-        is_settled: they are the same on all nodes.
+        before: the handler's offset.
+        is_sure: the offset is embedded in the projection's state. Otherwise a majority has to be asked for it.
+        events: with their sequence numbers.
+        is_settled: a majority has confirmed the events.
     """
 
     life: int
@@ -79,53 +90,73 @@ class _Page(NamedTuple):
     is_settled: bool
 
 
-class _Batch:
-    """Events of one source on their way to one follower.
+class _Problem(NamedTuple):
+    """Why a task is stuck.
 
     Attributes:
-        untold: how many it has not taken yet; 0 while a majority is asked.
-        has_taken: it took one of them.
-        failure: why it did not take another one.
+        reason: for operators.
+        event: the generation and sequence number of the event that fails; None if the event is not the cause.
+        attempts: how often it has failed.
+        retry_ns: the monotonic time of the next attempt.
+        is_skipped: an operator wants the event skipped.
     """
 
-    __slots__ = ("failure", "has_taken", "untold")
+    reason: str
+    event: tuple[int, int] | None = None
+    attempts: int = 0
+    retry_ns: int = 0
+    is_skipped: bool = False
+
+
+class _Batch:
+    """Events of one source that are in flight to one handler.
+
+    Attributes:
+        unanswered: how many have no outcome yet; 0 while a majority is being asked.
+        has_progressed: one of them was applied.
+        failure: the failure that stopped the others.
+        failed: the generation and sequence number of the event that had it.
+    """
+
+    __slots__ = ("failed", "failure", "has_progressed", "unanswered")
 
     def __init__(self) -> None:
-        self.untold = 0
-        self.has_taken = False
+        self.unanswered = 0
+        self.has_progressed = False
         self.failure: CallFailure | None = None
+        self.failed: tuple[int, int] | None = None
 
 
 class _Lane:
-    """The events that are under way to one follower.
+    """The events that are in flight to one projection.
 
     Attributes:
-        batches: by source.
-        count: of their events.
-        behind: sources that are looked at when it has room. A dict for its order.
+        batches: by task.
+        count: the number of their events.
+        waiting: tasks that are checked when there is capacity; a dict for its order.
     """
 
-    __slots__ = ("batches", "behind", "count")
+    __slots__ = ("batches", "count", "waiting")
 
     def __init__(self) -> None:
         self.batches: dict[Task, _Batch] = {}
         self.count = 0
-        self.behind: dict[Task, None] = {}
+        self.waiting: dict[Task, None] = {}
 
 
 class Projections:
-    """The followers that hosts of this node offer.
+    """Delivers events to the projections that this node owns.
 
     Args of the constructor:
         schedules: has the sources that are due.
-        workflows: calls the followers.
+        workflows: calls the projections.
         activations: by the entry of their state.
-        owns: whether an actor is this node's to call.
-        arm: is told that something may be due earlier.
+        owns: returns whether this node runs an actor's durable work.
+        arm: is called when something may be due earlier.
 
     Attributes:
-        followings: which actor follows which source.
-        problems: why a follower does not get on with a source.
+        followings: which projection follows which source.
+        gaps: the events that projections have missed.
     """
 
     def __init__(
@@ -145,44 +176,65 @@ class Projections:
         self._activations = activations
         self._arm = arm
         self._lanes: dict[ActorAddress, _Lane] = {}
-        self._abreast_max = min(IN_FLIGHT_PER_PROJECTION_MAX, kernel.options.mailbox_max)
-        # The callbacks to run when a majority has answered, or has not.
-        self._asked: dict[Hashable, Callable[[bool], None]] = {}
-        self._last = 0
-        # By source, the history and the place up to which a follower wants nothing more.
+        self._in_flight_max = min(IN_FLIGHT_PER_PROJECTION_MAX, kernel.options.mailbox_max)
+        # For handlers of some actions only: the generation and sequence number up to which they want no event.
         self._passed: dict[Task, tuple[int, int]] = {}
-        self.followings = ProjectionSources(kernel, schedules, owns)
-        self.problems: dict[Task, str] = {}
+        self._problems: dict[Task, _Problem] = {}
+        self.followings = ProjectionSources(kernel, schedules, owns, arm)
+        self.gaps = Gaps(kernel, self.followings.tracks)
+        self._lag = LagMeter(kernel.replica, self.followings.tracks)
+        self._requests = self.followings.requests
+        self.followings.observers += [self.gaps.changed, self._lag.changed]
+        self.followings.on_reset = self._forget
+
+    @property
+    def now_ms(self) -> int:
+        """The clock that the timestamps of events follow."""
+        return self._kernel.agreed_ms
 
     def due(self, key: EntryKey) -> None:
-        """Tells followers the events of a source that they lack."""
-        if SEPARATOR in key.key:
+        """Delivers the events of a source that projections lack, or handles a changed companion entry."""
+        if key.key.endswith(GAPS_MARK):
+            self.gaps.verify(owner_of(key))
+        elif SEPARATOR in key.key:
             self.followings.begin(key)
-            return
-        for following in self.followings.of(key):
-            self._look(Task(following, key))
+        else:
+            for following in self.followings.of(key):
+                self._check(Task(following, key))
 
-    def _look(self, task: Task) -> None:
-        """Tells the next events of one source to one follower, unless some are on their way."""
+    def _forget(self, actor: ActorAddress) -> None:
+        """Drops what this node remembers about a projection whose state was deleted."""
+        self._passed = {task: passed for task, passed in self._passed.items() if task.following.actor != actor}
+        self._problems = {task: each for task, each in self._problems.items() if task.following.actor != actor}
+
+    def _check(self, task: Task) -> None:
+        """Delivers the next events of a task, unless some are in flight or its retry is not due."""
         actor = task.following.actor
         lane = self._lanes.get(actor) or _Lane()
         if not self.followings.owns(task.following) or task in lane.batches:
             return
         if not self._has_room(lane):
-            lane.behind[task] = None
+            lane.waiting[task] = None
             return
         page = self._page(task)
+        problem = self._problems.get(task)
         if not page.events:
+            if problem is not None and problem.reason != _UNKNOWN_OFFSET:  # the source was deleted, for example
+                del self._problems[task]
+            return
+        if problem is not None and self._kernel.now_ns < problem.retry_ns:
+            now_ns = self._kernel.now_ns
+            self._schedules.again(task.source, now_ns=now_ns, after_ns=problem.retry_ns - now_ns)
             return
         self._lanes[actor] = lane
         lane.batches[task] = _Batch()
         if page.is_sure:
             self._confirm(task, page, 0)
         else:
-            self._ask_place(task, page.life)
+            self._read_offset(task, page.life)
 
     def _has_room(self, lane: _Lane) -> bool:
-        return lane.count + len(lane.batches) < self._abreast_max
+        return lane.count + len(lane.batches) < self._in_flight_max
 
     def _page(self, task: Task) -> _Page:
         following, source = task
@@ -190,62 +242,73 @@ class Projections:
         places = standing_history(self._replica.written(following.state)).places
         name = following.name_of(address_of(*source[:2]))
         before, is_sure = place_in(self._replica, following.state, places, name, life)
-        if before is None:  # this node has not heard of the new history yet
+        owned = self.followings.owned.get(following.actor)
+        adopted = 0 if before or owned is None else owned.adopted.get((name, life), 0)
+        if adopted == UNKNOWN:
+            self._problems[task] = _Problem(_UNKNOWN_OFFSET)
+        elif task in self._problems and self._problems[task].reason == _UNKNOWN_OFFSET:
+            del self._problems[task]
+        if before is None or adopted == UNKNOWN:  # None: this node has not received the new generation yet
             return _Page(life, 0, True, [], True)
-        after = before or self._beginning(following, source)
+        after = before or adopted or start_of(self._replica, following, source)
         if following.follow.routes:
             found = self._routed(task, life, after)
         else:
-            found = events_after(self._replica, source, after, most=IN_FLIGHT_PER_PROJECTION_MAX)
-        return _Page(life, before, is_sure, found.events, _is_settled(found))
-
-    def _beginning(self, following: ProjectionSource, source: EntryKey) -> int:
-        """The place behind which a follower begins that has nothing of a source."""
-        since_ms = self.followings.since_ms(following)
-        if since_ms is None:
-            return tail_in(self._replica, source).last
-        return place_before(self._replica, source, since_ms) if since_ms else 0
+            found = events_after(self._replica, source, after, most=self._in_flight_max)
+        return _Page(life, before, is_sure, found.events, not found.events or found.events[-1][0] <= found.settled)
 
     def _routed(self, task: Task, life: int, after: int) -> Page:
-        """The next events that a follower wants which leaves out those of some actions."""
+        """Returns the next events for a handler that follows only some actions of its source."""
         passed = self._passed.get(task, (life, 0))
         after = max(after, passed[1]) if passed[0] == life else after
         found = events_after(self._replica, task.source, after, most=IN_FLIGHT_PER_PROJECTION_MAX)
         wanted = [each for each in found.events if task.following.follow.action_for(each[1].action)]
         if found.events and not wanted:
-            # An event that is not settled may become another one yet, so it is looked at again.
+            # An event that is not settled may still be replaced by another, so it is read again.
             self._passed[task] = life, min(found.events[-1][0], max(found.settled, after))
             if self._passed[task][1] > after and found.events[-1][0] < found.last:
                 self._schedules.note(0, task.source)
+                self._arm()
         return found._replace(events=wanted)
 
+    # --- for operators
+
     def stuck(self) -> Iterator[tuple[Task, str]]:
-        """Followers of this node that do not get on with a source, and why."""
-        return ((task, reason) for task, reason in self.problems.items() if self.followings.owns(task.following))
+        """Yields the tasks of this node that make no progress, with the reason."""
+        for actor, owned in list(self.followings.owned.items()):
+            for following, reason in owned.ambiguous.items():
+                yield Task(following, EntryKey(actor.system, following.follow.source, OPAQUE_TYPE)), reason
+        for task, problem in list(self._problems.items()):
+            if self.followings.owns(task.following):
+                yield task, problem.reason
 
-    def retry(self, name: str) -> bool:
-        """Tells a follower again the events that it did not take, by `id_of`; False if no host here offers it."""
-        found = next((task.source for task, _ in self.stuck() if id_of(task) == name), None)
-        if found is not None:
-            self._schedules.note(0, found)
-            self._arm()
-        return found is not None
+    def retry(self, name: str, *, skips: bool = False) -> bool:
+        """Retries a stuck task at once, or skips its failing event. Returns False if this node has no such task."""
+        for task, problem in list(self._problems.items()):
+            if id_of(task) == name and self.followings.owns(task.following) and not (skips and problem.event is None):
+                self._problems[task] = problem._replace(retry_ns=0, is_skipped=skips or problem.is_skipped)
+                self._schedules.note(0, task.source)
+                self._arm()
+                return True
+        return False
 
-    # --- what a majority is asked
+    def lags(self) -> list[Lag]:
+        """Returns how far each projection is behind each followed actor or template. Only its owner knows problems."""
+        problems = {(task.following.actor, task.following.follow.source): reason for task, reason in self.stuck()}
+        measured = self._lag.measure()
+        return [
+            Lag(name[0], name[1], found.events, found.oldest_ms, problems.get(name, ""))
+            for name, found in measured.items()
+        ]
+
+    # --- requests to a majority
 
     def answered(self, ticket: Hashable, *, is_confirmed: bool) -> None:
-        """A majority has confirmed the value that a ticket stands for, or has not; tickets of others are ignored."""
-        if (go_on := self._asked.pop(ticket, None)) is not None:
-            go_on(is_confirmed)
+        """Takes the outcome of a request to a majority. Tickets of others are ignored."""
+        self._requests.answered(ticket, is_confirmed=is_confirmed)
 
-    def _ticket(self, go_on: Callable[[bool], None]) -> Hashable:
-        self._last += 1
-        ticket = ("follow", self._last)
-        self._asked[ticket] = go_on
-        return ticket
-
-    def _ask_place(self, task: Task, life: int) -> None:
-        """Brings the place of a source here that lies beside the follower's state."""
+    def _read_offset(self, task: Task, life: int) -> None:
+        """Reads an offset from a majority, because it is in a companion entry that may be stale on this node."""
         following, source = task
         activation = self._activations.get(following.state)
         ballot = 0 if activation is None else activation.claim.ballot.counter
@@ -259,37 +322,36 @@ class Projections:
             else:
                 self._ended(task, "" if is_confirmed else _NO_QUORUM)
 
-        self._replica.read_at(
-            key, level=MAJORITY, ticket=self._ticket(go_on), timeout_ns=ASK_TIMEOUT_NS, now_ns=self._kernel.now_ns
-        )
+        ticket = self._requests.ticket(go_on)
+        self._replica.read_at(key, level=MAJORITY, ticket=ticket, timeout_ns=ASK_TIMEOUT_NS, now_ns=self._kernel.now_ns)
 
     def _confirm(self, task: Task, page: _Page, asked_under: int) -> None:
-        """Tells events once a majority has confirmed the value that has them."""
+        """Delivers events once a majority has confirmed the value that contains them."""
         if page.is_settled:
-            self._tell(task, page, asked_under)
+            self._deliver(task, page, asked_under)
             return
         source = task.source
         ballot = current(self._replica.written(source))[1]
         assert ballot is not None, "events are written under ballots only"
 
-        def has_gone_on() -> bool:
+        def has_new_ballot() -> bool:
             return current(self._replica.written(source))[1] != ballot
 
         def written_again(answer: CallFailure | str) -> None:
-            is_on_its_way = not isinstance(answer, CallFailure) and not has_gone_on()
+            is_on_its_way = not isinstance(answer, CallFailure) and not has_new_ballot()
             self._ended(task, _UNCONFIRMED if is_on_its_way else answer)
 
         def go_on(is_confirmed: bool) -> None:
             if is_confirmed:
-                self._tell(task, page, asked_under)
-            elif has_gone_on():
-                self._ended(task, "")  # look at what the later activation has
-            else:  # another activation might go on without these events, unless the value is written again
-                update = Update(source, (), timeout_ms=ASK_TIMEOUT_NS // 1_000_000, wants_value=False)
+                self._deliver(task, page, asked_under)
+            elif has_new_ballot():
+                self._ended(task, "")  # the events of the later activation are read next
+            else:  # another activation might continue without these events, unless the value is written again
+                update = Update(source, (), timeout_ms=ASK_TIMEOUT_NS // MS_NS, wants_value=False)
                 self._workflows.change(update, (), now_ns=self._kernel.now_ns, done=written_again)
 
         self._replica.acknowledge(
-            self._ticket(go_on),
+            self._requests.ticket(go_on),
             source,
             None,
             level=MAJORITY,
@@ -300,71 +362,93 @@ class Projections:
 
     # --- calls
 
-    def _tell(self, task: Task, page: _Page, asked_under: int) -> None:
+    def _deliver(self, task: Task, page: _Page, asked_under: int) -> None:
         (actor, follow), source = task
-        lane = self._lanes[actor]
-        events = page.events[: max(1, self._abreast_max - lane.count)]
+        lane, problem = self._lanes[actor], self._problems.get(task)
+        events = page.events[: max(1, self._in_flight_max - lane.count)]
         batch = lane.batches[task]
-        batch.untold = len(events)
+        batch.unanswered = len(events)
         lane.count += len(events)
         address, before = address_of(*source[:2]), page.before
         name = task.following.name_of(address)
+        skipped = problem.event if problem is not None and problem.is_skipped else None
         for place, event in events:
-            told = EventDelivery(name, page.life, before, place, asked_under)
+            delivery = EventDelivery(name, page.life, before, place, asked_under)
             before = place
+            metadata = {**about(place, event), OPERATION_METADATA: delivery.operation_id}
+            cause = SKIPPED if skipped == (page.life, place) else TOO_LARGE if OMITTED_METADATA in metadata else ""
+            if cause:
+                metadata[SKIP_METADATA] = "1"
             self._workflows.call(
                 actor,
                 follow.action_for(event.action),
                 event.type_url or NOOP_URL,
                 event.payload,
-                CallExtra({OPERATION_METADATA: told.operation_id, **about(place, event)}, address),
+                CallExtra(metadata, address),
                 now_ns=self._kernel.now_ns,
-                done=lambda answer: self._taken(lane, batch, task, answer),
+                done=partial(self._answered, task, delivery, cause),
                 timeout_ms=ONE_WAY_TIMEOUT_MS,
             )
 
-    def _taken(self, lane: _Lane, batch: _Batch, task: Task, answer: CallFailure | str) -> None:
-        """A follower has taken an event, or failed to."""
+    def _answered(self, task: Task, delivery: EventDelivery, skip_cause: str, answer: CallFailure | str) -> None:
+        """Takes the outcome of one event."""
+        lane, life, place = self._lanes[task.following.actor], delivery.life, delivery.place
+        batch = lane.batches[task]
         lane.count -= 1
-        batch.untold -= 1
+        batch.unanswered -= 1
         if not isinstance(answer, CallFailure):
-            batch.has_taken = True
-        elif batch.failure is None or answer.code is not ErrorCode.UNDONE:
-            batch.failure = answer  # those behind the one that failed are undone, and say nothing
-        if not batch.untold:
+            batch.has_progressed = True
+            self.gaps.applied(task.following, task.source, life, place, place)
+            if skip_cause:
+                self.gaps.add(task.following, task.source, life, (place, place, 1), skip_cause)
+        elif batch.failure is None or answer.code is not ErrorCode.UNDONE:  # the events after a failure are undone
+            batch.failure = answer
+            batch.failed = None if is_transient(answer) else (life, place)
+        if not batch.unanswered:
             self._ended(task, batch.failure or "")
 
     def _ended(self, task: Task, answer: CallFailure | str) -> None:
-        """Ends a batch: a follower has taken all of its events, or some have to be told again."""
-        (actor, follow), source = task
+        """Ends a batch, schedules the retry of its failed events, and fills the freed capacity."""
+        actor = task.following.actor
         lane = self._lanes[actor]
         batch = lane.batches.pop(task)
         if not isinstance(answer, CallFailure):
-            self.problems.pop(task, None)
-            lane.behind[task] = None
-        elif answer.code in _TRANSIENT and (batch.has_taken or task not in self.problems):
-            self.problems[task] = answer.message
-            lane.behind[task] = None
+            self._problems.pop(task, None)
+            lane.waiting[task] = None
+        elif answer.code in _RETRIED_AT_ONCE and (batch.has_progressed or task not in self._problems):
+            self._problems[task] = _Problem(answer.message)
+            lane.waiting[task] = None
         else:
-            if answer.code not in _TRANSIENT and self.problems.get(task) != answer.message:
-                self._kernel.emit(OneWayCallFailed(actor, follow.action, answer))
-            self.problems[task] = answer.message
-            self._schedules.again(source, now_ns=self._kernel.now_ns)
-            self._arm()
-        while lane.behind and self._has_room(lane):
-            following = next(iter(lane.behind))
-            del lane.behind[following]
-            self._look(following)
-        if not (lane.batches or lane.behind):
+            self._retry_later(task, answer, batch.failed)
+        while lane.waiting and self._has_room(lane):
+            waiting = next(iter(lane.waiting))
+            del lane.waiting[waiting]
+            self._check(waiting)
+        if not (lane.batches or lane.waiting):
             self._lanes.pop(actor, None)
 
-
-def _is_settled(found: Page) -> bool:
-    """Whether events are the same on all nodes."""
-    return not found.events or found.events[-1][0] <= found.settled
+    def _retry_later(self, task: Task, failure: CallFailure, failed: tuple[int, int] | None) -> None:
+        (actor, follow), source = task
+        before, owned = self._problems.get(task, _Problem("")), self.followings.owned.get(actor)
+        if failure.code not in _RETRIED_AT_ONCE and before.reason != failure.message:
+            self._kernel.emit(OneWayCallFailed(actor, follow.action, failure))
+        is_same = failed is None or failed == before.event
+        attempts = before.attempts if is_same else 0
+        declared = None if owned is None else owned.definition.retry_policy(follow.action)
+        retry = decide(EVENT_DEFAULTS, declared, failure, attempts=attempts, age_ms=0, name=id_of(task))
+        delay_ns = (declared or EVENT_DEFAULTS.policy).max_backoff_ms * MS_NS if retry is None else retry.delay_ns
+        is_skipped = is_same and before.is_skipped
+        if is_skipped and not before.retry_ns:  # the skip was requested during this attempt
+            delay_ns = 0
+        event = before.event if is_skipped else failed
+        retry_ns = self._kernel.now_ns + delay_ns
+        self._problems[task] = _Problem(failure.message, event, attempts + 1, retry_ns, is_skipped)
+        self._schedules.again(source, now_ns=self._kernel.now_ns, after_ns=delay_ns)
+        self._arm()
 
 
 def about(place: int, event: Event) -> dict[str, str]:
-    """The metadata of the call that tells a follower an event."""
-    told = {"place": str(place), "at": str(event.at_ms), "name": event.name, "action": event.action}
-    return {f"{EVENT_METADATA}.{label}": text for label, text in {**told, "caller": event.caller}.items() if text}
+    """Returns the metadata of the call that delivers an event."""
+    facts = {"place": str(place), "at": str(event.at_ms), "name": event.name, "action": event.action}
+    facts["caller"] = event.caller_name
+    return {**event.metadata, **{f"{EVENT_METADATA}.{label}": text for label, text in facts.items() if text}}

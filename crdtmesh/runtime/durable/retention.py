@@ -18,9 +18,9 @@ from crdtmesh.runtime.definition import OPAQUE_TYPE, ActorDefinition
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
-from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.state.history.archiving import check_interval_ms
-from crdtmesh.runtime.state.history.reading import entries_of, has_events_before
+from crdtmesh.runtime.state.history.reading import EventsLost, entries_of, has_events_before, tail_in
 from crdtmesh.runtime.turns.history_writes import history_time_ms, may_truncate
 
 AGEING_MARK: Final = f"{SEPARATOR}ageing"
@@ -85,7 +85,12 @@ class RetentionSweep:
 
     def _belongings(self, key: EntryKey) -> Sequence[EntryKey]:
         """The entries of a history that are kept beside an entry that has expired."""
-        return entries_of(self._kernel.replica, key) if key.type_name == OPAQUE_TYPE else ()
+        if key.type_name != OPAQUE_TYPE:
+            return ()
+        kernel = self._kernel
+        if last := tail_in(kernel.replica, key).last:
+            kernel.pass_on(Need.EVENTS_LOST, EventsLost(key, last, True), kernel.now_ns)
+        return entries_of(kernel.replica, key)
 
     def _rest(self, key: EntryKey) -> None:
         """Looks again after a part of the time for which events are kept."""

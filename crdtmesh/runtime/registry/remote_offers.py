@@ -30,12 +30,13 @@ class RemoteOffers:
         self._offers: dict[ActorAddress, ActorOffer] = {}
         self._consumers: dict[tuple[ActorAddress, str], list[tuple[str, int]]] = {}
         self._live: frozenset[str] = frozenset()
+        self._by_node: Mapping[str, Offers] = {}
         self.read_only: Collection[str] = ()
         self.ever_offered: Callable[[ActorAddress], bool] = lambda _: False
 
     def replace(self, offers: Mapping[str, Offers]) -> None:
         """Takes the offers of all other live nodes, by node name. Complexity: O(offers)."""
-        self._live = frozenset(offers)
+        self._live, self._by_node = frozenset(offers), offers
         nodes: dict[ActorAddress, list[str]] = {}
         self._offers, self._consumers = {}, {}
         for node in sorted(offers):
@@ -53,6 +54,11 @@ class RemoteOffers:
     def consumers(self, actor: ActorAddress, action: str) -> list[tuple[str, int]]:
         """Returns the node and the host of each remote consumer of a shared group."""
         return self._consumers.get((actor, action), [])
+
+    def actions(self, actor: ActorAddress) -> list[tuple[str, ...]]:
+        """Returns an actor's actions on each node that offers it. They differ during a deployment."""
+        offers = [offer for node in self.nodes(actor) for offer in self._by_node[node]]
+        return [offer.actions for offer in offers if offer.address == actor]
 
     def is_live(self, node: str) -> bool:
         """Whether another node is known to live; one that never had a host may not be."""

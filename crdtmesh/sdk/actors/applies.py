@@ -12,10 +12,12 @@ from collections.abc import Callable, Iterable, Mapping
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple, TypeVar
 
-from crdtmesh.sdk.actors.checks import is_record
-from crdtmesh.sdk.actors.opaque import OpaqueType
+from crdtmesh.sdk.actors.checks import Mismatch, is_record
+from crdtmesh.sdk.actors.evolution import EventReader
+from crdtmesh.sdk.actors.opaque import OpaqueType, StateUnreadable
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.names import nearest
+from crdtmesh.wire import payloads
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -58,10 +60,26 @@ class Applier(NamedTuple):
     Attributes:
         kind: of the event.
         method: of the actor's class.
+        reader: converts events that earlier versions of the class stored.
     """
 
     kind: OpaqueType
     method: Callable[[Any, Any, Any], Any]
+    reader: EventReader
+
+    def read_stored(self, event: Emitted) -> Any:
+        """Returns a stored event as an instance of the present class.
+
+        Raises:
+            StateUnreadable: it does not fit the class.
+            UpcastFailed: the upcaster raised.
+        """
+        try:
+            return self.reader.read(event.name, payloads.decode(event.type_url, event.payload))
+        except (Mismatch, payloads.PayloadError) as error:
+            raise StateUnreadable(
+                f"an event doesn't fit {self.kind.name}: {error}; convert it with @evolves(upcast=...)"
+            ) from None
 
     def read(self, type_url: str, payload: bytes) -> Any:
         """An event as it is kept.
@@ -78,7 +96,7 @@ class Applier(NamedTuple):
 
 
 Appliers = Mapping[str, Applier]
-"""By the name of the event's class."""
+"""By the present and the earlier names of the event classes."""
 
 NO_APPLIERS: Final[Appliers] = MappingProxyType({})
 
@@ -98,10 +116,11 @@ def appliers_of(actor_class: type) -> Appliers:
             event = _event_of(method)
         except DefinitionError as error:
             raise DefinitionError(f"{actor_class.__name__}: @applies {attribute!r}: {error}") from None
-        kind = OpaqueType(event)
-        if kind.name in found:
-            raise DefinitionError(f"{actor_class.__name__}: two methods apply {kind.name}; keep one of them")
-        found[kind.name] = Applier(kind, method)
+        applier = Applier(OpaqueType(event), method, EventReader(event))
+        for name in applier.reader.names:
+            if name in found:
+                raise DefinitionError(f"{actor_class.__name__}: two methods apply {name}; keep one of them")
+            found[name] = applier
     return MappingProxyType(found) if found else NO_APPLIERS
 
 
@@ -126,7 +145,7 @@ def _typed_dict_name(appliers: Appliers, event: dict[str, Any]) -> str:
     Raises:
         TypeError: it fits none or several of the TypedDicts that the class applies.
     """
-    known = [name for name, applier in appliers.items() if applier.kind.is_typed_dict]
+    known = [name for name, applier in appliers.items() if applier.kind.is_typed_dict and name == applier.kind.name]
     if len(known) <= 1:
         return known[0] if known else "dict"
     names = [name for name in known if appliers[name].kind.fits(event)]
@@ -142,11 +161,12 @@ def fold(user: object, appliers: Appliers, state: Any, events: Iterable[Emitted]
     Raises:
         ValueError: there is one that no method takes, or that its class can't read any more.
     """
-    for name, type_url, payload in events:
-        applier = appliers.get(name)
+    for event in events:
+        name, applier = event.name, appliers.get(event.name)
         if applier is None:
-            raise ValueError(f"no @applies takes {name!r:.64}; {nearest(name, appliers)}")
-        state = applier.apply(user, state, applier.read(type_url, payload))
+            hint = f"if the class was renamed, add @evolves(was={name!r:.64})"
+            raise ValueError(f"no @applies takes {name!r:.64}; {hint}; {nearest(name, appliers)}")
+        state = applier.apply(user, state, applier.read_stored(event))
     return state
 
 

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import warnings
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Concatenate, Final, NamedTuple, ParamSpec, TypeVar, overload
 
 from crdtmesh.common.cron_times import CronInvalid, CronTimes, parse_cron
+from crdtmesh.sdk.actors.evolution import earlier_names
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.wire.tags import LIMIT_MAX
 
@@ -35,6 +36,7 @@ class Marks:
         crons: the times at which the action is called, once in the mesh.
         topics: whose messages run it.
         follows: whose events it gets, and whether from the start.
+        followed_as: the earlier names that `follows` was given.
         is_in_order: kept ones come one after the other.
     """
 
@@ -44,6 +46,7 @@ class Marks:
     crons: tuple[CronTimes, ...] = ()
     topics: tuple[str, ...] = ()
     follows: tuple[tuple[str, bool], ...] = ()
+    followed_as: tuple[str, ...] = ()
     is_in_order: bool = False
 
 
@@ -159,7 +162,7 @@ def listens(*topics: str, in_order: bool = False) -> Callable[[F], F]:
     return mark
 
 
-def follows(*sources: str, from_start: bool = False) -> Callable[[F], F]:
+def follows(*sources: str, from_start: bool = False, was: str | Iterable[str] = ()) -> Callable[[F], F]:
     """Makes a method `(self, ctx, event)` an action that gets the events of other actors, those with `history=`.
 
         @follows("cart")
@@ -173,6 +176,8 @@ def follows(*sources: str, from_start: bool = False) -> Callable[[F], F]:
     Args:
         sources: names of actors of the same system, or of templates, for all of their instances.
         from_start: begins with the history that is there; else with the events from now on.
+        was: earlier names of the method. A renamed method keeps its offsets without this, unless several methods that
+            take the same events are renamed at once.
 
     Raises:
         DefinitionError: there is no source, or an empty one.
@@ -183,6 +188,7 @@ def follows(*sources: str, from_start: bool = False) -> Callable[[F], F]:
     def mark(method: F) -> F:
         marks = _marks(method)
         marks.follows = (*((source, from_start) for source in sources), *marks.follows)
+        marks.followed_as = (*earlier_names("follows", was), *marks.followed_as)
         return method
 
     return mark

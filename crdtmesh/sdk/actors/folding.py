@@ -2,6 +2,7 @@
 
 `crdtmesh.rebuild` replaces the state with the result, for example after an `@applies` method was fixed. The node calls
 `crdtmesh.fold` before it truncates a history, and stores the result as the base snapshot for later rebuilds.
+If an event class has evolved, the node calls `crdtmesh.upcast` to show stored events in their present form.
 
 The events do not always account for the whole state: the actor may have had a history before it had `@applies`, or an
 operator may have changed the state directly. A rebuild is then refused unless it is forced, and a base snapshot is
@@ -11,14 +12,17 @@ marked as inexact so that the refusal outlasts the truncation.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from contextlib import aclosing
-from typing import Any, Final
+from contextlib import aclosing, suppress
+from typing import TYPE_CHECKING, Any, Final
 
-from crdtmesh.common.call_metadata import FOLD_METADATA, FORCE_METADATA, INEXACT_BASE
+from crdtmesh.common.call_metadata import FOLD_METADATA, FORCE_METADATA, INEXACT_BASE, UPCAST_ACTION
 from crdtmesh.sdk.actors.applies import Appliers, Emitted, fold
 from crdtmesh.sdk.actors.context import Context
+from crdtmesh.sdk.actors.evolution import UpcastFailed
 from crdtmesh.sdk.actors.opaque import OpaqueType
-from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
+
+if TYPE_CHECKING:  # declaring actors must not load protobuf
+    from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
 FOLD_ACTION: Final = "crdtmesh.fold"
 REBUILD_ACTION: Final = "crdtmesh.rebuild"
@@ -81,7 +85,7 @@ class _Replay:
 def folding_methods(
     kind: OpaqueType, initial: tuple[str, bytes], appliers: Appliers
 ) -> Mapping[str, Callable[..., Any]]:
-    """Returns the two actions for a class, by name.
+    """Returns the built-in actions for a class, by name.
 
     Args:
         kind: the type of the state.
@@ -114,4 +118,22 @@ def folding_methods(
             type_url, data = kind.encode(replay.state)
             ctx.journal.beginning = place, f"{INEXACT_BASE if replay.loss else ''}{type_url}", data
 
-    return {FOLD_ACTION: fold_old, REBUILD_ACTION: rebuild}
+    def upcast(self: object, ctx: Context[Any], page: Any) -> Any:
+        """Returns the present form of the events whose class has evolved. An event that cannot be read is left out."""
+        del self, ctx
+        result = type(page)()  # a HistoryResponse
+        for event in page.events:
+            applier = appliers.get(event.name)
+            if applier is not None and applier.reader.has_evolved:
+                with suppress(ValueError, UpcastFailed):
+                    read = applier.read_stored(Emitted(event.name, event.value.type_url, event.value.value))
+                    type_url, data = applier.kind.encode(read)
+                    result.events.add(
+                        place=event.place, name=applier.kind.name, value={"type_url": type_url, "value": data}
+                    )
+        return result
+
+    methods: dict[str, Callable[..., Any]] = {FOLD_ACTION: fold_old, REBUILD_ACTION: rebuild}
+    if any(applier.reader.has_evolved for applier in appliers.values()):
+        methods[UPCAST_ACTION] = upcast
+    return methods

@@ -1,9 +1,10 @@
-"""Which events the action of a follower takes: its annotation names their classes.
+"""Selects the events for a projection's handler by the annotation of its parameter.
 
     @follows("cart")
     def sold(self, ctx: Context[Sales], event: ItemPut | ItemTaken) -> None: ...
 
-Events of other classes are taken without a call. An annotation that is no class, such as `Any` or `dict`, takes all.
+The handler gets events of these classes and of their subclasses. Other events advance the offset without calling it.
+An annotation that is not an event class, such as `Any` or `dict`, takes all events as they are stored.
 """
 
 from __future__ import annotations
@@ -12,51 +13,76 @@ import dataclasses
 import functools
 import types
 import typing
-from collections.abc import Callable, Mapping
-from typing import Any
+from collections.abc import Callable, Sequence
+from typing import Any, Final
 
 from crdtmesh.common.call_metadata import EVENT_METADATA
 from crdtmesh.sdk.actors.binding import BindingError, Signature
-from crdtmesh.sdk.actors.checks import Check, Mismatch, check_for, is_record
+from crdtmesh.sdk.actors.checks import Mismatch, is_record
 from crdtmesh.sdk.actors.context import Context
-from crdtmesh.sdk.actors.opaque import OpaqueType
+from crdtmesh.sdk.actors.evolution import EventReader
 from crdtmesh.sdk.errors import DefinitionError
 
-_NAME = f"{EVENT_METADATA}.name"
+_NAME: Final = f"{EVENT_METADATA}.name"
+
+# Names of unwanted events that one handler remembers, to save the search through the subclasses.
+_IGNORED_MAX: Final = 1_024
 
 
-def taking_events(method: Callable[..., Any], signature: Signature) -> tuple[Signature, Callable[..., Any]]:
-    """The method, called for those events alone that it takes, and how it is given them.
+class _EventClasses:
+    """The classes that a handler takes. Subclasses are looked up when needed, because they may be defined later."""
+
+    def __init__(self, kinds: Sequence[type]) -> None:
+        self._kinds = kinds
+        self._readers = {name: reader for reader in map(EventReader, kinds) for name in reader.names}
+        self._ignored: set[str] = set()
+        self.names = tuple(sorted(self._readers))
+
+    def reader(self, name: str) -> EventReader | None:
+        """Returns the reader for a stored name, or None if the handler does not take such events."""
+        if name not in self._readers and name not in self._ignored:
+            kinds = list(self._kinds)
+            for kind in kinds:
+                kinds += kind.__subclasses__()
+                if name in EventReader.names_of(kind):
+                    self._readers[name] = EventReader(kind)  # the last one wins: `slots=True` defines a class twice
+            if name not in self._readers and len(self._ignored) < _IGNORED_MAX:
+                self._ignored.add(name)
+        return self._readers.get(name)
+
+
+def taking_events(
+    method: Callable[..., Any], signature: Signature
+) -> tuple[Signature, Callable[..., Any], tuple[str, ...]]:
+    """Wraps a handler so that it is called only for the events that it takes.
+
+    Returns:
+        The wrapper's signature, the wrapper, and the present and earlier names of the annotated classes.
 
     Raises:
-        DefinitionError: it has no parameter for them, or more than one.
+        DefinitionError: the method does not have exactly one parameter for the event.
     """
     if len(signature.parameters) != 1 or signature.reads_requests:
-        raise DefinitionError(f"action {signature.action!r}: who follows others takes (self, ctx, event)")
+        raise DefinitionError(f"action {signature.action!r}: a method with @follows takes (self, ctx, event)")
     (parameter,) = signature.parameters
-    kinds = _kinds_of(typing.get_type_hints(method, localns={"Context": Context}).get(parameter.name, Any))
-    if not kinds:
-        return signature, method
-
-    @functools.wraps(method)  # its annotations are read for schemas
-    def call(user: Any, ctx: Context[Any], event: Any) -> Any:
-        name = ctx.metadata.get(_NAME)
-        check = parameter.check if name is None else kinds.get(name)
-        if check is None:
-            return None
-        try:
-            return method(user, ctx, check(event))
-        except Mismatch as mismatch:
-            raise BindingError(f"{signature.action}: event {name or parameter.name!r}: {mismatch}") from None
-
-    whole = dataclasses.replace(parameter, check=lambda value: value, takes_objects=True)
-    return Signature(signature.action, (whole,)), call
-
-
-def _kinds_of(annotation: Any) -> Mapping[str, Check]:
-    """By the name of its class, the check of each event; none where any will do."""
+    annotation = typing.get_type_hints(method, localns={"Context": Context}).get(parameter.name, Any)
     is_union = typing.get_origin(annotation) in (typing.Union, types.UnionType)
     kinds = typing.get_args(annotation) if is_union else (annotation,)
-    if all(map(is_record, kinds)):
-        return {OpaqueType(kind).name: check_for(kind) for kind in kinds}
-    return {}
+    if not all(map(is_record, kinds)):
+        return signature, method, ()
+    classes = _EventClasses(kinds)
+
+    @functools.wraps(method)  # its annotations are read for schemas
+    def call(user: Any, ctx: Context[Any], stored: Any) -> Any:
+        name = ctx.metadata.get(_NAME)
+        reader = None if name is None else classes.reader(name)
+        if name is not None and reader is None:
+            return None
+        try:
+            event = parameter.check(stored) if name is None or reader is None else reader.read(name, stored)
+        except Mismatch as mismatch:
+            raise BindingError(f"{signature.action}: event {name or parameter.name!r}: {mismatch}") from None
+        return method(user, ctx, event)
+
+    whole = dataclasses.replace(parameter, check=lambda value: value, takes_objects=True)
+    return Signature(signature.action, (whole,)), call, classes.names

@@ -61,6 +61,8 @@ class ActionSpec:
         crons: the times at which the action is called, once in the mesh.
         topics: whose messages run it.
         follows: whose events it gets, and whether from the start.
+        events: the names of the event classes that it takes; empty for all.
+        followed_as: its earlier names.
         is_in_order: kept ones come one after the other.
     """
 
@@ -75,6 +77,8 @@ class ActionSpec:
     crons: tuple[CronTimes, ...] = ()
     topics: tuple[str, ...] = ()
     follows: tuple[tuple[str, bool], ...] = ()
+    events: tuple[str, ...] = ()
+    followed_as: tuple[str, ...] = ()
     is_in_order: bool = False
 
     @property
@@ -368,8 +372,9 @@ def _action_spec(name: str, method: Callable[..., Any], marks: Marks) -> ActionS
     if is_timed and any(parameter.default is MISSING for parameter in signature.parameters):
         raise DefinitionError(f"action {name!r}: a timer passes no argument; give its parameters defaults")
     call = _positional(method, signature)
+    events: tuple[str, ...] = ()
     if marks.follows:
-        signature, call = taking_events(call, signature)
+        signature, call, events = taking_events(call, signature)
     return ActionSpec(
         name=name,
         signature=signature,
@@ -382,6 +387,8 @@ def _action_spec(name: str, method: Callable[..., Any], marks: Marks) -> ActionS
         crons=marks.crons,
         topics=marks.topics,
         follows=marks.follows,
+        events=events,
+        followed_as=marks.followed_as,
         is_in_order=marks.is_in_order,
     )
 

@@ -29,7 +29,7 @@ from crdtmesh.version import __version__
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2_grpc
 from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
-from crdtmesh.wire.tags import CRON_TAG, FOLLOWS_TAG, IN_ORDER_TAG, LIMITS_TAG
+from crdtmesh.wire.tags import CRON_TAG, FOLLOWS_TAG, HANDLERS_TAG, IN_ORDER_TAG, LIMITS_TAG
 
 TURNS_OPEN_MAX: Final = 16_384
 """Turns taken and not yet answered, beyond which the stream is not read. Each holds a payload and a coroutine, 2 to 4
@@ -285,6 +285,10 @@ def _declared(spec: ActorSpec, system: str) -> actor_pb2.Actor:
     follows = [[item.name, *each] for _, item in sorted(spec.actions.items()) for each in item.follows]
     if follows:
         actor.metadata.tags[FOLLOWS_TAG] = json.dumps(follows)
+        handlers = [
+            [name, item.events, item.followed_as] for name, item in sorted(spec.actions.items()) if item.follows
+        ]
+        actor.metadata.tags[HANDLERS_TAG] = json.dumps(handlers)
     in_order = [item.name for _, item in sorted(spec.actions.items()) if item.is_in_order]
     if in_order:
         actor.metadata.tags[IN_ORDER_TAG] = json.dumps(in_order)

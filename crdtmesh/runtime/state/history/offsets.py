@@ -41,7 +41,7 @@ SOURCE_BYTES: Final = 12
 PLACES_MARK: Final = f"{SEPARATOR}places{SEPARATOR}"
 """Between the key of a follower's state and the name of a place beside it."""
 
-_PLACE_TYPE: Final = "MaxRegister"
+PLACE_TYPE: Final = "MaxRegister"
 
 _ID_PREFIX: Final = "\x1fevent"
 
@@ -109,7 +109,26 @@ def place_in(replica: Replica, state: EntryKey, places: bytes, source: bytes, li
 def beside(state: EntryKey, places: bytes, source: bytes, life: int) -> EntryKey:
     """Where the place of a source is that was moved out."""
     own, _ = _HEAD.unpack_from(places)
-    return EntryKey(state.system, f"{state.key}{PLACES_MARK}{own:x}.{source.hex()}.{life:x}", _PLACE_TYPE)
+    return EntryKey(state.system, f"{state.key}{PLACES_MARK}{own:x}.{source.hex()}.{life:x}", PLACE_TYPE)
+
+
+def life_of(places: bytes) -> int:
+    """Returns the generation of a projection's offsets, which changes when its state is deleted; 0 for no offsets."""
+    return int(_HEAD.unpack_from(places)[0]) if places else 0
+
+
+def all_offsets(replica: Replica, state: EntryKey, places: bytes) -> dict[tuple[bytes, int], int]:
+    """Returns a projection's offsets by source name and generation. Complexity: O(offsets of all projections)."""
+    found: dict[tuple[bytes, int], int] = {}
+    prefix = f"{state.key}{PLACES_MARK}{life_of(places):x}."
+    for key in replica.marked(PLACE_TYPE, prefix) if places else ():
+        entry = replica.peek(key) if key.system == state.system and key.key.startswith(prefix) else None
+        if entry is not None and isinstance(place := entry.value(), int):
+            source, life = key.key.removeprefix(prefix).split(".")
+            found[bytes.fromhex(source), int(life, 16)] = place
+    for name, generation, offset, _ in _NOTE.iter_unpack(places[_HEAD.size :]):
+        found[name, generation] = offset
+    return found
 
 
 def noting(places: bytes, told: EventDelivery, *, life: int) -> bytes:

@@ -2030,7 +2030,9 @@ type ActorInfo struct {
 	// Of those actions whose host has told them.
 	Schemas []*ActionSchema `protobuf:"bytes,6,rep,name=schemas,proto3" json:"schemas,omitempty"`
 	// Names of the nodes that had one when they went out of reach.
-	Lost          []string `protobuf:"bytes,7,rep,name=lost,proto3" json:"lost,omitempty"`
+	Lost []string `protobuf:"bytes,7,rep,name=lost,proto3" json:"lost,omitempty"`
+	// The fields of the initial state, if that is a JSON object and a host of the answering node has declared the actor.
+	StateFields   []string `protobuf:"bytes,12,rep,name=state_fields,json=stateFields,proto3" json:"state_fields,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2110,6 +2112,13 @@ func (x *ActorInfo) GetSchemas() []*ActionSchema {
 func (x *ActorInfo) GetLost() []string {
 	if x != nil {
 		return x.Lost
+	}
+	return nil
+}
+
+func (x *ActorInfo) GetStateFields() []string {
+	if x != nil {
+		return x.StateFields
 	}
 	return nil
 }
@@ -2473,6 +2482,131 @@ func (x *JobState) GetTraceback() string {
 	return ""
 }
 
+type RebuildRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Actor *ActorId               `protobuf:"bytes,1,opt,name=actor,proto3" json:"actor,omitempty"`
+	// Rebuild even if events of a source have expired.
+	Force bool `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
+	// 0 starts a rebuild. The `until_ms` of its response asks for its progress, and changes nothing.
+	UntilMs       int64 `protobuf:"varint,3,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RebuildRequest) Reset() {
+	*x = RebuildRequest{}
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RebuildRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RebuildRequest) ProtoMessage() {}
+
+func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RebuildRequest.ProtoReflect.Descriptor instead.
+func (*RebuildRequest) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *RebuildRequest) GetActor() *ActorId {
+	if x != nil {
+		return x.Actor
+	}
+	return nil
+}
+
+func (x *RebuildRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
+func (x *RebuildRequest) GetUntilMs() int64 {
+	if x != nil {
+		return x.UntilMs
+	}
+	return 0
+}
+
+type RebuildProgress struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// False if the actor follows no other actor. Nothing was changed in that case.
+	IsProjection bool `protobuf:"varint,1,opt,name=is_projection,json=isProjection,proto3" json:"is_projection,omitempty"`
+	// When the rebuild started, in Unix milliseconds.
+	UntilMs int64 `protobuf:"varint,2,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
+	// The events from before that time that the projection has not applied yet.
+	Pending       uint64 `protobuf:"varint,3,opt,name=pending,proto3" json:"pending,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RebuildProgress) Reset() {
+	*x = RebuildProgress{}
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RebuildProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RebuildProgress) ProtoMessage() {}
+
+func (x *RebuildProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RebuildProgress.ProtoReflect.Descriptor instead.
+func (*RebuildProgress) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *RebuildProgress) GetIsProjection() bool {
+	if x != nil {
+		return x.IsProjection
+	}
+	return false
+}
+
+func (x *RebuildProgress) GetUntilMs() int64 {
+	if x != nil {
+		return x.UntilMs
+	}
+	return 0
+}
+
+func (x *RebuildProgress) GetPending() uint64 {
+	if x != nil {
+		return x.Pending
+	}
+	return 0
+}
+
 type HistoryRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Actor *ActorId               `protobuf:"bytes,1,opt,name=actor,proto3" json:"actor,omitempty"`
@@ -2491,7 +2625,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[31]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2503,7 +2637,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[31]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2516,7 +2650,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{31}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *HistoryRequest) GetActor() *ActorId {
@@ -2569,7 +2703,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[32]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2581,7 +2715,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[32]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2594,7 +2728,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{32}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *HistoryResponse) GetEvents() []*HistoryEvent {
@@ -2644,7 +2778,7 @@ type HistoryEvent struct {
 
 func (x *HistoryEvent) Reset() {
 	*x = HistoryEvent{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[33]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2656,7 +2790,7 @@ func (x *HistoryEvent) String() string {
 func (*HistoryEvent) ProtoMessage() {}
 
 func (x *HistoryEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[33]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2669,7 +2803,7 @@ func (x *HistoryEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryEvent.ProtoReflect.Descriptor instead.
 func (*HistoryEvent) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{33}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *HistoryEvent) GetPlace() uint64 {
@@ -2729,7 +2863,7 @@ type PublishRequest struct {
 
 func (x *PublishRequest) Reset() {
 	*x = PublishRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[34]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2741,7 +2875,7 @@ func (x *PublishRequest) String() string {
 func (*PublishRequest) ProtoMessage() {}
 
 func (x *PublishRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[34]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2754,7 +2888,7 @@ func (x *PublishRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishRequest.ProtoReflect.Descriptor instead.
 func (*PublishRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{34}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *PublishRequest) GetSystem() string {
@@ -2800,7 +2934,7 @@ type PublishResponse struct {
 
 func (x *PublishResponse) Reset() {
 	*x = PublishResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[35]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2812,7 +2946,7 @@ func (x *PublishResponse) String() string {
 func (*PublishResponse) ProtoMessage() {}
 
 func (x *PublishResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[35]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2825,7 +2959,7 @@ func (x *PublishResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishResponse.ProtoReflect.Descriptor instead.
 func (*PublishResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{35}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{37}
 }
 
 type ConsumeBatch struct {
@@ -2848,7 +2982,7 @@ type ConsumeBatch struct {
 
 func (x *ConsumeBatch) Reset() {
 	*x = ConsumeBatch{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[36]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2860,7 +2994,7 @@ func (x *ConsumeBatch) String() string {
 func (*ConsumeBatch) ProtoMessage() {}
 
 func (x *ConsumeBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[36]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2873,7 +3007,7 @@ func (x *ConsumeBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumeBatch.ProtoReflect.Descriptor instead.
 func (*ConsumeBatch) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{36}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ConsumeBatch) GetSystem() string {
@@ -2938,7 +3072,7 @@ type Taken struct {
 
 func (x *Taken) Reset() {
 	*x = Taken{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[37]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2950,7 +3084,7 @@ func (x *Taken) String() string {
 func (*Taken) ProtoMessage() {}
 
 func (x *Taken) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[37]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2963,7 +3097,7 @@ func (x *Taken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Taken.ProtoReflect.Descriptor instead.
 func (*Taken) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{37}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Taken) GetId() uint64 {
@@ -3004,7 +3138,7 @@ type KeptMessage struct {
 
 func (x *KeptMessage) Reset() {
 	*x = KeptMessage{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[38]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3016,7 +3150,7 @@ func (x *KeptMessage) String() string {
 func (*KeptMessage) ProtoMessage() {}
 
 func (x *KeptMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[38]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3029,7 +3163,7 @@ func (x *KeptMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptMessage.ProtoReflect.Descriptor instead.
 func (*KeptMessage) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{38}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *KeptMessage) GetId() uint64 {
@@ -3079,7 +3213,7 @@ type CreateSubscriptionRequest struct {
 
 func (x *CreateSubscriptionRequest) Reset() {
 	*x = CreateSubscriptionRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[39]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3091,7 +3225,7 @@ func (x *CreateSubscriptionRequest) String() string {
 func (*CreateSubscriptionRequest) ProtoMessage() {}
 
 func (x *CreateSubscriptionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[39]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3104,7 +3238,7 @@ func (x *CreateSubscriptionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSubscriptionRequest.ProtoReflect.Descriptor instead.
 func (*CreateSubscriptionRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{39}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *CreateSubscriptionRequest) GetSystem() string {
@@ -3138,7 +3272,7 @@ type CreateSubscriptionResponse struct {
 
 func (x *CreateSubscriptionResponse) Reset() {
 	*x = CreateSubscriptionResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[40]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3150,7 +3284,7 @@ func (x *CreateSubscriptionResponse) String() string {
 func (*CreateSubscriptionResponse) ProtoMessage() {}
 
 func (x *CreateSubscriptionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[40]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3163,7 +3297,7 @@ func (x *CreateSubscriptionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSubscriptionResponse.ProtoReflect.Descriptor instead.
 func (*CreateSubscriptionResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{40}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CreateSubscriptionResponse) GetCreated() bool {
@@ -3184,7 +3318,7 @@ type UnsubscribeRequest struct {
 
 func (x *UnsubscribeRequest) Reset() {
 	*x = UnsubscribeRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[41]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3196,7 +3330,7 @@ func (x *UnsubscribeRequest) String() string {
 func (*UnsubscribeRequest) ProtoMessage() {}
 
 func (x *UnsubscribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[41]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3209,7 +3343,7 @@ func (x *UnsubscribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsubscribeRequest.ProtoReflect.Descriptor instead.
 func (*UnsubscribeRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{41}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *UnsubscribeRequest) GetSystem() string {
@@ -3243,7 +3377,7 @@ type UnsubscribeResponse struct {
 
 func (x *UnsubscribeResponse) Reset() {
 	*x = UnsubscribeResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[42]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3255,7 +3389,7 @@ func (x *UnsubscribeResponse) String() string {
 func (*UnsubscribeResponse) ProtoMessage() {}
 
 func (x *UnsubscribeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[42]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3268,7 +3402,7 @@ func (x *UnsubscribeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsubscribeResponse.ProtoReflect.Descriptor instead.
 func (*UnsubscribeResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{42}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *UnsubscribeResponse) GetFound() bool {
@@ -3288,7 +3422,7 @@ type ListCallsRequest struct {
 
 func (x *ListCallsRequest) Reset() {
 	*x = ListCallsRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[43]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3300,7 +3434,7 @@ func (x *ListCallsRequest) String() string {
 func (*ListCallsRequest) ProtoMessage() {}
 
 func (x *ListCallsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[43]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3313,7 +3447,7 @@ func (x *ListCallsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCallsRequest.ProtoReflect.Descriptor instead.
 func (*ListCallsRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{43}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ListCallsRequest) GetLimit() uint32 {
@@ -3334,7 +3468,7 @@ type ListCallsResponse struct {
 
 func (x *ListCallsResponse) Reset() {
 	*x = ListCallsResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[44]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3346,7 +3480,7 @@ func (x *ListCallsResponse) String() string {
 func (*ListCallsResponse) ProtoMessage() {}
 
 func (x *ListCallsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[44]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3359,7 +3493,7 @@ func (x *ListCallsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCallsResponse.ProtoReflect.Descriptor instead.
 func (*ListCallsResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{44}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ListCallsResponse) GetCalls() []*OpenCall {
@@ -3394,7 +3528,7 @@ type OpenCall struct {
 
 func (x *OpenCall) Reset() {
 	*x = OpenCall{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[45]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3406,7 +3540,7 @@ func (x *OpenCall) String() string {
 func (*OpenCall) ProtoMessage() {}
 
 func (x *OpenCall) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[45]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3419,7 +3553,7 @@ func (x *OpenCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenCall.ProtoReflect.Descriptor instead.
 func (*OpenCall) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{45}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *OpenCall) GetActor() *ActorId {
@@ -3633,7 +3767,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x11ListActorsRequest\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\"D\n" +
 	"\x12ListActorsResponse\x12.\n" +
-	"\x06actors\x18\x01 \x03(\v2\x16.crdtmesh.v1.ActorInfoR\x06actors\"\xfa\x01\n" +
+	"\x06actors\x18\x01 \x03(\v2\x16.crdtmesh.v1.ActorInfoR\x06actors\"\x9d\x02\n" +
 	"\tActorInfo\x12%\n" +
 	"\x02id\x18\x01 \x01(\v2\x15.spawn.actors.ActorIdR\x02id\x12\x1d\n" +
 	"\n" +
@@ -3642,7 +3776,8 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x05nodes\x18\x04 \x03(\tR\x05nodes\x12.\n" +
 	"\x05times\x18\x05 \x03(\v2\x18.crdtmesh.v1.ActionTimesR\x05times\x123\n" +
 	"\aschemas\x18\x06 \x03(\v2\x19.crdtmesh.v1.ActionSchemaR\aschemas\x12\x12\n" +
-	"\x04lost\x18\a \x03(\tR\x04lost\"m\n" +
+	"\x04lost\x18\a \x03(\tR\x04lost\x12!\n" +
+	"\fstate_fields\x18\f \x03(\tR\vstateFields\"m\n" +
 	"\vActionTimes\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\x12\x14\n" +
 	"\x05calls\x18\x02 \x01(\x04R\x05calls\x12\x16\n" +
@@ -3673,7 +3808,15 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\afailure\x18\n" +
 	" \x01(\v2\x18.crdtmesh.v1.CallFailureR\afailure\x12\x18\n" +
 	"\aattempt\x18\v \x01(\rR\aattempt\x12\x1c\n" +
-	"\ttraceback\x18\f \x01(\tR\ttraceback\"\x99\x01\n" +
+	"\ttraceback\x18\f \x01(\tR\ttraceback\"n\n" +
+	"\x0eRebuildRequest\x12+\n" +
+	"\x05actor\x18\x01 \x01(\v2\x15.spawn.actors.ActorIdR\x05actor\x12\x14\n" +
+	"\x05force\x18\x02 \x01(\bR\x05force\x12\x19\n" +
+	"\buntil_ms\x18\x03 \x01(\x03R\auntilMs\"k\n" +
+	"\x0fRebuildProgress\x12#\n" +
+	"\ris_projection\x18\x01 \x01(\bR\fisProjection\x12\x19\n" +
+	"\buntil_ms\x18\x02 \x01(\x03R\auntilMs\x12\x18\n" +
+	"\apending\x18\x03 \x01(\x04R\apending\"\x99\x01\n" +
 	"\x0eHistoryRequest\x12+\n" +
 	"\x05actor\x18\x01 \x01(\v2\x15.spawn.actors.ActorIdR\x05actor\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\x04R\x05after\x12\x14\n" +
@@ -3741,7 +3884,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x05phase\x18\x03 \x01(\tR\x05phase\x12\x12\n" +
 	"\x04node\x18\x04 \x01(\tR\x04node\x12\x16\n" +
 	"\x06caller\x18\x05 \x01(\tR\x06caller\x12\x17\n" +
-	"\aleft_ms\x18\x06 \x01(\x03R\x06leftMs2\xa3\v\n" +
+	"\aleft_ms\x18\x06 \x01(\x03R\x06leftMs2\xf3\v\n" +
 	"\x06Actors\x12C\n" +
 	"\bRegister\x12\x1a.spawn.RegistrationRequest\x1a\x1b.spawn.RegistrationResponse\x122\n" +
 	"\x05Spawn\x12\x13.spawn.SpawnRequest\x1a\x14.spawn.SpawnResponse\x12>\n" +
@@ -3756,7 +3899,8 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x06Invoke\x12\x18.spawn.InvocationRequest\x1a\x19.spawn.InvocationResponse\x12C\n" +
 	"\fInvokeStream\x12\x16.crdtmesh.v1.CallBatch\x1a\x17.crdtmesh.v1.ReplyBatch(\x010\x01\x12G\n" +
 	"\x04List\x12\x1e.crdtmesh.v1.ListActorsRequest\x1a\x1f.crdtmesh.v1.ListActorsResponse\x12D\n" +
-	"\aHistory\x12\x1b.crdtmesh.v1.HistoryRequest\x1a\x1c.crdtmesh.v1.HistoryResponse\x125\n" +
+	"\aHistory\x12\x1b.crdtmesh.v1.HistoryRequest\x1a\x1c.crdtmesh.v1.HistoryResponse\x12N\n" +
+	"\x11RebuildProjection\x12\x1b.crdtmesh.v1.RebuildRequest\x1a\x1c.crdtmesh.v1.RebuildProgress\x125\n" +
 	"\x03Job\x12\x17.crdtmesh.v1.JobRequest\x1a\x15.crdtmesh.v1.JobState\x12F\n" +
 	"\x05Calls\x12\x1d.crdtmesh.v1.ListCallsRequest\x1a\x1e.crdtmesh.v1.ListCallsResponse\x12R\n" +
 	"\tKeptCalls\x12!.crdtmesh.v1.ListKeptCallsRequest\x1a\".crdtmesh.v1.ListKeptCallsResponse\x12E\n" +
@@ -3779,7 +3923,7 @@ func file_crdtmesh_v1_actors_proto_rawDescGZIP() []byte {
 	return file_crdtmesh_v1_actors_proto_rawDescData
 }
 
-var file_crdtmesh_v1_actors_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
+var file_crdtmesh_v1_actors_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
 var file_crdtmesh_v1_actors_proto_goTypes = []any{
 	(*Binding)(nil),                    // 0: crdtmesh.v1.Binding
 	(*CallBatch)(nil),                  // 1: crdtmesh.v1.CallBatch
@@ -3812,158 +3956,163 @@ var file_crdtmesh_v1_actors_proto_goTypes = []any{
 	(*JobStep)(nil),                    // 28: crdtmesh.v1.JobStep
 	(*JobRequest)(nil),                 // 29: crdtmesh.v1.JobRequest
 	(*JobState)(nil),                   // 30: crdtmesh.v1.JobState
-	(*HistoryRequest)(nil),             // 31: crdtmesh.v1.HistoryRequest
-	(*HistoryResponse)(nil),            // 32: crdtmesh.v1.HistoryResponse
-	(*HistoryEvent)(nil),               // 33: crdtmesh.v1.HistoryEvent
-	(*PublishRequest)(nil),             // 34: crdtmesh.v1.PublishRequest
-	(*PublishResponse)(nil),            // 35: crdtmesh.v1.PublishResponse
-	(*ConsumeBatch)(nil),               // 36: crdtmesh.v1.ConsumeBatch
-	(*Taken)(nil),                      // 37: crdtmesh.v1.Taken
-	(*KeptMessage)(nil),                // 38: crdtmesh.v1.KeptMessage
-	(*CreateSubscriptionRequest)(nil),  // 39: crdtmesh.v1.CreateSubscriptionRequest
-	(*CreateSubscriptionResponse)(nil), // 40: crdtmesh.v1.CreateSubscriptionResponse
-	(*UnsubscribeRequest)(nil),         // 41: crdtmesh.v1.UnsubscribeRequest
-	(*UnsubscribeResponse)(nil),        // 42: crdtmesh.v1.UnsubscribeResponse
-	(*ListCallsRequest)(nil),           // 43: crdtmesh.v1.ListCallsRequest
-	(*ListCallsResponse)(nil),          // 44: crdtmesh.v1.ListCallsResponse
-	(*OpenCall)(nil),                   // 45: crdtmesh.v1.OpenCall
-	nil,                                // 46: crdtmesh.v1.CallExtra.MetadataEntry
-	nil,                                // 47: crdtmesh.v1.TurnExtra.MetadataEntry
-	nil,                                // 48: crdtmesh.v1.StreamItem.HeadersEntry
-	nil,                                // 49: crdtmesh.v1.StreamItem.TrailersEntry
-	nil,                                // 50: crdtmesh.v1.RefusalInfo.MetadataEntry
-	(*ActorId)(nil),                    // 51: spawn.actors.ActorId
-	(ErrorCode)(0),                     // 52: crdtmesh.v1.ErrorCode
-	(Outcome)(0),                       // 53: crdtmesh.v1.Outcome
-	(*RegistrationRequest)(nil),        // 54: spawn.RegistrationRequest
-	(*ActorState)(nil),                 // 55: spawn.actors.ActorState
-	(*Workflow)(nil),                   // 56: spawn.Workflow
-	(*anypb.Any)(nil),                  // 57: google.protobuf.Any
-	(*RegistrationResponse)(nil),       // 58: spawn.RegistrationResponse
-	(*Value)(nil),                      // 59: crdtmesh.v1.Value
-	(*Data)(nil),                       // 60: crdtmesh.v1.Data
-	(*SpawnRequest)(nil),               // 61: spawn.SpawnRequest
-	(*InvocationRequest)(nil),          // 62: spawn.InvocationRequest
-	(*ListKeptCallsRequest)(nil),       // 63: crdtmesh.v1.ListKeptCallsRequest
-	(*KeptCallIds)(nil),                // 64: crdtmesh.v1.KeptCallIds
-	(*ScheduleRequest)(nil),            // 65: crdtmesh.v1.ScheduleRequest
-	(*SpawnResponse)(nil),              // 66: spawn.SpawnResponse
-	(*InvocationResponse)(nil),         // 67: spawn.InvocationResponse
-	(*ListKeptCallsResponse)(nil),      // 68: crdtmesh.v1.ListKeptCallsResponse
-	(*KeptCallsChanged)(nil),           // 69: crdtmesh.v1.KeptCallsChanged
-	(*ScheduleResponse)(nil),           // 70: crdtmesh.v1.ScheduleResponse
+	(*RebuildRequest)(nil),             // 31: crdtmesh.v1.RebuildRequest
+	(*RebuildProgress)(nil),            // 32: crdtmesh.v1.RebuildProgress
+	(*HistoryRequest)(nil),             // 33: crdtmesh.v1.HistoryRequest
+	(*HistoryResponse)(nil),            // 34: crdtmesh.v1.HistoryResponse
+	(*HistoryEvent)(nil),               // 35: crdtmesh.v1.HistoryEvent
+	(*PublishRequest)(nil),             // 36: crdtmesh.v1.PublishRequest
+	(*PublishResponse)(nil),            // 37: crdtmesh.v1.PublishResponse
+	(*ConsumeBatch)(nil),               // 38: crdtmesh.v1.ConsumeBatch
+	(*Taken)(nil),                      // 39: crdtmesh.v1.Taken
+	(*KeptMessage)(nil),                // 40: crdtmesh.v1.KeptMessage
+	(*CreateSubscriptionRequest)(nil),  // 41: crdtmesh.v1.CreateSubscriptionRequest
+	(*CreateSubscriptionResponse)(nil), // 42: crdtmesh.v1.CreateSubscriptionResponse
+	(*UnsubscribeRequest)(nil),         // 43: crdtmesh.v1.UnsubscribeRequest
+	(*UnsubscribeResponse)(nil),        // 44: crdtmesh.v1.UnsubscribeResponse
+	(*ListCallsRequest)(nil),           // 45: crdtmesh.v1.ListCallsRequest
+	(*ListCallsResponse)(nil),          // 46: crdtmesh.v1.ListCallsResponse
+	(*OpenCall)(nil),                   // 47: crdtmesh.v1.OpenCall
+	nil,                                // 48: crdtmesh.v1.CallExtra.MetadataEntry
+	nil,                                // 49: crdtmesh.v1.TurnExtra.MetadataEntry
+	nil,                                // 50: crdtmesh.v1.StreamItem.HeadersEntry
+	nil,                                // 51: crdtmesh.v1.StreamItem.TrailersEntry
+	nil,                                // 52: crdtmesh.v1.RefusalInfo.MetadataEntry
+	(*ActorId)(nil),                    // 53: spawn.actors.ActorId
+	(ErrorCode)(0),                     // 54: crdtmesh.v1.ErrorCode
+	(Outcome)(0),                       // 55: crdtmesh.v1.Outcome
+	(*RegistrationRequest)(nil),        // 56: spawn.RegistrationRequest
+	(*ActorState)(nil),                 // 57: spawn.actors.ActorState
+	(*Workflow)(nil),                   // 58: spawn.Workflow
+	(*anypb.Any)(nil),                  // 59: google.protobuf.Any
+	(*RegistrationResponse)(nil),       // 60: spawn.RegistrationResponse
+	(*Value)(nil),                      // 61: crdtmesh.v1.Value
+	(*Data)(nil),                       // 62: crdtmesh.v1.Data
+	(*SpawnRequest)(nil),               // 63: spawn.SpawnRequest
+	(*InvocationRequest)(nil),          // 64: spawn.InvocationRequest
+	(*ListKeptCallsRequest)(nil),       // 65: crdtmesh.v1.ListKeptCallsRequest
+	(*KeptCallIds)(nil),                // 66: crdtmesh.v1.KeptCallIds
+	(*ScheduleRequest)(nil),            // 67: crdtmesh.v1.ScheduleRequest
+	(*SpawnResponse)(nil),              // 68: spawn.SpawnResponse
+	(*InvocationResponse)(nil),         // 69: spawn.InvocationResponse
+	(*ListKeptCallsResponse)(nil),      // 70: crdtmesh.v1.ListKeptCallsResponse
+	(*KeptCallsChanged)(nil),           // 71: crdtmesh.v1.KeptCallsChanged
+	(*ScheduleResponse)(nil),           // 72: crdtmesh.v1.ScheduleResponse
 }
 var file_crdtmesh_v1_actors_proto_depIdxs = []int32{
-	51, // 0: crdtmesh.v1.Binding.actor:type_name -> spawn.actors.ActorId
+	53, // 0: crdtmesh.v1.Binding.actor:type_name -> spawn.actors.ActorId
 	0,  // 1: crdtmesh.v1.CallBatch.bindings:type_name -> crdtmesh.v1.Binding
 	2,  // 2: crdtmesh.v1.CallBatch.extras:type_name -> crdtmesh.v1.CallExtra
-	46, // 3: crdtmesh.v1.CallExtra.metadata:type_name -> crdtmesh.v1.CallExtra.MetadataEntry
-	51, // 4: crdtmesh.v1.CallExtra.caller:type_name -> spawn.actors.ActorId
+	48, // 3: crdtmesh.v1.CallExtra.metadata:type_name -> crdtmesh.v1.CallExtra.MetadataEntry
+	53, // 4: crdtmesh.v1.CallExtra.caller:type_name -> spawn.actors.ActorId
 	0,  // 5: crdtmesh.v1.ReplyBatch.bindings:type_name -> crdtmesh.v1.Binding
 	4,  // 6: crdtmesh.v1.ReplyBatch.failures:type_name -> crdtmesh.v1.CallFailure
-	52, // 7: crdtmesh.v1.CallFailure.code:type_name -> crdtmesh.v1.ErrorCode
-	53, // 8: crdtmesh.v1.CallFailure.outcome:type_name -> crdtmesh.v1.Outcome
-	54, // 9: crdtmesh.v1.HostBatch.register:type_name -> spawn.RegistrationRequest
+	54, // 7: crdtmesh.v1.CallFailure.code:type_name -> crdtmesh.v1.ErrorCode
+	55, // 8: crdtmesh.v1.CallFailure.outcome:type_name -> crdtmesh.v1.Outcome
+	56, // 9: crdtmesh.v1.HostBatch.register:type_name -> spawn.RegistrationRequest
 	0,  // 10: crdtmesh.v1.HostBatch.bindings:type_name -> crdtmesh.v1.Binding
 	10, // 11: crdtmesh.v1.HostBatch.failures:type_name -> crdtmesh.v1.TurnFailure
 	7,  // 12: crdtmesh.v1.HostBatch.effects:type_name -> crdtmesh.v1.TurnEffects
 	6,  // 13: crdtmesh.v1.HostBatch.schemas:type_name -> crdtmesh.v1.ActionSchema
 	28, // 14: crdtmesh.v1.HostBatch.steps:type_name -> crdtmesh.v1.JobStep
-	55, // 15: crdtmesh.v1.TurnEffects.state:type_name -> spawn.actors.ActorState
-	56, // 16: crdtmesh.v1.TurnEffects.workflow:type_name -> spawn.Workflow
+	57, // 15: crdtmesh.v1.TurnEffects.state:type_name -> spawn.actors.ActorState
+	58, // 16: crdtmesh.v1.TurnEffects.workflow:type_name -> spawn.Workflow
 	8,  // 17: crdtmesh.v1.TurnEffects.events:type_name -> crdtmesh.v1.EmittedEvent
 	9,  // 18: crdtmesh.v1.TurnEffects.beginning:type_name -> crdtmesh.v1.HistoryBeginning
-	57, // 19: crdtmesh.v1.EmittedEvent.value:type_name -> google.protobuf.Any
-	57, // 20: crdtmesh.v1.HistoryBeginning.state:type_name -> google.protobuf.Any
-	58, // 21: crdtmesh.v1.TurnBatch.registered:type_name -> spawn.RegistrationResponse
+	59, // 19: crdtmesh.v1.EmittedEvent.value:type_name -> google.protobuf.Any
+	59, // 20: crdtmesh.v1.HistoryBeginning.state:type_name -> google.protobuf.Any
+	60, // 21: crdtmesh.v1.TurnBatch.registered:type_name -> spawn.RegistrationResponse
 	0,  // 22: crdtmesh.v1.TurnBatch.bindings:type_name -> crdtmesh.v1.Binding
 	13, // 23: crdtmesh.v1.TurnBatch.states:type_name -> crdtmesh.v1.StateUpdate
 	12, // 24: crdtmesh.v1.TurnBatch.extras:type_name -> crdtmesh.v1.TurnExtra
-	47, // 25: crdtmesh.v1.TurnExtra.metadata:type_name -> crdtmesh.v1.TurnExtra.MetadataEntry
-	51, // 26: crdtmesh.v1.TurnExtra.caller:type_name -> spawn.actors.ActorId
-	59, // 27: crdtmesh.v1.StateUpdate.value:type_name -> crdtmesh.v1.Value
+	49, // 25: crdtmesh.v1.TurnExtra.metadata:type_name -> crdtmesh.v1.TurnExtra.MetadataEntry
+	53, // 26: crdtmesh.v1.TurnExtra.caller:type_name -> spawn.actors.ActorId
+	61, // 27: crdtmesh.v1.StateUpdate.value:type_name -> crdtmesh.v1.Value
 	14, // 28: crdtmesh.v1.StateUpdate.set:type_name -> crdtmesh.v1.SetChange
-	55, // 29: crdtmesh.v1.StateUpdate.opaque:type_name -> spawn.actors.ActorState
-	60, // 30: crdtmesh.v1.SetChange.added:type_name -> crdtmesh.v1.Data
-	60, // 31: crdtmesh.v1.SetChange.removed:type_name -> crdtmesh.v1.Data
-	57, // 32: crdtmesh.v1.StreamItem.value:type_name -> google.protobuf.Any
-	57, // 33: crdtmesh.v1.StreamItem.more:type_name -> google.protobuf.Any
-	48, // 34: crdtmesh.v1.StreamItem.headers:type_name -> crdtmesh.v1.StreamItem.HeadersEntry
-	49, // 35: crdtmesh.v1.StreamItem.trailers:type_name -> crdtmesh.v1.StreamItem.TrailersEntry
+	57, // 29: crdtmesh.v1.StateUpdate.opaque:type_name -> spawn.actors.ActorState
+	62, // 30: crdtmesh.v1.SetChange.added:type_name -> crdtmesh.v1.Data
+	62, // 31: crdtmesh.v1.SetChange.removed:type_name -> crdtmesh.v1.Data
+	59, // 32: crdtmesh.v1.StreamItem.value:type_name -> google.protobuf.Any
+	59, // 33: crdtmesh.v1.StreamItem.more:type_name -> google.protobuf.Any
+	50, // 34: crdtmesh.v1.StreamItem.headers:type_name -> crdtmesh.v1.StreamItem.HeadersEntry
+	51, // 35: crdtmesh.v1.StreamItem.trailers:type_name -> crdtmesh.v1.StreamItem.TrailersEntry
 	16, // 36: crdtmesh.v1.StreamItem.status:type_name -> crdtmesh.v1.CallStatus
-	53, // 37: crdtmesh.v1.StreamItem.outcome:type_name -> crdtmesh.v1.Outcome
-	57, // 38: crdtmesh.v1.CallStatus.details:type_name -> google.protobuf.Any
-	50, // 39: crdtmesh.v1.RefusalInfo.metadata:type_name -> crdtmesh.v1.RefusalInfo.MetadataEntry
-	51, // 40: crdtmesh.v1.DeleteActorsRequest.actors:type_name -> spawn.actors.ActorId
-	51, // 41: crdtmesh.v1.StopActorsRequest.actors:type_name -> spawn.actors.ActorId
-	57, // 42: crdtmesh.v1.ChannelMessage.value:type_name -> google.protobuf.Any
-	51, // 43: crdtmesh.v1.ChannelMessage.publisher:type_name -> spawn.actors.ActorId
+	55, // 37: crdtmesh.v1.StreamItem.outcome:type_name -> crdtmesh.v1.Outcome
+	59, // 38: crdtmesh.v1.CallStatus.details:type_name -> google.protobuf.Any
+	52, // 39: crdtmesh.v1.RefusalInfo.metadata:type_name -> crdtmesh.v1.RefusalInfo.MetadataEntry
+	53, // 40: crdtmesh.v1.DeleteActorsRequest.actors:type_name -> spawn.actors.ActorId
+	53, // 41: crdtmesh.v1.StopActorsRequest.actors:type_name -> spawn.actors.ActorId
+	59, // 42: crdtmesh.v1.ChannelMessage.value:type_name -> google.protobuf.Any
+	53, // 43: crdtmesh.v1.ChannelMessage.publisher:type_name -> spawn.actors.ActorId
 	26, // 44: crdtmesh.v1.ListActorsResponse.actors:type_name -> crdtmesh.v1.ActorInfo
-	51, // 45: crdtmesh.v1.ActorInfo.id:type_name -> spawn.actors.ActorId
+	53, // 45: crdtmesh.v1.ActorInfo.id:type_name -> spawn.actors.ActorId
 	27, // 46: crdtmesh.v1.ActorInfo.times:type_name -> crdtmesh.v1.ActionTimes
 	6,  // 47: crdtmesh.v1.ActorInfo.schemas:type_name -> crdtmesh.v1.ActionSchema
-	51, // 48: crdtmesh.v1.JobState.actor:type_name -> spawn.actors.ActorId
-	57, // 49: crdtmesh.v1.JobState.answer:type_name -> google.protobuf.Any
+	53, // 48: crdtmesh.v1.JobState.actor:type_name -> spawn.actors.ActorId
+	59, // 49: crdtmesh.v1.JobState.answer:type_name -> google.protobuf.Any
 	4,  // 50: crdtmesh.v1.JobState.failure:type_name -> crdtmesh.v1.CallFailure
-	51, // 51: crdtmesh.v1.HistoryRequest.actor:type_name -> spawn.actors.ActorId
-	33, // 52: crdtmesh.v1.HistoryResponse.events:type_name -> crdtmesh.v1.HistoryEvent
-	9,  // 53: crdtmesh.v1.HistoryResponse.beginning:type_name -> crdtmesh.v1.HistoryBeginning
-	57, // 54: crdtmesh.v1.HistoryEvent.value:type_name -> google.protobuf.Any
-	57, // 55: crdtmesh.v1.PublishRequest.value:type_name -> google.protobuf.Any
-	37, // 56: crdtmesh.v1.ConsumeBatch.taken:type_name -> crdtmesh.v1.Taken
-	57, // 57: crdtmesh.v1.Taken.answer:type_name -> google.protobuf.Any
-	57, // 58: crdtmesh.v1.KeptMessage.value:type_name -> google.protobuf.Any
-	51, // 59: crdtmesh.v1.KeptMessage.publisher:type_name -> spawn.actors.ActorId
-	38, // 60: crdtmesh.v1.KeptMessage.more:type_name -> crdtmesh.v1.KeptMessage
-	45, // 61: crdtmesh.v1.ListCallsResponse.calls:type_name -> crdtmesh.v1.OpenCall
-	51, // 62: crdtmesh.v1.OpenCall.actor:type_name -> spawn.actors.ActorId
-	54, // 63: crdtmesh.v1.Actors.Register:input_type -> spawn.RegistrationRequest
-	61, // 64: crdtmesh.v1.Actors.Spawn:input_type -> spawn.SpawnRequest
-	62, // 65: crdtmesh.v1.Actors.Watch:input_type -> spawn.InvocationRequest
-	18, // 66: crdtmesh.v1.Actors.Delete:input_type -> crdtmesh.v1.DeleteActorsRequest
-	20, // 67: crdtmesh.v1.Actors.Stop:input_type -> crdtmesh.v1.StopActorsRequest
-	22, // 68: crdtmesh.v1.Actors.Subscribe:input_type -> crdtmesh.v1.SubscribeRequest
-	34, // 69: crdtmesh.v1.Actors.Publish:input_type -> crdtmesh.v1.PublishRequest
-	36, // 70: crdtmesh.v1.Actors.Consume:input_type -> crdtmesh.v1.ConsumeBatch
-	39, // 71: crdtmesh.v1.Actors.CreateSubscription:input_type -> crdtmesh.v1.CreateSubscriptionRequest
-	41, // 72: crdtmesh.v1.Actors.Unsubscribe:input_type -> crdtmesh.v1.UnsubscribeRequest
-	62, // 73: crdtmesh.v1.Actors.Invoke:input_type -> spawn.InvocationRequest
-	1,  // 74: crdtmesh.v1.Actors.InvokeStream:input_type -> crdtmesh.v1.CallBatch
-	24, // 75: crdtmesh.v1.Actors.List:input_type -> crdtmesh.v1.ListActorsRequest
-	31, // 76: crdtmesh.v1.Actors.History:input_type -> crdtmesh.v1.HistoryRequest
-	29, // 77: crdtmesh.v1.Actors.Job:input_type -> crdtmesh.v1.JobRequest
-	43, // 78: crdtmesh.v1.Actors.Calls:input_type -> crdtmesh.v1.ListCallsRequest
-	63, // 79: crdtmesh.v1.Actors.KeptCalls:input_type -> crdtmesh.v1.ListKeptCallsRequest
-	64, // 80: crdtmesh.v1.Actors.RetryCalls:input_type -> crdtmesh.v1.KeptCallIds
-	64, // 81: crdtmesh.v1.Actors.DropCalls:input_type -> crdtmesh.v1.KeptCallIds
-	65, // 82: crdtmesh.v1.Actors.Schedule:input_type -> crdtmesh.v1.ScheduleRequest
-	5,  // 83: crdtmesh.v1.ActorHost.Connect:input_type -> crdtmesh.v1.HostBatch
-	58, // 84: crdtmesh.v1.Actors.Register:output_type -> spawn.RegistrationResponse
-	66, // 85: crdtmesh.v1.Actors.Spawn:output_type -> spawn.SpawnResponse
-	67, // 86: crdtmesh.v1.Actors.Watch:output_type -> spawn.InvocationResponse
-	19, // 87: crdtmesh.v1.Actors.Delete:output_type -> crdtmesh.v1.DeleteActorsResponse
-	21, // 88: crdtmesh.v1.Actors.Stop:output_type -> crdtmesh.v1.StopActorsResponse
-	23, // 89: crdtmesh.v1.Actors.Subscribe:output_type -> crdtmesh.v1.ChannelMessage
-	35, // 90: crdtmesh.v1.Actors.Publish:output_type -> crdtmesh.v1.PublishResponse
-	38, // 91: crdtmesh.v1.Actors.Consume:output_type -> crdtmesh.v1.KeptMessage
-	40, // 92: crdtmesh.v1.Actors.CreateSubscription:output_type -> crdtmesh.v1.CreateSubscriptionResponse
-	42, // 93: crdtmesh.v1.Actors.Unsubscribe:output_type -> crdtmesh.v1.UnsubscribeResponse
-	67, // 94: crdtmesh.v1.Actors.Invoke:output_type -> spawn.InvocationResponse
-	3,  // 95: crdtmesh.v1.Actors.InvokeStream:output_type -> crdtmesh.v1.ReplyBatch
-	25, // 96: crdtmesh.v1.Actors.List:output_type -> crdtmesh.v1.ListActorsResponse
-	32, // 97: crdtmesh.v1.Actors.History:output_type -> crdtmesh.v1.HistoryResponse
-	30, // 98: crdtmesh.v1.Actors.Job:output_type -> crdtmesh.v1.JobState
-	44, // 99: crdtmesh.v1.Actors.Calls:output_type -> crdtmesh.v1.ListCallsResponse
-	68, // 100: crdtmesh.v1.Actors.KeptCalls:output_type -> crdtmesh.v1.ListKeptCallsResponse
-	69, // 101: crdtmesh.v1.Actors.RetryCalls:output_type -> crdtmesh.v1.KeptCallsChanged
-	69, // 102: crdtmesh.v1.Actors.DropCalls:output_type -> crdtmesh.v1.KeptCallsChanged
-	70, // 103: crdtmesh.v1.Actors.Schedule:output_type -> crdtmesh.v1.ScheduleResponse
-	11, // 104: crdtmesh.v1.ActorHost.Connect:output_type -> crdtmesh.v1.TurnBatch
-	84, // [84:105] is the sub-list for method output_type
-	63, // [63:84] is the sub-list for method input_type
-	63, // [63:63] is the sub-list for extension type_name
-	63, // [63:63] is the sub-list for extension extendee
-	0,  // [0:63] is the sub-list for field type_name
+	53, // 51: crdtmesh.v1.RebuildRequest.actor:type_name -> spawn.actors.ActorId
+	53, // 52: crdtmesh.v1.HistoryRequest.actor:type_name -> spawn.actors.ActorId
+	35, // 53: crdtmesh.v1.HistoryResponse.events:type_name -> crdtmesh.v1.HistoryEvent
+	9,  // 54: crdtmesh.v1.HistoryResponse.beginning:type_name -> crdtmesh.v1.HistoryBeginning
+	59, // 55: crdtmesh.v1.HistoryEvent.value:type_name -> google.protobuf.Any
+	59, // 56: crdtmesh.v1.PublishRequest.value:type_name -> google.protobuf.Any
+	39, // 57: crdtmesh.v1.ConsumeBatch.taken:type_name -> crdtmesh.v1.Taken
+	59, // 58: crdtmesh.v1.Taken.answer:type_name -> google.protobuf.Any
+	59, // 59: crdtmesh.v1.KeptMessage.value:type_name -> google.protobuf.Any
+	53, // 60: crdtmesh.v1.KeptMessage.publisher:type_name -> spawn.actors.ActorId
+	40, // 61: crdtmesh.v1.KeptMessage.more:type_name -> crdtmesh.v1.KeptMessage
+	47, // 62: crdtmesh.v1.ListCallsResponse.calls:type_name -> crdtmesh.v1.OpenCall
+	53, // 63: crdtmesh.v1.OpenCall.actor:type_name -> spawn.actors.ActorId
+	56, // 64: crdtmesh.v1.Actors.Register:input_type -> spawn.RegistrationRequest
+	63, // 65: crdtmesh.v1.Actors.Spawn:input_type -> spawn.SpawnRequest
+	64, // 66: crdtmesh.v1.Actors.Watch:input_type -> spawn.InvocationRequest
+	18, // 67: crdtmesh.v1.Actors.Delete:input_type -> crdtmesh.v1.DeleteActorsRequest
+	20, // 68: crdtmesh.v1.Actors.Stop:input_type -> crdtmesh.v1.StopActorsRequest
+	22, // 69: crdtmesh.v1.Actors.Subscribe:input_type -> crdtmesh.v1.SubscribeRequest
+	36, // 70: crdtmesh.v1.Actors.Publish:input_type -> crdtmesh.v1.PublishRequest
+	38, // 71: crdtmesh.v1.Actors.Consume:input_type -> crdtmesh.v1.ConsumeBatch
+	41, // 72: crdtmesh.v1.Actors.CreateSubscription:input_type -> crdtmesh.v1.CreateSubscriptionRequest
+	43, // 73: crdtmesh.v1.Actors.Unsubscribe:input_type -> crdtmesh.v1.UnsubscribeRequest
+	64, // 74: crdtmesh.v1.Actors.Invoke:input_type -> spawn.InvocationRequest
+	1,  // 75: crdtmesh.v1.Actors.InvokeStream:input_type -> crdtmesh.v1.CallBatch
+	24, // 76: crdtmesh.v1.Actors.List:input_type -> crdtmesh.v1.ListActorsRequest
+	33, // 77: crdtmesh.v1.Actors.History:input_type -> crdtmesh.v1.HistoryRequest
+	31, // 78: crdtmesh.v1.Actors.RebuildProjection:input_type -> crdtmesh.v1.RebuildRequest
+	29, // 79: crdtmesh.v1.Actors.Job:input_type -> crdtmesh.v1.JobRequest
+	45, // 80: crdtmesh.v1.Actors.Calls:input_type -> crdtmesh.v1.ListCallsRequest
+	65, // 81: crdtmesh.v1.Actors.KeptCalls:input_type -> crdtmesh.v1.ListKeptCallsRequest
+	66, // 82: crdtmesh.v1.Actors.RetryCalls:input_type -> crdtmesh.v1.KeptCallIds
+	66, // 83: crdtmesh.v1.Actors.DropCalls:input_type -> crdtmesh.v1.KeptCallIds
+	67, // 84: crdtmesh.v1.Actors.Schedule:input_type -> crdtmesh.v1.ScheduleRequest
+	5,  // 85: crdtmesh.v1.ActorHost.Connect:input_type -> crdtmesh.v1.HostBatch
+	60, // 86: crdtmesh.v1.Actors.Register:output_type -> spawn.RegistrationResponse
+	68, // 87: crdtmesh.v1.Actors.Spawn:output_type -> spawn.SpawnResponse
+	69, // 88: crdtmesh.v1.Actors.Watch:output_type -> spawn.InvocationResponse
+	19, // 89: crdtmesh.v1.Actors.Delete:output_type -> crdtmesh.v1.DeleteActorsResponse
+	21, // 90: crdtmesh.v1.Actors.Stop:output_type -> crdtmesh.v1.StopActorsResponse
+	23, // 91: crdtmesh.v1.Actors.Subscribe:output_type -> crdtmesh.v1.ChannelMessage
+	37, // 92: crdtmesh.v1.Actors.Publish:output_type -> crdtmesh.v1.PublishResponse
+	40, // 93: crdtmesh.v1.Actors.Consume:output_type -> crdtmesh.v1.KeptMessage
+	42, // 94: crdtmesh.v1.Actors.CreateSubscription:output_type -> crdtmesh.v1.CreateSubscriptionResponse
+	44, // 95: crdtmesh.v1.Actors.Unsubscribe:output_type -> crdtmesh.v1.UnsubscribeResponse
+	69, // 96: crdtmesh.v1.Actors.Invoke:output_type -> spawn.InvocationResponse
+	3,  // 97: crdtmesh.v1.Actors.InvokeStream:output_type -> crdtmesh.v1.ReplyBatch
+	25, // 98: crdtmesh.v1.Actors.List:output_type -> crdtmesh.v1.ListActorsResponse
+	34, // 99: crdtmesh.v1.Actors.History:output_type -> crdtmesh.v1.HistoryResponse
+	32, // 100: crdtmesh.v1.Actors.RebuildProjection:output_type -> crdtmesh.v1.RebuildProgress
+	30, // 101: crdtmesh.v1.Actors.Job:output_type -> crdtmesh.v1.JobState
+	46, // 102: crdtmesh.v1.Actors.Calls:output_type -> crdtmesh.v1.ListCallsResponse
+	70, // 103: crdtmesh.v1.Actors.KeptCalls:output_type -> crdtmesh.v1.ListKeptCallsResponse
+	71, // 104: crdtmesh.v1.Actors.RetryCalls:output_type -> crdtmesh.v1.KeptCallsChanged
+	71, // 105: crdtmesh.v1.Actors.DropCalls:output_type -> crdtmesh.v1.KeptCallsChanged
+	72, // 106: crdtmesh.v1.Actors.Schedule:output_type -> crdtmesh.v1.ScheduleResponse
+	11, // 107: crdtmesh.v1.ActorHost.Connect:output_type -> crdtmesh.v1.TurnBatch
+	86, // [86:108] is the sub-list for method output_type
+	64, // [64:86] is the sub-list for method input_type
+	64, // [64:64] is the sub-list for extension type_name
+	64, // [64:64] is the sub-list for extension extendee
+	0,  // [0:64] is the sub-list for field type_name
 }
 
 func init() { file_crdtmesh_v1_actors_proto_init() }
@@ -3985,14 +4134,14 @@ func file_crdtmesh_v1_actors_proto_init() {
 		(*StateUpdate_Set)(nil),
 		(*StateUpdate_Opaque)(nil),
 	}
-	file_crdtmesh_v1_actors_proto_msgTypes[37].OneofWrappers = []any{}
+	file_crdtmesh_v1_actors_proto_msgTypes[39].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_crdtmesh_v1_actors_proto_rawDesc), len(file_crdtmesh_v1_actors_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   51,
+			NumMessages:   53,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -375,7 +375,7 @@ class ListActorsResponse(_message.Message):
     def __init__(self, actors: _Optional[_Iterable[_Union[ActorInfo, _Mapping]]] = ...) -> None: ...
 
 class ActorInfo(_message.Message):
-    __slots__ = ("id", "state_type", "actions", "nodes", "times", "schemas", "lost")
+    __slots__ = ("id", "state_type", "actions", "nodes", "times", "schemas", "lost", "state_fields")
     ID_FIELD_NUMBER: _ClassVar[int]
     STATE_TYPE_FIELD_NUMBER: _ClassVar[int]
     ACTIONS_FIELD_NUMBER: _ClassVar[int]
@@ -383,6 +383,7 @@ class ActorInfo(_message.Message):
     TIMES_FIELD_NUMBER: _ClassVar[int]
     SCHEMAS_FIELD_NUMBER: _ClassVar[int]
     LOST_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELDS_FIELD_NUMBER: _ClassVar[int]
     id: _actor_pb2.ActorId
     state_type: str
     actions: _containers.RepeatedScalarFieldContainer[str]
@@ -390,7 +391,8 @@ class ActorInfo(_message.Message):
     times: _containers.RepeatedCompositeFieldContainer[ActionTimes]
     schemas: _containers.RepeatedCompositeFieldContainer[ActionSchema]
     lost: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, id: _Optional[_Union[_actor_pb2.ActorId, _Mapping]] = ..., state_type: _Optional[str] = ..., actions: _Optional[_Iterable[str]] = ..., nodes: _Optional[_Iterable[str]] = ..., times: _Optional[_Iterable[_Union[ActionTimes, _Mapping]]] = ..., schemas: _Optional[_Iterable[_Union[ActionSchema, _Mapping]]] = ..., lost: _Optional[_Iterable[str]] = ...) -> None: ...
+    state_fields: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, id: _Optional[_Union[_actor_pb2.ActorId, _Mapping]] = ..., state_type: _Optional[str] = ..., actions: _Optional[_Iterable[str]] = ..., nodes: _Optional[_Iterable[str]] = ..., times: _Optional[_Iterable[_Union[ActionTimes, _Mapping]]] = ..., schemas: _Optional[_Iterable[_Union[ActionSchema, _Mapping]]] = ..., lost: _Optional[_Iterable[str]] = ..., state_fields: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ActionTimes(_message.Message):
     __slots__ = ("action", "calls", "failed", "seconds")
@@ -457,6 +459,26 @@ class JobState(_message.Message):
     attempt: int
     traceback: str
     def __init__(self, id: _Optional[str] = ..., actor: _Optional[_Union[_actor_pb2.ActorId, _Mapping]] = ..., action: _Optional[str] = ..., phase: _Optional[str] = ..., node: _Optional[str] = ..., fraction: _Optional[float] = ..., text: _Optional[str] = ..., version: _Optional[str] = ..., answer: _Optional[_Union[_any_pb2.Any, _Mapping]] = ..., failure: _Optional[_Union[CallFailure, _Mapping]] = ..., attempt: _Optional[int] = ..., traceback: _Optional[str] = ...) -> None: ...
+
+class RebuildRequest(_message.Message):
+    __slots__ = ("actor", "force", "until_ms")
+    ACTOR_FIELD_NUMBER: _ClassVar[int]
+    FORCE_FIELD_NUMBER: _ClassVar[int]
+    UNTIL_MS_FIELD_NUMBER: _ClassVar[int]
+    actor: _actor_pb2.ActorId
+    force: bool
+    until_ms: int
+    def __init__(self, actor: _Optional[_Union[_actor_pb2.ActorId, _Mapping]] = ..., force: _Optional[bool] = ..., until_ms: _Optional[int] = ...) -> None: ...
+
+class RebuildProgress(_message.Message):
+    __slots__ = ("is_projection", "until_ms", "pending")
+    IS_PROJECTION_FIELD_NUMBER: _ClassVar[int]
+    UNTIL_MS_FIELD_NUMBER: _ClassVar[int]
+    PENDING_FIELD_NUMBER: _ClassVar[int]
+    is_projection: bool
+    until_ms: int
+    pending: int
+    def __init__(self, is_projection: _Optional[bool] = ..., until_ms: _Optional[int] = ..., pending: _Optional[int] = ...) -> None: ...
 
 class HistoryRequest(_message.Message):
     __slots__ = ("actor", "after", "limit", "wait_ms", "is_own")

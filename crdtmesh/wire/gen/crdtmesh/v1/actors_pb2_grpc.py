@@ -106,6 +106,11 @@ class ActorsStub:
                 request_serializer=crdtmesh_dot_v1_dot_actors__pb2.HistoryRequest.SerializeToString,
                 response_deserializer=crdtmesh_dot_v1_dot_actors__pb2.HistoryResponse.FromString,
                 _registered_method=True)
+        self.RebuildProjection = channel.unary_unary(
+                '/crdtmesh.v1.Actors/RebuildProjection',
+                request_serializer=crdtmesh_dot_v1_dot_actors__pb2.RebuildRequest.SerializeToString,
+                response_deserializer=crdtmesh_dot_v1_dot_actors__pb2.RebuildProgress.FromString,
+                _registered_method=True)
         self.Job = channel.unary_unary(
                 '/crdtmesh.v1.Actors/Job',
                 request_serializer=crdtmesh_dot_v1_dot_actors__pb2.JobRequest.SerializeToString,
@@ -252,6 +257,14 @@ class ActorsServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def RebuildProjection(self, request, context):
+        """Deletes a projection's state, offsets, rows and gaps, so that it gets the stored events of its sources again. Further
+        calls with `until_ms` report the progress.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def Job(self, request, context):
         """Returns the state of a job, or cancels the job. `Invoke` submits a job: a delayed call whose metadata `crdtmesh.job` is an
         id of the caller's choice. Submitting the same id again refers to the same job. Optional metadata: `crdtmesh.job-ttl`, for
@@ -370,6 +383,11 @@ def add_ActorsServicer_to_server(servicer, server):
                     servicer.History,
                     request_deserializer=crdtmesh_dot_v1_dot_actors__pb2.HistoryRequest.FromString,
                     response_serializer=crdtmesh_dot_v1_dot_actors__pb2.HistoryResponse.SerializeToString,
+            ),
+            'RebuildProjection': grpc.unary_unary_rpc_method_handler(
+                    servicer.RebuildProjection,
+                    request_deserializer=crdtmesh_dot_v1_dot_actors__pb2.RebuildRequest.FromString,
+                    response_serializer=crdtmesh_dot_v1_dot_actors__pb2.RebuildProgress.SerializeToString,
             ),
             'Job': grpc.unary_unary_rpc_method_handler(
                     servicer.Job,
@@ -780,6 +798,33 @@ class Actors:
             '/crdtmesh.v1.Actors/History',
             crdtmesh_dot_v1_dot_actors__pb2.HistoryRequest.SerializeToString,
             crdtmesh_dot_v1_dot_actors__pb2.HistoryResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RebuildProjection(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/crdtmesh.v1.Actors/RebuildProjection',
+            crdtmesh_dot_v1_dot_actors__pb2.RebuildRequest.SerializeToString,
+            crdtmesh_dot_v1_dot_actors__pb2.RebuildProgress.FromString,
             options,
             channel_credentials,
             insecure,

@@ -1,0 +1,140 @@
+"""`crdtmesh actors rebuild`: computes states again from events, for actors with `@applies` and for projections."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import secrets
+import sys
+import time
+from typing import TYPE_CHECKING, Final
+
+import click
+
+from crdtmesh.cli.support.client import client_command, fail, split_name
+from crdtmesh.cli.support.tables import echo
+from crdtmesh.common.call_metadata import FORCE_METADATA
+from crdtmesh.sdk.errors import HandlerError, UnknownAction
+from crdtmesh.sdk.transport.refs import ActorRef
+
+if TYPE_CHECKING:
+    from crdtmesh.sdk.client.client import Client
+
+_POLL_S: Final = 0.2
+
+# Seconds between two lines of progress: on a terminal, and in a log.
+_TERMINAL_S: Final = 0.5
+_LOG_S: Final = 5.0
+
+# A projection that makes no progress for so long, and reports a failing event, has failed to rebuild.
+_STUCK_S: Final = 3.0
+
+
+class _Progress:
+    """Shows on standard error how far a rebuild is, once it has taken a while."""
+
+    def __init__(self, unit: str, total: int, output: str) -> None:
+        self._unit, self._total = unit, total
+        self._is_terminal = sys.stderr.isatty()
+        self._interval_s = float("inf") if output == "json" else _TERMINAL_S if self._is_terminal else _LOG_S
+        self._shown_s = time.monotonic()
+        self._has_line = False
+
+    def show(self, done: int) -> None:
+        if time.monotonic() - self._shown_s >= self._interval_s:
+            self._shown_s, self._has_line = time.monotonic(), self._is_terminal
+            start = "\r" if self._is_terminal else ""
+            click.echo(f"{start}{done} of {self._total} {self._unit}", err=True, nl=not self._is_terminal)
+
+    def end(self) -> None:
+        if self._has_line:
+            self._has_line = False
+            click.echo(err=True)
+
+
+@click.command(name="rebuild")
+@click.argument("actor", metavar="[SYSTEM/]ACTOR")
+@click.option("--parent", default="", metavar="TEMPLATE", help="The template of an instance that was not spawned.")
+@click.option("--force", is_flag=True, help="Rebuild even if the stored events do not account for the whole state.")
+@client_command
+async def command(client: Client, *, output: str, actor: str, parent: str, force: bool) -> None:
+    """Compute an actor's state again from events.
+
+    An actor with @applies is rebuilt from its own history, and for a template each instance is. A projection is reset
+    and gets the events of its sources again; it continues in the background if this command is interrupted.
+    """
+    ref = ActorRef(*split_name(actor), parent)
+    try:
+        count, events = await _rebuild_actors(client, ref, force=force, output=output)
+    except UnknownAction:
+        count, events = 1, await _rebuild_projection(client, ref, force=force, output=output)
+    text = f"rebuilt {count} of {events} events"
+    click.echo(json.dumps({"rebuilt": count, "events": events}) if output == "json" else text)
+
+
+async def _rebuild_actors(client: Client, ref: ActorRef, *, force: bool, output: str) -> tuple[int, int]:
+    """Returns the number of actors and of events. One actor that cannot be rebuilt does not stop the others."""
+    from crdtmesh.sdk.actors.folding import REBUILD_ACTION
+
+    actors = ([] if ref.parent else await client.instances(ref.system, parent=ref.name)) or [ref]
+    progress = _Progress("actors", len(actors), output)
+    events, failures = 0, []
+    try:
+        for done, each in enumerate(actors):
+            progress.show(done)
+            try:
+                events += await client.invoke(
+                    *(each.system, each.name, REBUILD_ACTION),
+                    parent=each.parent,
+                    operation_id=secrets.token_hex(16),
+                    metadata={FORCE_METADATA: "1"} if force else None,
+                    returns=int,
+                )
+            except HandlerError as error:
+                if len(actors) == 1:
+                    raise
+                failures.append(f"{each}: {error}")
+    finally:
+        progress.end()
+    if failures:
+        for line in () if output == "json" else failures[1:]:
+            echo(line, err=True)
+        summary = f"{len(failures)} of {len(actors)} actors were not rebuilt and are unchanged"
+        fail(f"{summary}; the first: {failures[0]}", output=output)
+    return len(actors), events
+
+
+async def _rebuild_projection(client: Client, ref: ActorRef, *, force: bool, output: str) -> int:
+    """Returns the number of events that the projection has applied again."""
+    from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
+
+    request = actors_pb2.RebuildRequest(actor={"system": ref.system, "name": ref.name}, force=force)
+    found: actors_pb2.RebuildProgress = await client.unary("Actors.RebuildProjection", request)
+    if not found.is_projection:
+        fail(f"{ref} has no @applies and no @follows, so its state is not built from events", output=output)
+    request.until_ms, total = found.until_ms, found.pending
+    progress = _Progress("events", total, output)
+    pending, progressed_s = total, time.monotonic()
+    try:
+        while found.pending:
+            asked_s = time.monotonic()
+            found = await client.unary("Actors.RebuildProjection", request)
+            progress.show(max(0, total - found.pending))
+            if found.pending != pending:
+                pending, progressed_s = found.pending, time.monotonic()
+            elif time.monotonic() > progressed_s + _STUCK_S and (reason := await _stuck(client, ref)):
+                progress.end()
+                fail(f"the rebuild of {ref} has stopped with {pending} of {total} events left: {reason}", output=output)
+            # Each request examines all sources, so it may take only a part of the node's time.
+            await asyncio.sleep(max(_POLL_S, 3 * (time.monotonic() - asked_s)) if found.pending else 0)
+    finally:
+        progress.end()
+    return total
+
+
+async def _stuck(client: Client, ref: ActorRef) -> str:
+    """Returns why a projection does not get past an event, or an empty string."""
+    for call in await client.kept_calls():
+        if (call.kind, call.phase, call.system, call.actor) == ("event", "waiting", ref.system, ref.name):
+            return f"{call.reason}. It continues when the handler is fixed, or after crdtmesh calls drop {call.id}"
+    return ""

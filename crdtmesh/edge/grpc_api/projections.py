@@ -1,0 +1,79 @@
+"""`Actors.RebuildProjection`: resets a projection, and reports how far it has got since."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from typing import Final
+
+from crdtmesh.edge.deletion import Removal
+from crdtmesh.edge.grpc_api.failures import Failed
+from crdtmesh.engine.engine import Engine
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.runtime.address import ActorAddress, address_of
+from crdtmesh.runtime.durable.projection_lag import start_of, unapplied
+from crdtmesh.runtime.durable.projection_tracks import ProjectionSource
+from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.state.history.reading import place_before, tail_in
+from crdtmesh.runtime.state.linearizable_registers import standing_history
+from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
+
+# Sources that are examined in one loop iteration: about 5 ms.
+_SLICE: Final = 64
+
+
+async def rebuild_projection(
+    engine: Engine, removal: Removal, request: actors_pb2.RebuildRequest, actor: ActorAddress, *, is_offered: bool
+) -> actors_pb2.RebuildProgress:
+    """Resets a projection if `request.until_ms` is 0, and returns how many events up to that time it still lacks."""
+    tracks = engine.runtime.projections.followings.tracks
+    if not tracks.active(actor):
+        definition = engine.runtime.instances.hosts.definition(actor)
+        if definition is not None and definition.follows:
+            raise Failed(ErrorCode.NO_HOST, f"the projection {actor} has not started yet; try again")
+        return actors_pb2.RebuildProgress()
+    if not is_offered:
+        raise Failed(ErrorCode.NO_HOST, f"no host runs the projection {actor}")
+    until_ms = request.until_ms
+    if not until_ms:
+        if not request.force:
+            await _require_whole_histories(engine, tracks.active(actor))
+        until_ms = engine.woken().projections.now_ms + 1
+        if (failure := await removal.reset_projection(actor)) is not None:
+            raise Failed(failure.code, f"actor {actor}: {failure.message}", Outcome.UNKNOWN)
+    progress = actors_pb2.RebuildProgress(is_projection=True, until_ms=until_ms)
+    async for following, sources in _slices(engine, tracks.active(actor)):
+        # The projection may already have started again, but the first answer is to give the total.
+        places = standing_history(engine.replica.written(following.state)).places if request.until_ms else b""
+        for source in sources:
+            last = place_before(engine.replica, source, until_ms)
+            progress.pending += unapplied(engine.replica, following, source, last, 0, places).events
+    return progress
+
+
+async def _require_whole_histories(engine: Engine, followings: Sequence[ProjectionSource]) -> None:
+    """Refuses a rebuild if events have expired that the projection may have applied."""
+    async for following, sources in _slices(engine, followings):
+        for source in sources:
+            begin = tail_in(engine.replica, source).begin
+            if begin and start_of(engine.replica, following, source) <= begin:
+                raise Failed(
+                    ErrorCode.INVALID_REQUEST,
+                    f"events of {address_of(source.system, source.key)} have expired, so the rebuilt projection would "
+                    "lack them; --force rebuilds it from the remaining events",
+                )
+
+
+async def _slices(
+    engine: Engine, followings: Sequence[ProjectionSource]
+) -> AsyncIterator[tuple[ProjectionSource, list[EntryKey]]]:
+    """Yields the sources of each handler in slices, and lets the event loop run between them."""
+    for following in followings:
+        sources: list[EntryKey] = []
+        for source in following.sources(engine.replica):
+            sources.append(source)
+            if len(sources) == _SLICE:
+                yield following, sources
+                sources = []
+                await asyncio.sleep(0)
+        yield following, sources

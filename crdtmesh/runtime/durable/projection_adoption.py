@@ -1,0 +1,87 @@
+"""Adoption of offsets that a release without tracks stored under hashes of method names.
+
+If a method keeps its name, or its earlier name is known from `was=` or from a host on another node, the track simply
+gets that name. If the method was renamed together with the upgrade, the name is lost. Its offsets are then recognised
+by the generation of the source's history, which each of them contains.
+"""
+
+from collections.abc import Sequence
+from typing import Final
+
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.replica import Replica
+from crdtmesh.runtime.address import ActorAddress, address_of
+from crdtmesh.runtime.definition import Follow
+from crdtmesh.runtime.durable.projection_tracks import FOLLOWS_MARK, SINCE_TYPE, ProjectionSource, Track, state_of
+from crdtmesh.runtime.state.history.offsets import all_offsets
+from crdtmesh.runtime.state.history.reading import place_before, tail_in
+from crdtmesh.runtime.state.linearizable_registers import standing_history
+
+UNKNOWN: Final = -1
+"""In place of an offset: there are offsets for this history, but it is not certain which one is the handler's."""
+
+
+class StoredOffsets:
+    """All offsets of one projection, as this node has them. Complexity of each method: O(sources)."""
+
+    def __init__(self, replica: Replica, actor: ActorAddress) -> None:
+        self._replica = replica
+        self._actor = actor
+        state = state_of(actor)
+        self.offsets = all_offsets(replica, state, standing_history(replica.written(state)).places)
+
+    def is_used(self, follow: Follow, name: str) -> bool:
+        """Returns True if the projection has stored anything for a source under this method name."""
+        following = ProjectionSource(self._actor, follow._replace(track=name))
+        if self._replica.read(following.since) is not None:
+            return True
+        names = {source for source, _ in self.offsets}
+        for key in following.sources(self._replica) if names else ():
+            if following.name_of(address_of(key.system, key.key)) in names:
+                return True
+        return False
+
+    def orphaned_since_ms(self, tracks: Sequence[Track]) -> int | None:
+        """Returns the earliest start time that is stored for none of these tracks."""
+        known = {ProjectionSource(self._actor, track.follow).since for track in tracks}
+        prefix = f"{state_of(self._actor).key}{FOLLOWS_MARK}"
+        times: list[int] = []
+        for key in self._replica.marked(SINCE_TYPE, prefix):
+            is_orphan = key.system == self._actor.system and key.key.startswith(prefix) and key not in known
+            entry = self._replica.read(key) if is_orphan else None
+            if entry is not None and isinstance(since_ms := entry.value(), int):
+                times.append(since_ms)
+        return min(times) if times else None
+
+    def adopted(self, tracks: Sequence[Track]) -> dict[tuple[bytes, int], int]:
+        """Returns the offsets that tracks with `adopted_ms` inherit, by offset name and generation.
+
+        Sources that were created in the same millisecond share a generation. Their offsets can be told apart only if
+        the projection had caught up with all of them. Otherwise the result is UNKNOWN, until `was=` states the name.
+        """
+        orphans = dict(self.offsets)
+        found: dict[tuple[bytes, int], int] = {}
+        heirs: dict[int, list[tuple[bytes, EntryKey, int]]] = {}
+        for track in tracks:
+            following = ProjectionSource(self._actor, track.follow)
+            earlier = [ProjectionSource(self._actor, track.follow._replace(track=each)) for each in track.earlier]
+            for key in following.sources(self._replica):
+                source = address_of(key.system, key.key)
+                life, name = tail_in(self._replica, key).life, following.name_of(source)
+                orphans.pop((name, life), None)
+                stated = [orphans.pop((each.name_of(source), life), 0) for each in earlier]
+                if any(stated):
+                    found[name, life] = max(stated)
+                elif life and track.adopted_ms:
+                    heirs.setdefault(life, []).append((name, key, track.adopted_ms))
+        by_life: dict[int, list[int]] = {}
+        for (_, life), offset in orphans.items():
+            by_life.setdefault(life, []).append(offset)
+        for life, offsets in by_life.items():
+            candidates = heirs.get(life, [])
+            ends = [place_before(self._replica, key, adopted_ms) for _, key, adopted_ms in candidates]
+            if len(candidates) == len(offsets) == 1:
+                ends = offsets
+            for (name, _, _), end in zip(candidates, ends, strict=True):
+                found[name, life] = end if sorted(ends) == sorted(offsets) else UNKNOWN
+        return found

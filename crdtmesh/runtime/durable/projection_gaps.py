@@ -1,0 +1,190 @@
+"""Gaps: events that a projection should have applied and never will.
+
+The node that truncates or deletes a history compares it with the offsets of the projections that follow it, and records
+what they lack. It must do so at that moment, because nothing remains of a deleted history. An event may be in flight to
+the projection just then, so the projection's owner takes applied events out of the record again. Events that were
+skipped are recorded by the owner.
+
+The gaps are a replicated companion entry of the projection's state. They are listed until an operator drops them or
+rebuilds the projection.
+"""
+
+from collections.abc import Mapping
+from contextlib import suppress
+from hashlib import blake2b
+from typing import Any, Final, NamedTuple
+
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.runtime.address import ActorAddress, address_of, state_key
+from crdtmesh.runtime.definition import OPAQUE_TYPE
+from crdtmesh.runtime.durable.projection_lag import unapplied
+from crdtmesh.runtime.durable.projection_tracks import FOLLOWS_MARK, MAP_TYPE, ProjectionSource, Tracks, owner_of
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.state.history.offsets import place_in
+from crdtmesh.runtime.state.history.reading import EventsLost, tail_in
+from crdtmesh.runtime.state.linearizable_registers import standing_history
+
+GAPS_MARK: Final = f"{FOLLOWS_MARK}gaps"
+
+# Records for one projection. Further gaps are added up in one record for each handler and cause.
+GAPS_MAX: Final = 256
+
+DELETED: Final = "the source was deleted"
+TRUNCATED: Final = "the source's history expired"
+SKIPPED: Final = "an operator skipped it"
+TOO_LARGE: Final = "the source's state or metadata was too large for an event"
+
+
+class Gap(NamedTuple):
+    """Missed events of one history.
+
+    Attributes:
+        action: the handler.
+        track: the name of the handler's track.
+        followed: the followed actor or template.
+        source: the key of the source's state; empty in the record that adds up further gaps.
+        life: the generation of the history.
+        first, last: the sequence numbers between which the events were.
+        missed: how many events there were.
+        cause: one of the four constants.
+        at_ms: when the latest was recorded.
+    """
+
+    action: str
+    track: str
+    followed: str
+    source: str
+    life: int
+    first: int
+    last: int
+    missed: int
+    cause: str
+    at_ms: int
+
+    def describe(self, system: str) -> str:
+        """Returns the text for operators."""
+        if not self.source:
+            return f"missed {self.missed} more events of {system}/{self.followed}: {self.cause}"
+        source = address_of(system, self.source)
+        if self.first == self.last:
+            return f"missed event {self.first} of {source}: {self.cause}"
+        return f"missed {self.missed} events between {self.first} and {self.last} of {source}: {self.cause}"
+
+
+def gaps_key(actor: ActorAddress) -> EntryKey:
+    """Returns the entry of a projection's gaps."""
+    return EntryKey(actor.system, f"{state_key(actor)}{GAPS_MARK}", MAP_TYPE)
+
+
+def _id(following: ProjectionSource, source: str, life: int, cause: str) -> str:
+    names = (*following.actor, following.follow.track, following.follow.source, source, str(life), cause)
+    return blake2b("\0".join(names).encode(), digest_size=6).hexdigest()
+
+
+def _gap_of(kept: Any) -> Gap | None:
+    is_gap = isinstance(kept, list | tuple) and [*map(type, kept)] == [str, str, str, str, int, int, int, int, str, int]
+    return Gap(*kept) if is_gap else None
+
+
+class Gaps:
+    """The gaps of all projections.
+
+    Attributes:
+        by_actor: by projection, its gaps under the ids that operators see.
+    """
+
+    def __init__(self, kernel: Kernel, tracks: Tracks) -> None:
+        self._kernel = kernel
+        self._replica = kernel.replica
+        self._tracks = tracks
+        self.by_actor: dict[ActorAddress, dict[str, Gap]] = {}
+        for key in list(self._replica.marked(MAP_TYPE, GAPS_MARK)):
+            self.changed(key)
+
+    def changed(self, key: EntryKey) -> None:
+        """Takes a change of any companion entry."""
+        if not key.key.endswith(GAPS_MARK):
+            return
+        entry = self._replica.read(key)
+        kept = None if entry is None else entry.value()
+        items = sorted(kept.items()) if isinstance(kept, Mapping) else []
+        self.by_actor[owner_of(key)] = {name: gap for name, each in items if (gap := _gap_of(each)) is not None}
+
+    def events_lost(self, lost: EventsLost, now_ns: int = 0) -> None:
+        """Records which of the events that are about to be removed each projection lacks."""
+        del now_ns
+        cause = DELETED if lost.is_deleted else TRUNCATED
+        for following in self._tracks.following(lost.state):
+            life = tail_in(self._replica, lost.state).life
+            known = self.by_actor.get(following.actor, {}).get(_id(following, lost.state.key, life, cause))
+            found = unapplied(self._replica, following, lost.state, lost.last, 0 if known is None else known.last)
+            if found.events:
+                self.add(following, lost.state, life, (found.first, lost.last, found.events), cause)
+
+    def add(
+        self, following: ProjectionSource, source: EntryKey, life: int, span: tuple[int, int, int], cause: str
+    ) -> None:
+        """Records missed events. `span` has the first and the last sequence number, and the number of events."""
+        first, last, missed = span
+        gaps, follow, key = self.by_actor.get(following.actor, {}), following.follow, source.key
+        if _id(following, key, life, cause) not in gaps and len(gaps) >= GAPS_MAX:
+            key, life = "", 0
+        name = _id(following, key, life, cause)
+        if (known := gaps.get(name)) is not None:
+            first, last, missed = min(first, known.first), max(last, known.last), missed + known.missed
+        now_ms = self._kernel.agreed_ms
+        gap = Gap(follow.action, follow.track, follow.source, key, life, first, last, missed, cause, now_ms)
+        with suppress(ReplicationError):  # a read-only node cannot remove or skip the events either
+            self._store(following.actor, name, gap)
+
+    def applied(self, following: ProjectionSource, source: EntryKey, life: int, first: int, last: int) -> None:
+        """Takes events that a projection has applied after all out of its gaps."""
+        gaps = self.by_actor.get(following.actor)
+        for cause in (DELETED, TRUNCATED) if gaps else ():
+            name = _id(following, source.key, life, cause)
+            gap = None if gaps is None else gaps.get(name)
+            if gap is None or first > gap.last or last < gap.first:
+                continue
+            gap = gap._replace(last=first - 1) if first > gap.first else gap._replace(first=last + 1)
+            missed = min(gap.missed, gap.last - gap.first + 1)
+            with suppress(ReplicationError):
+                self._store(following.actor, name, gap._replace(missed=missed) if missed > 0 else None)
+
+    def verify(self, actor: ActorAddress) -> None:
+        """Corrects the gaps of deleted sources that were recorded by a node which lacked the latest offsets."""
+        deleted = [gap for gap in self.by_actor.get(actor, {}).values() if gap.cause == DELETED and gap.source]
+        for following in self._tracks.active(actor) if deleted else ():
+            places = standing_history(self._replica.written(following.state)).places
+            for gap in deleted:
+                if (gap.track, gap.followed) == (following.follow.track, following.follow.source):
+                    name = following.name_of(address_of(actor.system, gap.source))
+                    offset = place_in(self._replica, following.state, places, name, gap.life)[0]
+                    if offset:
+                        self.applied(following, EntryKey(actor.system, gap.source, OPAQUE_TYPE), gap.life, 1, offset)
+
+    def find(self, name: str) -> ActorAddress | None:
+        """Returns the projection that has a gap with this id."""
+        for actor, gaps in self.by_actor.items():
+            if name in gaps:
+                return actor
+        return None
+
+    def drop(self, actor: ActorAddress, name: str, *, wall_ms: int) -> None:
+        """Removes a gap that an operator has accepted.
+
+        Raises:
+            ReplicationError: nothing was changed.
+        """
+        del wall_ms
+        self._store(actor, name, None)
+
+    def _store(self, actor: ActorAddress, name: str, gap: Gap | None) -> None:
+        operation = Operation("remove", (name,)) if gap is None else Operation("put", (name, list(gap)))
+        self._replica.update(gaps_key(actor), [operation], ticket=None, wall_ms=self._kernel.wall_ms)
+        gaps = self.by_actor.setdefault(actor, {})
+        if gap is None:
+            gaps.pop(name, None)
+        else:
+            gaps[name] = gap

@@ -1,0 +1,146 @@
+"""Lag of projections: the stored events that they have not applied yet, computed from this node's replica.
+
+Any node can compute it, so it is reported even while no host runs the projection. A change of a source only marks it.
+The marked sources are measured when the figures are requested, a bounded number each time, so the result is a lower
+bound while very many sources have changed.
+"""
+
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.replica import Replica
+from crdtmesh.replication.state.operation_ids import SEPARATOR
+from crdtmesh.runtime.address import ActorAddress, address_of
+from crdtmesh.runtime.durable.projection_tracks import ProjectionSource, Tracks
+from crdtmesh.runtime.state.history.offsets import life_of, place_in
+from crdtmesh.runtime.state.history.reading import events_after, place_before, tail_in
+from crdtmesh.runtime.state.linearizable_registers import standing_history
+
+# Sources that one request measures from each of its three queues. One source takes about 30 µs.
+MEASURED_MAX: Final = 128
+
+# Events that are read to count those of some actions only. All further events are counted unread.
+_FILTERED_MAX: Final = 256
+
+
+class Unapplied(NamedTuple):
+    """Events of one source that a handler lacks: their number, and the first one's sequence number and time."""
+
+    events: int = 0
+    first: int = 0
+    oldest_ms: int = 0
+
+
+def start_of(replica: Replica, following: ProjectionSource, source: EntryKey) -> int:
+    """Returns the sequence number after which a handler starts in a history for which it has no offset."""
+    since_ms = following.since_ms(replica)
+    if since_ms is None:
+        return tail_in(replica, source).last
+    return place_before(replica, source, since_ms) if since_ms else 0
+
+
+def unapplied(
+    replica: Replica,
+    following: ProjectionSource,
+    source: EntryKey,
+    last: int,
+    after: int = 0,
+    places: bytes | None = None,
+) -> Unapplied:
+    """Returns the stored events after `after` and up to `last` that a handler wants and has not applied.
+
+    Args:
+        places: the offsets in the projection's state, if the caller has already read them.
+    """
+    tail = tail_in(replica, source)
+    if places is None:
+        places = standing_history(replica.written(following.state)).places
+    name = following.name_of(address_of(source.system, source.key))
+    offset = place_in(replica, following.state, places, name, tail.life)[0]
+    last = min(last, tail.last)
+    if offset is None or offset >= last:
+        return Unapplied()
+    after = max(after, tail.begin, offset or start_of(replica, following, source))
+    if after >= last:
+        return Unapplied()
+    follow = following.follow
+    read = events_after(replica, source, after, most=min(last - after, _FILTERED_MAX if follow.routes else 1)).events
+    wanted = [(place, event.at_ms) for place, event in read if follow.action_for(event.action)]
+    if wanted:
+        return Unapplied(len(wanted) + last - after - len(read), wanted[0][0], wanted[0][1])
+    # A handler of some actions only keeps its offset while it gets nothing, so its latest events decide.
+    if follow.routes and read and read[-1][0] < last:
+        return unapplied(replica, following, source, last, max(read[-1][0], last - _FILTERED_MAX), places)
+    return Unapplied(last - after - len(read), after + len(read) + 1, 0)
+
+
+class _Backlog:
+    """The sources of one handler that it may be behind.
+
+    Attributes:
+        changed: sources that have changed since they were measured; a dict for its order.
+        behind: sources that had unapplied events when they were measured.
+        unseen: all sources, until each was measured once.
+        offsets_life: the generation of the projection's offsets at the last request.
+    """
+
+    def __init__(self, sources: Iterator[EntryKey]) -> None:
+        self.changed: dict[EntryKey, None] = {}
+        self.behind: dict[EntryKey, Unapplied] = {}
+        self.unseen = sources
+        self.offsets_life = 0
+
+
+def _first(keys: Iterator[EntryKey]) -> list[EntryKey]:
+    found: list[EntryKey] = []
+    for key in keys:
+        found.append(key)
+        if len(found) == MEASURED_MAX:
+            break
+    return found
+
+
+class LagMeter:
+    """Measures the lag of all projections. It keeps nothing until the figures are first requested."""
+
+    def __init__(self, replica: Replica, tracks: Tracks) -> None:
+        self._replica = replica
+        self._tracks = tracks
+        self._backlogs: dict[ProjectionSource, _Backlog] = {}
+
+    def changed(self, key: EntryKey) -> None:
+        """Takes a change of an opaque state or a companion entry."""
+        if self._backlogs and SEPARATOR not in key.key:
+            for following in self._tracks.following(key):
+                if (backlog := self._backlogs.get(following)) is not None:
+                    backlog.changed[key] = None
+
+    def measure(self) -> dict[tuple[ActorAddress, str], Unapplied]:
+        """Returns the unapplied events by projection and followed actor or template."""
+        before, self._backlogs = self._backlogs, {}
+        totals: dict[tuple[ActorAddress, str], Unapplied] = {}
+        for followings in self._tracks.by_source.values():
+            for following in followings:
+                name = following.actor, following.follow.source
+                found = [totals.get(name, Unapplied()), *self._update(following, before.get(following))]
+                times = [each.oldest_ms for each in found if each.oldest_ms]
+                totals[name] = Unapplied(sum([each.events for each in found]), 0, min(times) if times else 0)
+        return totals
+
+    def _update(self, following: ProjectionSource, backlog: _Backlog | None) -> list[Unapplied]:
+        replica = self._replica
+        places = standing_history(replica.written(following.state)).places
+        if backlog is None or backlog.offsets_life not in (0, life_of(places)):
+            backlog = _Backlog(iter(following.sources(replica)))
+        backlog.offsets_life = life_of(places)
+        self._backlogs[following] = backlog
+        for key in dict.fromkeys(
+            [*_first(iter(backlog.behind)), *_first(iter(backlog.changed)), *_first(backlog.unseen)]
+        ):
+            backlog.changed.pop(key, None)
+            backlog.behind.pop(key, None)
+            found = unapplied(replica, following, key, tail_in(replica, key).last, 0, places)
+            if found.events:
+                backlog.behind[key] = found
+        return list(backlog.behind.values())

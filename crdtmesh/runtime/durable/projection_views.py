@@ -1,0 +1,78 @@
+"""The runtime's side of SQL views: passes calls of views, and changes of their rows, to the node's query service."""
+
+from collections.abc import Callable, Mapping
+
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.durable.projection_tracks import state_of
+from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
+from crdtmesh.runtime.registry.records import CallTuple, Turn
+from crdtmesh.runtime.state.history.rows import RowLog, ViewTable
+from crdtmesh.runtime.state.linearizable_registers import standing_history
+from crdtmesh.runtime.turns.replies import Replies
+
+
+class ViewCalls:
+    """Calls of views that wait for the query service.
+
+    Attributes:
+        on_query: gets the number of a turn and its call. It must lead to `answer` or `fail`, but not call them itself.
+        on_change: gets each changed opaque state and companion entry while there are tables.
+    """
+
+    def __init__(self, kernel: Kernel, replies: Replies) -> None:
+        self._kernel = kernel
+        self._replies = replies
+        self._has_caught_up = False
+        self.on_query: Callable[[int, CallTuple], None] = lambda _number, _call: None
+        self.on_change: Callable[[EntryKey], None] = lambda _: None
+
+    def declare(self, tables: Mapping[ActorAddress, ViewTable]) -> None:
+        """Replaces the projections that have views."""
+        self._kernel.view_tables = dict(tables)
+
+    def changed(self, key: EntryKey) -> None:
+        """Takes a change of an opaque state or a companion entry."""
+        if self._kernel.view_tables:
+            self.on_change(key)
+
+    def row_log(self, actor: ActorAddress) -> RowLog | None:
+        """Returns the part of a projection's table that is embedded in its state."""
+        return standing_history(self._kernel.replica.written(state_of(actor))).rows
+
+    def is_partial(self, actor: ActorAddress) -> bool:
+        """Returns True if a projection has returned states that its table lacks."""
+        lineage = standing_history(self._kernel.replica.written(state_of(actor)))
+        return bool(lineage.places) if lineage.rows is None else lineage.rows.is_partial
+
+    def unavailable(self) -> str:
+        """Returns why this node cannot answer views yet, or an empty string."""
+        self._has_caught_up = self._has_caught_up or self._kernel.lease.may_run_own_work
+        if not self._has_caught_up:
+            return "this node has not caught up with the others since it started"
+        if not self._kernel.records_owners:
+            return "rows are stored once all nodes are upgraded; crdtmesh status names the older ones"
+        return ""
+
+    def take(self, turn: Turn, now_ns: int) -> None:
+        """Takes a call of a view."""
+        del now_ns
+        turn.kind, turn.phase = TurnKind.READ, TurnPhase.HELD
+        self.on_query(turn.number, turn.call)
+
+    def is_awaited(self, number: int) -> bool:
+        """Returns True if the caller of a view is still waiting."""
+        turn = self._kernel.live.get(number)
+        return turn is not None and turn.caller is not None
+
+    def answer(self, number: int, type_url: str, payload: bytes) -> None:
+        """Replies once the rows that the result may show are on disk."""
+        if (turn := self._kernel.live.get(number)) is not None:
+            self._replies.hold(turn, type_url, payload)
+
+    def fail(self, number: int, code: ErrorCode, message: str) -> None:
+        """Ends a call of a view with an error."""
+        if (turn := self._kernel.live.get(number)) is not None:
+            self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)

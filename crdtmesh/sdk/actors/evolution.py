@@ -1,0 +1,130 @@
+"""Event evolution: reading events that were stored under an earlier name or with other fields.
+
+Stored events never change. They are converted each time they are read: by a rebuild, by a projection, and by `history`.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Callable, Iterable
+from typing import Any, Final, NamedTuple, TypeVar
+
+from crdtmesh.sdk.actors.checks import Mismatch, check_for
+from crdtmesh.sdk.actors.opaque import OpaqueType
+from crdtmesh.sdk.errors import DefinitionError
+
+C = TypeVar("C", bound=type)
+
+_MARK: Final = "__crdtmesh_evolves__"
+
+
+class _Evolution(NamedTuple):
+    was: tuple[str, ...] = ()
+    upcast: Callable[[str, Any], Any] | None = None
+
+
+def earlier_names(decorator: str, was: str | Iterable[str]) -> tuple[str, ...]:
+    """Returns the names in a `was=` argument.
+
+    Raises:
+        DefinitionError: it is neither a name nor a list of names.
+    """
+    names = tuple(was) if isinstance(was, Iterable) and not isinstance(was, str) else (was,)
+    if not all(isinstance(name, str) and name for name in names):
+        raise DefinitionError(f"{decorator}: expected was= to be a name or a list of names, got {was!r:.64}")
+    return names
+
+
+def evolves(*, was: str | Iterable[str] = (), upcast: Callable[[str, Any], Any] | None = None) -> Callable[[C], C]:
+    """Declares how an event class reads the events that its earlier versions stored.
+
+        def with_count(name: str, stored: dict[str, Any]) -> ItemPut:
+            return ItemPut(item=stored["article"], count=1)
+
+        @evolves(was="ItemAdded", upcast=with_count)
+        @dataclass
+        class ItemPut:
+            item: str
+            count: int
+
+    This applies to rebuilds, projections and `history`. For a protobuf message, call it: `evolves(...)(Message)`.
+
+    Args:
+        was: earlier names of the class; full names for protobuf messages.
+        upcast: gets the stored name and value, and returns an instance of the class or a dict of its fields. It is
+            called for every event with an earlier name, and for events with the present name that no longer fit the
+            class. Its result must depend on its arguments only.
+
+    Raises:
+        DefinitionError: neither argument is given, or one has the wrong type.
+    """
+    names = earlier_names("evolves", was)
+    if not (callable(upcast) if upcast is not None else names):
+        raise DefinitionError("evolves: expected was='EarlierName', upcast=function, or both")
+
+    def mark(kind: C) -> C:
+        setattr(kind, _MARK, _Evolution(names, upcast))
+        return kind
+
+    return mark
+
+
+class EventReader:
+    """Reads stored events as instances of one class.
+
+    Attributes:
+        name: the name under which its events are stored now.
+        names: that name and the earlier ones.
+        has_evolved: the class is declared with `evolves`.
+    """
+
+    def __init__(self, kind: type) -> None:
+        evolution: _Evolution = vars(kind).get(_MARK, _Evolution())  # a subclass does not inherit earlier names
+        self._kind: Any = kind
+        self._check = check_for(kind)
+        self._upcast = evolution.upcast
+        self.name = OpaqueType(kind).name
+        self.names = self.names_of(kind)
+        self.has_evolved = _MARK in vars(kind)
+
+    @staticmethod
+    def names_of(kind: type) -> tuple[str, ...]:
+        """Returns the present and the earlier names of a class."""
+        name = kind.DESCRIPTOR.full_name if hasattr(kind, "DESCRIPTOR") else kind.__name__
+        return tuple(dict.fromkeys((name, *vars(kind).get(_MARK, _Evolution()).was)))
+
+    def read(self, name: str, stored: Any) -> Any:
+        """Returns the event for a stored name and its decoded value.
+
+        Raises:
+            Mismatch: the value, or the upcaster's result, does not fit the class.
+            UpcastFailed: the upcaster raised.
+        """
+        if self._upcast is None:
+            return self._check(stored if name == self.name else self._renamed(stored))
+        if name == self.name:
+            try:
+                return self._check(stored)
+            except Mismatch:
+                pass
+        try:
+            result = self._upcast(name, copy.deepcopy(stored))
+        except Exception as error:
+            raise UpcastFailed(f"the upcaster of {self.name} raised {error!r:.200} for a stored {name}") from error
+        return self._check(result)
+
+    def _renamed(self, stored: Any) -> Any:
+        """Parses a protobuf message of an earlier name as the present class. Other values are returned as they are."""
+        if not (hasattr(self._kind, "DESCRIPTOR") and hasattr(stored, "DESCRIPTOR")):
+            return stored
+        from google.protobuf.message import DecodeError
+
+        is_unparsed = stored.DESCRIPTOR.full_name == "google.protobuf.Any"  # the earlier class is not loaded
+        try:
+            return self._kind.FromString(stored.value if is_unparsed else stored.SerializeToString())
+        except DecodeError as error:
+            raise Mismatch(str(error)) from None
+
+
+class UpcastFailed(Exception):
+    """An upcaster raised an exception, which is the cause of this one."""
