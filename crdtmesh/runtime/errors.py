@@ -11,21 +11,21 @@ the numbers of `crdtmesh.v1.ErrorCode` and `crdtmesh.v1.Outcome`, so that the ed
 
 | code | outcome | when |
 |---|---|---|
-| unknown_actor | not_applied | no live node offers an actor of this name |
+| unknown_actor | not_applied | no live node hosts an actor with this name |
 | unknown_action | not_applied | the actor has no such action |
-| no_host | not_applied | no host that can run it is connected, its node is out of reach, or --actors are awaited |
-| handler_error | not_applied | the action raised, or its arguments don't fit; its turn left nothing |
-| invalid_operation | not_applied | the operation doesn't exist for the type, or its arguments don't fit |
-| invalid_request | not_applied | malformed, or something that this version doesn't do |
+| no_host | not_applied | no host for the actor is connected, its node is unreachable, or --actors is still loading |
+| handler_error | not_applied | the action raised an exception or got invalid arguments; its turn was rolled back |
+| invalid_operation | not_applied | the operation doesn't exist for the type, or its arguments are invalid |
+| invalid_request | not_applied | the request is malformed, or this version does not support it |
 | forbidden | not_applied | the caller's role or a policy doesn't allow it |
 | limit_reached | not_applied | too many watches, or `activations_max` actors in memory, all busy |
-| undone | not_applied | a call before it was refused, and this call's changes with it; call again |
-| mailbox_full | not_applied | 1,024 calls wait for the actor, or too many are under way; call later |
-| draining | not_applied | the node is shutting down; ask another one |
-| timeout | not_applied or unknown | the deadline passed before the call reached a host, or after |
-| host_lost | unknown | the host went away with the call |
-| peer_lost | not_applied or unknown | the actor went on elsewhere while the call ran, or its node went out of reach |
-| storage_failed | not_applied or unknown | the node is read-only, or its disk failed under the call |
+| undone | not_applied | the call was rolled back because an earlier call was rejected; retry |
+| mailbox_full | not_applied | 1,024 calls wait for the actor, or too many are in flight; retry later |
+| draining | not_applied | the node is shutting down; use another node |
+| timeout | not_applied or unknown | the deadline passed; `not_applied` if the call had not reached a host |
+| host_lost | unknown | the host disconnected while it had the call |
+| peer_lost | not_applied or unknown | the actor moved to another node during the call, or its node became unreachable |
+| storage_failed | not_applied or unknown | the node is read-only, or its disk failed during the call |
 """
 
 import enum

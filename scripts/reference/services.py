@@ -27,12 +27,12 @@ def services() -> str:
                 for comment, rpc in _commented(service["body"], _RPC)
             ]
             parts.append(f"## `crdtmesh.v1.{service['name']}` ({path.relative_to(ROOT).as_posix()})\n")
-            parts.append(table(("call", "takes", "gives", "does"), rows))
+            parts.append(table(("method", "request", "response", "description"), rows))
     parts.append("## Error codes\n")
     parts.append(
-        "A unary call that fails ends with the gRPC status below. Its trailing metadata have the code as\n"
-        "`crdtmesh-error`, and as `crdtmesh-outcome` whether anything was changed: `not_applied` or `unknown`.\n"
-        "`Invoke` ends with `OK` and has the same metadata.\n"
+        "A unary call that fails ends with the gRPC status below. The trailer `crdtmesh-error` has the code,\n"
+        "and `crdtmesh-outcome` has the outcome: `not_applied` or `unknown`. A failed `Invoke` ends with the\n"
+        "status `OK` and the same trailers.\n"
     )
     told = re.findall(r"^\| (\w+) \| ([^|]+) \| (.+) \|$", doc_of("crdtmesh/runtime/errors.py"), re.MULTILINE)
     codes = {code: (outcome, when) for code, outcome, when in told}
