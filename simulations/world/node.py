@@ -31,7 +31,7 @@ from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.updates import UpdateResult
 from crdtmesh.runtime.definition import MESH_SYSTEM
-from crdtmesh.runtime.messages import HostId
+from crdtmesh.runtime.messages import HostId, TurnEffects
 from crdtmesh.runtime.options import RuntimeOptions
 from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
@@ -44,7 +44,7 @@ from simulations.world.clocks import MachineClock
 from simulations.world.hostile import Hostile
 from simulations.world.loop import VirtualLoop
 from simulations.world.membership import Neighbourhood, SimulatedGossip
-from simulations.world.recorder import RecordedReplica, applied_of
+from simulations.world.recorder import RecordedReplica, applied_of, label
 from simulations.world.scheduler import Scheduler
 from simulations.world.storage import SimulatedDisk, SimulatedStore
 from simulations.world.tcp import TcpFabric
@@ -98,12 +98,14 @@ class RecordedEngine(Engine):
         super().host_answered(host, self._labelled(answers), failures)
 
     def _labelled(self, answers: Iterable[tuple[Any, ...]]) -> Iterator[tuple[Any, ...]]:
-        # The runtime works each answer off before it takes the next one.
-        assert isinstance(self.replica, RecordedReplica)
-        for answer in answers:
-            self.replica.current = self.turns.pop(answer[0], None)
-            yield answer
-        self.replica.current = None
+        # The operations carry their call, because the runtime may apply an answer later than it receives it.
+        for number, type_url, payload, did in answers:
+            call, labelled = self.turns.pop(number, None), did
+            if call is not None and isinstance(did, TurnEffects) and isinstance(did.operations, Sequence):
+                labelled = did._replace(operations=label(call, did.operations))
+            elif call is not None and isinstance(did, Sequence) and not isinstance(did, TurnEffects):
+                labelled = label(call, did)
+            yield number, type_url, payload, labelled
 
 
 class SimulatedNode:

@@ -54,14 +54,9 @@ class Recorder(Protocol):
 
 
 class RecordedReplica(Replica):
-    """A replica that tells a recorder of every update that belongs to a call.
-
-    Attributes:
-        current: the call whose turn is being answered.
-    """
+    """A replica that tells a recorder of every update that belongs to a call."""
 
     recorder: Recorder | None = None
-    current: Call | None = None
 
     def snapshot(self, key: EntryKey, *, is_agreed: bool = False) -> Snapshot:
         """Opens a snapshot and notes what it shows."""
@@ -72,7 +67,7 @@ class RecordedReplica(Replica):
     def apply(self, update: Update, *, ticket: Hashable | None = None, wall_ms: int) -> UpdateResult:
         """Updates, and notes what was seen and made."""
         key, operations, view = update.key, update.operations, update.view
-        call = operations.call if isinstance(operations, Labelled) else None if update.is_batch else self.current
+        call = operations.call if isinstance(operations, Labelled) else None
         if call is None or self.recorder is None:
             return super().apply(update, ticket=ticket, wall_ms=wall_ms)
         seen = self._seen_by_view()
