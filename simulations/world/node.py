@@ -97,6 +97,10 @@ class RecordedEngine(Engine):
         """Takes a host's answers."""
         super().host_answered(host, self._labelled(answers), failures)
 
+    async def take_long(self, host: HostId, answer: tuple[Any, ...]) -> None:
+        """Takes an answer whose update is computed in a thread first."""
+        await super().take_long(host, next(self._labelled((answer,))))
+
     def _labelled(self, answers: Iterable[tuple[Any, ...]]) -> Iterator[tuple[Any, ...]]:
         # The operations carry their call, because the runtime may apply an answer later than it receives it.
         for number, type_url, payload, did in answers:
