@@ -23,7 +23,7 @@ GROUPS: Final = {
         "job": ("actors.job", "Show a job's progress or result; cancel or retry it."),
         "publish": ("actors.publish", "Publish a message to the subscribers of a topic."),
         "subscriptions": ("actors.subscriptions", "Create, read and delete named subscriptions."),
-        "calls": ("actors.calls", "List, retry or drop durable calls, schedules and dead letters."),
+        "calls": ("actors.calls", "List, cancel, retry or drop durable calls, schedules and dead letters."),
         "history": ("actors.history", "Show what an actor did, and who called it."),
     },
     "State": {

@@ -59,6 +59,8 @@ CONSUMER_METADATA: Final = "crdtmesh.consumer"
 CALL_ID_METADATA: Final = "crdtmesh.call-id"
 """The key of the id that a caller gives a durable call, to cancel or replace the call by it."""
 
+CALL_ID_CHARS_MAX: Final = 256
+
 CANCEL_ACTION: Final = "crdtmesh.cancel-call"
 """A durable effect with this action is not a call. It cancels the call that its `CALL_ID_METADATA` names."""
 

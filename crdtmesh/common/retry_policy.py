@@ -4,9 +4,6 @@ import json
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-RETRY_TAG: Final = "crdtmesh.retry"
-"""The registration tag with an actor's policies, as JSON: `{"charge": [attempts, backoff_ms, max_backoff_ms]}`."""
-
 ATTEMPTS_MAX: Final = 1_000_000
 BACKOFF_MS_MAX: Final = 30 * 24 * 3_600_000
 
@@ -45,12 +42,12 @@ def checked_policy(attempts: object, backoff_ms: object, max_backoff_ms: object)
 
 
 def policies_text(policies: Mapping[str, RetryPolicy]) -> str:
-    """Returns the value of `RETRY_TAG` for these policies, by action."""
+    """Returns the value of the tag `crdtmesh.retry` for these policies, by action."""
     return json.dumps({action: policy[:3] for action, policy in sorted(policies.items())}, separators=(",", ":"))
 
 
 def parse_policies(text: str) -> tuple[tuple[str, RetryPolicy], ...]:
-    """Returns the (action, policy) pairs in the value of `RETRY_TAG`.
+    """Returns the (action, policy) pairs in the value of the tag `crdtmesh.retry`.
 
     Raises:
         ValueError: the text is malformed, or a value is out of range.

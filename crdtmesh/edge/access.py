@@ -85,8 +85,9 @@ METHODS: Final[Mapping[str, frozenset[str]]] = {
     "crdtmesh.v1.Actors/RetryCalls": _OPERATORS,
     "crdtmesh.v1.Actors/DropCalls": _OPERATORS,
     "crdtmesh.v1.Actors/Schedule": _OPERATORS,
-    # Whether the caller may call the action of the job is asked there.
+    # Whether the caller may call the action of the job or call is asked there.
     "crdtmesh.v1.Actors/Job": _CLIENTS,
+    "crdtmesh.v1.Actors/CancelCall": _CLIENTS,
     "crdtmesh.v1.Actors/Invoke": _CLIENTS,
     # Every client of the SDK opens one; its calls are judged one by one.
     "crdtmesh.v1.Actors/InvokeStream": _READERS,

@@ -18,7 +18,8 @@ WORDS_CHARS_MAX: Final = 2_000
 REFUSAL_CHARS_MAX: Final = 1_024
 """As JSON in ASCII. It travels in trailers too, of which gRPC's clients take 8 KiB with the message."""
 
-_FINAL: Final = " (not retried)"
+# Ends the text of a failure that its retry policy excludes. Callers never see it.
+_FINAL: Final = "\x1e"
 
 _NO_RIGHTS: Final = "insufficient_rights"
 INSUFFICIENT_RIGHTS: Final = json.dumps({"reason": _NO_RIGHTS, "values": {}})
@@ -44,6 +45,8 @@ def is_final(failure: CallFailure) -> bool:
 
 def told(failure: CallFailure) -> CallFailure:
     """A failure as callers are told of it: the words alone, and beside them the refusal."""
+    if is_final(failure):
+        return failure._replace(message=failure.message.removesuffix(_FINAL))
     words, separator, refusal = failure.message.rpartition(_SEPARATOR)
     reason = _reason(refusal) if separator else ""
     if not reason:

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from crdtmesh.sdk.actors.context import Context
     from crdtmesh.sdk.actors.decorators import action, follows, listens, timer
     from crdtmesh.sdk.actors.evolution import evolves
+    from crdtmesh.sdk.actors.retry import Retry
     from crdtmesh.sdk.actors.status_error import StatusError
     from crdtmesh.sdk.actors.system import System
     from crdtmesh.sdk.client.client import Client
@@ -189,6 +190,7 @@ __all__ = [
     "Refused",
     "RegisterHandle",
     "RegistrationRefused",
+    "Retry",
     "SdkError",
     "SecurityStatus",
     "Session",
@@ -282,6 +284,7 @@ _MODULES: Final = {
     "PeerLost": "errors",
     "Refused": "errors",
     "RegistrationRefused": "errors",
+    "Retry": "actors.retry",
     "SdkError": "errors",
     "StorageFailed": "errors",
     "Undone": "errors",

@@ -33,6 +33,9 @@ IN_ORDER_TAG: Final = "crdtmesh.in-order"
 LIMITS_TAG: Final = "crdtmesh.limits"
 """How many jobs of an action one host has at once, as JSON: `[["encode", 2]]`; the same for calls of a `TASK` actor."""
 
+RETRY_TAG: Final = "crdtmesh.retry"
+"""Retry policies by action, as JSON: `{"charge": [5, 1000, 300000]}` is attempts, first and longest pause in ms."""
+
 LIMIT_MAX: Final = 4_096
 """As many turns as a host may have in all."""
 

@@ -25,6 +25,7 @@ type ActorType[S State] struct {
 	crons      [][3]string // action, times, zone
 	channels   []*wire.Channel
 	inOrder    []string
+	retries    map[string]Retry
 	err        error
 }
 
@@ -44,6 +45,8 @@ type handler struct {
 	run func(ctx context.Context, state State, typeURL string, payload []byte) (any, error)
 	// What it takes and gives; nil for nothing.
 	argument, answer reflect.Type
+	// retriesOn is [Retry.On] of the action's policy; nil if there is none.
+	retriesOn func(error) bool
 }
 
 // NewActor defines an actor. The state is [PNCounter], [GCounter], [ORSet], [LWWRegister], [LWWMap], [EWFlag], [Own] or [Stateless],
@@ -196,9 +199,10 @@ func (a *ActorType[S]) declareCalls(declared *wire.Actor) error {
 	for _, channel := range a.channels {
 		called = append(called, channel.Action)
 	}
+	called = append(called, slices.Sorted(maps.Keys(a.retries))...)
 	for _, action := range called {
 		if a.handlers[action] == nil {
-			return fmt.Errorf("actor %s has no action %q for its timer or topic", a.name, action)
+			return fmt.Errorf("actor %s has no action %q for its timer, topic or retry policy", a.name, action)
 		}
 	}
 	if len(called) == 0 {
@@ -213,6 +217,17 @@ func (a *ActorType[S]) declareCalls(declared *wire.Actor) error {
 			return err
 		}
 		declared.Metadata.Tags["crdtmesh.in-order"] = string(names)
+	}
+	if len(a.retries) > 0 {
+		policies := map[string][3]int64{}
+		for action, policy := range a.retries {
+			policies[action], a.handlers[action].retriesOn = policy.declared(), policy.On
+		}
+		text, err := json.Marshal(policies)
+		if err != nil {
+			return err
+		}
+		declared.Metadata.Tags["crdtmesh.retry"] = string(text)
 	}
 	if len(a.crons) > 0 {
 		crons, err := json.Marshal(a.crons)

@@ -129,7 +129,9 @@ func (c *cell) run(next *task) {
 	if handle == nil {
 		c.turns.answers.fail(&wire.TurnFailure{Turn: next.turn, UnknownAction: true, Message: fmt.Sprintf("%s has no action %q", c.id.GetName(), next.action)})
 	} else if err := c.do(next, handle); err != nil {
-		c.fail(next, failureOfTurn(err))
+		failure := failureOfTurn(err)
+		failure.IsFinal = handle.retriesOn != nil && !handle.retriesOn(err)
+		c.fail(next, failure)
 	}
 	hasReturned = true
 }

@@ -54,6 +54,14 @@ func (m *Mesh) DropCalls(ctx context.Context, ids ...string) ([]bool, error) {
 	return m.changeCalls(ctx, "crdtmesh.v1.Actors/DropCalls", ids)
 }
 
+// CancelCall cancels the waiting call of a system that was made [WithCallID]. It reports false if the call has started, has ended or
+// never existed. During a partition, an unreachable node may still run the call.
+func (m *Mesh) CancelCall(ctx context.Context, system, id string) (bool, error) {
+	request := &wire.CancelCallRequest{System: system, CallId: id}
+	found, err := ask[wire.CancelCallRequest, wire.CancelCallResponse](ctx, m, "crdtmesh.v1.Actors/CancelCall", request)
+	return found.GetCancelled(), err
+}
+
 func (m *Mesh) changeCalls(ctx context.Context, method string, ids []string) ([]bool, error) {
 	found, err := ask[wire.KeptCallIds, wire.KeptCallsChanged](ctx, m, method, &wire.KeptCallIds{Ids: ids})
 	return found.GetFound(), err

@@ -30,6 +30,14 @@ func AtTime(due time.Time) CallOption {
 	}
 }
 
+// WithCallID makes a call durable, and names it for [Mesh.CancelCall] and [Turn.CancelCall]. It replaces a waiting call with this ID.
+func WithCallID(id string) CallOption {
+	return func(t *terms) {
+		WithMetadata("crdtmesh.call-id", id)(t)
+		t.scheduled = max(1, t.scheduled)
+	}
+}
+
 // Send calls an action without waiting for its answer: it returns when the call is in the queue of the actor. With [After] or
 // [AtTime] it returns when the call is kept on disk. Whichever node has the actor at that time makes the call then, once, or again
 // when that node dies over it.

@@ -67,6 +67,10 @@ func (t *Turn) Effect(actor Actor, action string, argument any, options ...CallO
 	asked.Effects = append(asked.Effects, &wire.SideEffect{Request: request})
 }
 
+// CancelCall cancels the waiting call of this system that was made [WithCallID], if this turn is committed. Nothing happens if there is
+// no such call, or if it has started.
+func (t *Turn) CancelCall(id string) { t.Effect(t.self, "crdtmesh.cancel-call", nil, WithCallID(id)) }
+
 // BroadcastOption is an option of [Turn.Broadcast].
 type BroadcastOption func(*Turn)
 

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 @click.group(cls=DefaultGroup, default="list", name="calls")
 def command() -> None:
-    """List, retry or drop durable calls, schedules and dead letters."""
+    """List, cancel, retry or drop durable calls, schedules and dead letters."""
 
 
 @command.command(name="list")
@@ -70,6 +70,20 @@ async def drop(client: Client, *, output: str, ids: tuple[str, ...]) -> None:
     A schedule that an actor declares ends when you remove it from the actor's code.
     """
     _tell("dropped", ids, await client.drop_calls(*ids), output)
+
+
+@command.command(name="cancel")
+@click.argument("system")
+@click.argument("call_id", metavar="CALL-ID")
+@client_command
+async def cancel(client: Client, *, output: str, system: str, call_id: str) -> None:
+    """Cancel a waiting call by the id that its caller gave (crdtmesh invoke --call-id).
+
+    The exit status is 1 if the call has started, has ended or never existed.
+    """
+    if not await client.cancel_call(system, call_id):
+        fail(f"no call {call_id!r} is waiting in system {system!r}; it may have started or ended", output=output)
+    click.echo(json.dumps({"cancelled": call_id}) if output == "json" else "cancelled")
 
 
 def _tell(done: str, ids: tuple[str, ...], found: list[bool], output: str) -> None:

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 @click.option("--async", "is_async", is_flag=True, help="Return as soon as the call is queued, without its result.")
 @click.option("--at", metavar="TIME", help="Run the call at this time: ISO 8601, in local time unless it has a zone.")
 @click.option("--delay", metavar="TIME", help="Run the call after this delay: 90 (seconds), 15m, 12h, 7d.")
+@click.option("--call-id", default="", metavar="ID", help="Make the call durable; crdtmesh calls cancel takes the id.")
 @click.option("--cron", metavar="TIMES", help="Run the call on a cron schedule: '0 6 * * *' is daily at six.")
 @click.option("--zone", metavar="ZONE", help="Time zone of --cron. Default: this machine's.")
 @click.option(
@@ -52,6 +53,7 @@ async def command(  # noqa: PLR0913 - one for each option
     is_async: bool,
     at: str | None,
     delay: str | None,
+    call_id: str,
     cron: str | None,
     zone: str | None,
     parent: str,
@@ -78,21 +80,21 @@ async def command(  # noqa: PLR0913 - one for each option
     if value is None and argument is not None:
         value = NULL
     if everywhere:
-        if is_async or at or delay or cron or operation_id or write or node:
+        if is_async or at or delay or call_id or cron or operation_id or write or node:
             raise ConfigError("--everywhere can't be combined with the other options of a call")
         await _everywhere(client, (system, name, parent), action, value, output=output)
         return
     if cron is not None or zone is not None:
-        if is_async or at or delay or operation_id or write or node or cron is None:
+        if is_async or at or delay or call_id or operation_id or write or node or cron is None:
             raise ConfigError("--cron can be combined only with --zone and --parent, and --zone needs --cron")
         await schedule(client, (system, name, parent), action, value, cron=cron, zone=zone, output=output)
         return
-    if is_async or at is not None or delay is not None:
+    if is_async or call_id or at is not None or delay is not None:
         if write is not None or operation_id or node:
-            words = "need a call that waits for its result; leave out --async, --at and --delay"
+            words = "need a call that waits for its result; leave out --async, --at, --delay and --call-id"
             raise ConfigError(f"--write, --operation-id and --node {words}")
-        await _send(client, (system, name, parent), action, value, at=at, delay=delay)
-        word = "queued" if at is None and delay is None else "scheduled"
+        await _send(client, (system, name, parent), action, value, at=at, delay=delay, call_id=call_id)
+        word = "queued" if at is None and delay is None and not call_id else "scheduled"
         click.echo(json.dumps({word: True}) if output == "json" else word)
         return
     try:
@@ -131,13 +133,22 @@ async def _everywhere(client: Client, actor: tuple[str, str, str], action: str, 
 
 
 async def _send(
-    client: Client, actor: tuple[str, str, str], action: str, value: Any, *, at: str | None, delay: str | None
+    client: Client,
+    actor: tuple[str, str, str],
+    action: str,
+    value: Any,
+    *,
+    at: str | None,
+    delay: str | None,
+    call_id: str,
 ) -> None:
     system, name, parent = actor
     delay_s = None if delay is None else 0.0 if delay == "0" else seconds("--delay", delay)
     try:
         # People write local time; the client needs a time zone.
         time = None if at is None else datetime.fromisoformat(at).astimezone()
-        await client.send(system, name, action, value, parent=parent, at=time, delay=delay_s)
+        await client.send(system, name, action, value, parent=parent, at=time, delay=delay_s, call_id=call_id)
     except ValueError as error:
+        if str(error).startswith("call_id"):
+            raise ConfigError(f"--call-id{str(error).removeprefix('call_id')}") from None
         raise ConfigError(f"--at or --delay: {error}; a time is written 2030-12-31T18:00") from None

@@ -11,6 +11,7 @@ from google.protobuf.message import DecodeError
 from crdtmesh.common.cron_times import CronInvalid, CronTimes, parse_cron
 from crdtmesh.common.durations import duration_ms
 from crdtmesh.common.levels import LevelInvalid
+from crdtmesh.common.retry_policy import RetryPolicy, parse_policies
 from crdtmesh.edge.adapters.projections import projected
 from crdtmesh.replication.levels import Level, parse_level
 from crdtmesh.runtime.address import ActorAddress
@@ -28,6 +29,7 @@ from crdtmesh.wire.tags import (
     LIMIT_MAX,
     LIMITS_TAG,
     PLACEMENT_TAG,
+    RETRY_TAG,
     REVISIONS_MAX,
     REVISIONS_TAG,
     TYPE_TAG,
@@ -140,6 +142,7 @@ def _definition(system: str, name: str, actor: actor_pb2.Actor) -> ActorDefiniti
         snapshot_interval_ms=settings.snapshot_strategy.timeout.timeout,
         history_ms=_history_ms(name, tags.get(HISTORY_TAG, "")),
         limits=_limits(name, tags.get(LIMITS_TAG, "[]")),
+        retries=_retries(name, tags.get(RETRY_TAG, "{}")),
     )
 
 
@@ -213,6 +216,13 @@ def _limits(name: str, text: str) -> tuple[tuple[str, int], ...]:
     except (ValueError, TypeError, RecursionError):
         pass
     raise RegistrationRefused(f'actor {name!r:.64}: tag {LIMITS_TAG} of [["encode", 2]] expected, got {text!r:.64}')
+
+
+def _retries(name: str, text: str) -> tuple[tuple[str, RetryPolicy], ...]:
+    try:
+        return parse_policies(text)
+    except ValueError as error:
+        raise RegistrationRefused(f"actor {name!r:.64}: tag {RETRY_TAG}: {error}") from None
 
 
 def _revisions_max(name: str, text: str) -> int:

@@ -27,7 +27,7 @@ from crdtmesh.replication.options import OFFLOAD_BYTES_MIN
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, RegistrationRefused
 from crdtmesh.runtime.messages import CallExtra, HostId, Operations, StateUpdate, TurnColumns, TurnEffects, TurnFailure
-from crdtmesh.runtime.refusals import with_refusal
+from crdtmesh.runtime.refusals import as_final, with_refusal
 from crdtmesh.runtime.state.history.recording import BaseSnapshot, Emitted
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.wire import values
@@ -340,6 +340,8 @@ def _beginning(told: actors_pb2.HistoryBeginning) -> BaseSnapshot:
 
 def _failure(failed: actors_pb2.TurnFailure) -> TurnFailure:
     code = ErrorCode.UNKNOWN_ACTION if failed.unknown_action else ErrorCode.HANDLER_ERROR
+    if failed.is_final and not failed.refusal:
+        return TurnFailure(failed.turn, as_final(failed.message), code)
     return TurnFailure(failed.turn, with_refusal(failed.message, failed.refusal), code)
 
 

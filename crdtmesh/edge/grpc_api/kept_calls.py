@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextvars
 import time
 from collections.abc import Callable
 from functools import partial
@@ -16,8 +18,9 @@ from crdtmesh.edge.grpc_api.failures import Failed, answering, done
 from crdtmesh.edge.spawn_api import SpawnApi
 from crdtmesh.edge.unary_calls import PendingCalls, Reply
 from crdtmesh.engine.engine import Engine
+from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.durable.call_commands import CallCommands
-from crdtmesh.runtime.durable.call_list import ListedCall
+from crdtmesh.runtime.durable.call_list import ListedCall, Selection
 from crdtmesh.runtime.durable.cron_schedules import CronSchedule
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import STATE_CHANGED, CallerId
@@ -49,7 +52,8 @@ class KeptCallsServicer:
     ) -> kept_calls_pb2.ListKeptCallsResponse:
         """The list."""
         count = min(request.limit or ROWS, ROWS_MAX)
-        reply = await self._ask(lambda calls, *asked: calls.list(*asked, count))
+        selection = Selection(request.phase, request.kind, request.actor, request.action, request.offset)
+        reply = await self._ask(lambda calls, caller, call: calls.list(caller, call, count, selection))
         found: Any = values.decode(reply[1])
         total, rows = found
         response = kept_calls_pb2.ListKeptCallsResponse(count=total, may_change=is_operator(current()))
@@ -71,6 +75,25 @@ class KeptCallsServicer:
     ) -> kept_calls_pb2.KeptCallsChanged:
         """Nobody makes these calls any more."""
         return await self._change(request, CallCommands.drop)
+
+    async def CancelCall(  # noqa: N802
+        self, request: kept_calls_pb2.CancelCallRequest, context: Context
+    ) -> kept_calls_pb2.CancelCallResponse:
+        """Cancels a waiting call, if the client may call its action."""
+        if not request.call_id:
+            raise Failed(ErrorCode.INVALID_REQUEST, "expected the id of a call, got an empty text")
+        # The runtime asks later, outside this request's task, whose context says who the client is.
+        variables, template_of = contextvars.copy_context(), self._engine.runtime.instances.template_of
+
+        def forbids(actor: ActorAddress, action: str) -> str:
+            refused = variables.run(self._access.check_call, actor, action, None, template_of)
+            return "" if refused is None else refused.reason
+
+        system = request.system or self._system
+        reply = await self._ask(
+            lambda calls, caller, call: calls.cancel(caller, call, system, request.call_id, forbids)
+        )
+        return kept_calls_pb2.CancelCallResponse(cancelled=reply[0] == STATE_CHANGED)
 
     async def Schedule(  # noqa: N802
         self, request: kept_calls_pb2.ScheduleRequest, context: Context
@@ -104,9 +127,14 @@ class KeptCallsServicer:
         if not 0 < len(request.ids) <= IDS_MAX:
             raise Failed(ErrorCode.INVALID_REQUEST, f"1 to {IDS_MAX} ids expected, got {len(request.ids)}")
         response = kept_calls_pb2.KeptCallsChanged()
-        for name in request.ids:
-            reply = await self._ask(partial(_changing, command, name))
-            response.found.append(reply[0] == STATE_CHANGED)
+        # The changes run together, so that they share commits. An id that is given twice is found only the first time.
+        names = list(dict.fromkeys(request.ids))
+        asked = [self._pending.ask(partial(_changing, command, name)) for name in names]
+        found = {
+            name: done(reply)[0] == STATE_CHANGED
+            for name, reply in zip(names, await asyncio.gather(*asked), strict=True)
+        }
+        response.found.extend(found.pop(name, False) for name in request.ids)
         return response
 
     async def _ask(self, command: Callable[[CallCommands, CallerId, int], None]) -> Reply:

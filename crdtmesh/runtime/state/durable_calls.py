@@ -26,7 +26,7 @@ from hashlib import blake2b
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
-from crdtmesh.common.call_metadata import CALL_ID_METADATA
+from crdtmesh.common.call_metadata import CALL_ID_CHARS_MAX, CALL_ID_METADATA
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue, decode
 from crdtmesh.crdts.errors import CodecError
@@ -38,7 +38,6 @@ _TURN_BYTES = 12
 _CALL_BYTES = 8
 
 DELAY_MS_MAX: Final = 100 * 366 * 24 * 3_600_000
-CALL_ID_CHARS_MAX: Final = 256
 
 CANCEL_COMMAND: Final = "\x1fcancel"
 """The action of the outbox call by which a turn cancels calls. Its payload lists their keys."""

@@ -7,7 +7,13 @@ from datetime import datetime
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Final, Generic
 
-from crdtmesh.common.call_metadata import FAILURE_METADATA, JOB_METADATA, MESSAGE_METADATA
+from crdtmesh.common.call_metadata import (
+    ATTEMPT_METADATA,
+    CANCEL_ACTION,
+    FAILURE_METADATA,
+    JOB_METADATA,
+    MESSAGE_METADATA,
+)
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.sdk.actors.own_name import Others, OwnName
 from crdtmesh.sdk.transport.refs import ActorRef
@@ -131,6 +137,15 @@ class Context(Generic[StateT]):
         return self.metadata.get(OPERATION_METADATA, "")
 
     @property
+    def attempt(self) -> int:
+        """The number of this attempt of a job, a durable call or a durable message, counted from 1; see `Retry`.
+
+        The count of a call or a message restarts when its node restarts or another node takes it over.
+        """
+        text = self.metadata.get(ATTEMPT_METADATA, "")
+        return int(text) if text.isdecimal() and len(text) < 10 else 1
+
+    @property
     def failure(self) -> str:
         """In a reply action (`broadcast(answers=)`): why the message became a dead letter; empty if it was handled."""
         return self.metadata.get(FAILURE_METADATA, "")
@@ -191,7 +206,7 @@ class Context(Generic[StateT]):
             raise TypeError('ctx.emit needs an actor with history="90d" or so; in a test, call it by ActorTestKit')
         self.state = self.journal.emit(self.state, event)
 
-    def effect(
+    def effect(  # noqa: PLR0913 - options by name
         self,
         actor: str,
         action: str,
@@ -201,6 +216,7 @@ class Context(Generic[StateT]):
         at: datetime | None = None,
         delay: float | None = None,
         keep: bool = False,
+        call_id: str = "",
         metadata: Mapping[str, str] | None = None,
     ) -> None:
         """Requests a one-way call to an actor of this system, which starts after this turn is committed.
@@ -213,6 +229,7 @@ class Context(Generic[StateT]):
             at: when to make the call, with a time zone; None for immediately. This makes the call durable.
             delay: in seconds, instead of a time.
             keep: makes the call durable without delaying it; the same as `delay=0`.
+            call_id: makes the call durable, and names it for `cancel_call`. It replaces a waiting call with this id.
             metadata: passed on to the handler.
 
         Raises:
@@ -222,7 +239,20 @@ class Context(Generic[StateT]):
         if keep and at is None and delay is None:
             delay = 0
         target = ActorRef(self.system, actor, parent)
-        self._asked().effect(target, action, payload, at=at, delay=delay, metadata=metadata)
+        self._asked().effect(target, action, payload, at=at, delay=delay, call_id=call_id, metadata=metadata)
+
+    def cancel_call(self, call_id: str) -> None:
+        """Cancels the waiting call that has this `call_id` in this system, if this turn is committed.
+
+        Nothing happens if there is no such call, or if it has started. A call that has not reached this node yet, as
+        during a partition, is not cancelled.
+
+        Raises:
+            ValueError: the id is empty or invalid.
+        """
+        if not call_id:
+            raise ValueError("expected the id of a call, got an empty text")
+        self.effect(self.actor, CANCEL_ACTION, call_id=call_id)
 
     def submit(  # noqa: PLR0913 - options by name
         self,

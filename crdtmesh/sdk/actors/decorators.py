@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, Final, NamedTuple, ParamSpec
 
 from crdtmesh.common.cron_times import CronInvalid, CronTimes, parse_cron
 from crdtmesh.sdk.actors.evolution import earlier_names
+from crdtmesh.sdk.actors.retry import Retry
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.wire.tags import LIMIT_MAX
 
@@ -32,6 +33,7 @@ class Marks:
     Attributes:
         name: of the action; None for the method's.
         limit: how many jobs of it one host has at once; None for the node's default.
+        retry: its retry policy; None for the default.
         timer_ms: how often the node calls it; None for not.
         crons: the times at which the action is called, once in the mesh.
         topics: whose messages run it.
@@ -42,6 +44,7 @@ class Marks:
 
     name: str | None = None
     limit: int | None = None
+    retry: Retry | None = None
     timer_ms: int | None = None
     crons: tuple[CronTimes, ...] = ()
     topics: tuple[str, ...] = ()
@@ -57,8 +60,10 @@ def action(
 @overload
 def action(function: Callable[Concatenate[Any, Any, P], A], /) -> Action[P, A, A]: ...
 @overload
-def action(*, name: str | None = None, limit: int | None = None) -> NamedAction: ...
-def action(function: Any = None, /, *, name: str | None = None, limit: int | None = None) -> Any:
+def action(*, name: str | None = None, limit: int | None = None, retry: Retry | None = None) -> NamedAction: ...
+def action(
+    function: Any = None, /, *, name: str | None = None, limit: int | None = None, retry: Retry | None = None
+) -> Any:
     """Marks a method `(self, ctx, ...)` as an action; plain or `async`.
 
     A plain one runs where the host reads its turns, so it must not block. Its result goes to the caller. One that
@@ -68,16 +73,19 @@ def action(function: Any = None, /, *, name: str | None = None, limit: int | Non
         function: the method.
         name: the name that callers ask for, if not the method's.
         limit: how many jobs of it one host runs at once, 16 by default; see `Client.submit`. The others wait.
+        retry: how it is retried when it fails as a job, a durable call or a subscriber; see `Retry`.
 
     Raises:
         DefinitionError: the limit is none.
     """
     if limit is not None and (not hasattr(limit, "__index__") or not 1 <= limit <= LIMIT_MAX):
         raise DefinitionError(f"action: expected limit=1 to {LIMIT_MAX}, got {limit!r:.64}")
+    if retry is not None and not isinstance(retry, Retry):
+        raise DefinitionError(f"action: expected retry=Retry(attempts=...), got {retry!r:.64}")
 
     def mark(method: F) -> F:
         marks = _marks(method)
-        marks.name, marks.limit = name, limit
+        marks.name, marks.limit, marks.retry = name, limit, retry
         return method
 
     return mark if function is None else mark(function)

@@ -11,6 +11,8 @@ from typing import Any
 
 from crdtmesh.common.call_metadata import (
     ANSWERED_SEPARATOR,
+    CALL_ID_CHARS_MAX,
+    CALL_ID_METADATA,
     JOB_METADATA,
     JOB_PRIORITY_MAX,
     JOB_PRIORITY_METADATA,
@@ -53,13 +55,14 @@ class RequestedEffects:
         *,
         at: datetime | None,
         delay: float | None,
+        call_id: str,
         metadata: Mapping[str, str] | None,
     ) -> None:
         """See `Context.effect`."""
         _check_target(target.name, action)
         if len(self.workflow.effects) >= EFFECTS_MAX:
             raise ValueError(f"at most {EFFECTS_MAX} effects a turn; broadcast, or have each actor call the next ones")
-        request = invocation(target, action, payload, at=at, delay=delay, metadata=metadata)
+        request = invocation(target, action, payload, at=at, delay=delay, metadata=metadata, call_id=call_id)
         self.workflow.effects.add().request.CopyFrom(request)
 
     def broadcast(self, topic: str, payload: Any, *, action: str, keep: bool, answers: str, message_id: str) -> None:
@@ -95,6 +98,7 @@ def invocation(
     at: datetime | None,
     delay: float | None,
     metadata: Mapping[str, str] | None,
+    call_id: str = "",
 ) -> protocol_pb2.InvocationRequest:
     """A call whose answer nobody waits for, now or later.
 
@@ -102,6 +106,11 @@ def invocation(
         PayloadError: the payload can't travel.
         ValueError: the time is none.
     """
+    if call_id != "":
+        if not isinstance(call_id, str) or len(call_id) > CALL_ID_CHARS_MAX or not call_id.isprintable():
+            raise ValueError(f"call_id: expected 1 to {CALL_ID_CHARS_MAX} printable characters, got {call_id!r:.64}")
+        metadata = {**(metadata or {}), CALL_ID_METADATA: call_id}
+        delay = 0 if at is None and delay is None else delay
     system, name, parent = target
     request = protocol_pb2.InvocationRequest(
         system=actor_pb2.ActorSystem(name=system),

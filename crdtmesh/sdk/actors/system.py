@@ -33,6 +33,7 @@ from crdtmesh.sdk.actors.decorators import Declaration, Marks, mark_declared, ma
 from crdtmesh.sdk.actors.folding import folding_methods
 from crdtmesh.sdk.actors.follows import taking_events
 from crdtmesh.sdk.actors.opaque import OpaqueType
+from crdtmesh.sdk.actors.retry import Retry
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.live.base import LiveState
 from crdtmesh.sdk.live.registry import live_type
@@ -58,6 +59,7 @@ class ActionSpec:
         reads_requests: whether its argument is the stream of a call's requests.
         timer_ms: the node calls it so often while the actor is active; None for not.
         limit: how many jobs of it one host has at once; None for the node's default.
+        retry: its retry policy; None for the default.
         crons: the times at which the action is called, once in the mesh.
         topics: whose messages run it.
         follows: whose events it gets, and whether from the start.
@@ -74,6 +76,7 @@ class ActionSpec:
     reads_requests: bool = False
     timer_ms: int | None = None
     limit: int | None = None
+    retry: Retry | None = None
     crons: tuple[CronTimes, ...] = ()
     topics: tuple[str, ...] = ()
     follows: tuple[tuple[str, bool], ...] = ()
@@ -384,6 +387,7 @@ def _action_spec(name: str, method: Callable[..., Any], marks: Marks) -> ActionS
         reads_requests=signature.reads_requests,
         timer_ms=marks.timer_ms,
         limit=marks.limit,
+        retry=marks.retry,
         crons=marks.crons,
         topics=marks.topics,
         follows=marks.follows,

@@ -26,7 +26,8 @@ class KeptCall:
     """A durable call, schedule, timer, job or dead letter, as `kept_calls` lists it.
 
     Attributes:
-        id: the id for `retry_calls` and `drop_calls`, the same on every node. For a job, this is the job's id.
+        id: the id for `retry_calls` and `drop_calls`, the same on every node. For a job, this is the job's id, and
+            for a call with a `call_id`, that id.
         kind: "call", "timer", "schedule", "job", "message", or "event" for an event at which a projection is stuck.
         phase: "waiting" for its due time or a host, "running", or "given up" (a dead letter, listed for a week).
         system, actor, parent, action: the target of the call.
@@ -104,6 +105,29 @@ class KeptCallMethods(OfBoth[Mode]):
             CallError: one of its subclasses; `InvalidRequest` for a schedule that its actor declares.
         """
         return list((await self.unary("Actors.DropCalls", pb.KeptCallIds(ids=ids), timeout)).found)
+
+    @method
+    async def cancel_call(self: Any, system: str, call_id: str, *, timeout: float | None = None) -> bool:
+        """Cancels the waiting call that was sent with this `call_id`. The client must be allowed to call its action.
+
+            await client.send("shop", "mail", "remind", user, delay=3600, call_id="remind-7")
+            await client.cancel_call("shop", "remind-7")
+
+        Cancelling is best effort during a partition: a node that is unreachable may still run the call.
+
+        Args:
+            system: the system of the call's actor.
+            call_id: as given to `send` or `ctx.effect`.
+            timeout: in seconds; the client's default if None.
+
+        Returns:
+            True if the call was cancelled; False if it has started, has ended or never existed.
+
+        Raises:
+            CallError: one of its subclasses.
+        """
+        request = message_of(pb.CancelCallRequest, system=system, call_id=call_id)
+        return bool((await self.unary("Actors.CancelCall", request, timeout)).cancelled)
 
     @method
     async def schedule(  # noqa: PLR0913 - options by name

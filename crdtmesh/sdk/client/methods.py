@@ -571,6 +571,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         parent: str = "",
         at: datetime | None = None,
         delay: float | None = None,
+        call_id: str = "",
         timeout: float | None = None,
         metadata: Mapping[str, str] | None = None,
     ) -> None:
@@ -588,6 +589,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             parent: the template that the actor is an instance of; it is spawned if necessary.
             at: when to make the call, with a time zone; None for now.
             delay: in seconds, instead of a time.
+            call_id: makes the call durable, and names it for `cancel_call`. It replaces a waiting call with this id.
             timeout: for handing the call over, in seconds; the client's default if None.
             metadata: passed on to the handler.
 
@@ -597,7 +599,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             ValueError: the time is invalid; nothing was sent.
         """
         target = ActorRef(system, actor, parent)
-        request = invocation(target, action, argument, at=at, delay=delay, metadata=metadata)
+        request = invocation(target, action, argument, at=at, delay=delay, metadata=metadata, call_id=call_id)
         await send(self.unary, request, timeout)
 
     @method

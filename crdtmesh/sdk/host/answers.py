@@ -51,13 +51,27 @@ class Answers:
         self._mutations.append(mutations)
 
     def fail(
-        self, turn: int, message: str, *, unknown_action: bool = False, refusal: str = "", traceback: str = ""
+        self,
+        turn: int,
+        message: str,
+        *,
+        unknown_action: bool = False,
+        refusal: str = "",
+        traceback: str = "",
+        is_final: bool = False,
     ) -> None:
         """Queues the failure of a turn that left nothing; one that the action means has a refusal for programs."""
         text = message if len(message) <= _MESSAGE_CHARS_MAX else message[: _MESSAGE_CHARS_MAX - 1] + "…"
         text = text.encode(errors="replace").decode()  # a message with a lone surrogate must not cost the stream
         self._failures.append(
-            pb.TurnFailure(turn=turn, message=text, unknown_action=unknown_action, refusal=refusal, traceback=traceback)
+            pb.TurnFailure(
+                turn=turn,
+                message=text,
+                unknown_action=unknown_action,
+                refusal=refusal,
+                traceback=traceback,
+                is_final=is_final,
+            )
         )
 
     def tell(self, turn: int, fraction: float, text: str) -> None:

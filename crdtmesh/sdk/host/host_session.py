@@ -15,6 +15,7 @@ from typing import Any, Final
 
 import grpc.aio
 
+from crdtmesh.common.retry_policy import policies_text
 from crdtmesh.observability import logs
 from crdtmesh.sdk.actors.json_schema import action_schemas
 from crdtmesh.sdk.actors.opaque import OpaqueType
@@ -29,7 +30,7 @@ from crdtmesh.version import __version__
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2_grpc
 from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
-from crdtmesh.wire.tags import CRON_TAG, FOLLOWS_TAG, HANDLERS_TAG, IN_ORDER_TAG, LIMITS_TAG
+from crdtmesh.wire.tags import CRON_TAG, FOLLOWS_TAG, HANDLERS_TAG, IN_ORDER_TAG, LIMITS_TAG, RETRY_TAG
 
 TURNS_OPEN_MAX: Final = 16_384
 """Turns taken and not yet answered, beyond which the stream is not read. Each holds a payload and a coroutine, 2 to 4
@@ -295,6 +296,9 @@ def _declared(spec: ActorSpec, system: str) -> actor_pb2.Actor:
     limits = [[item.name, item.limit] for _, item in sorted(spec.actions.items()) if item.limit is not None]
     if limits:
         actor.metadata.tags[LIMITS_TAG] = json.dumps(limits)
+    retries = {item.name: item.retry.policy for item in spec.actions.values() if item.retry is not None}
+    if retries:
+        actor.metadata.tags[RETRY_TAG] = policies_text(retries)
     if channels or actor.timer_actions or spec.settings:
         # With metadata an actor is active from its registration on, so that its timers run.
         actor.metadata.tags.update(spec.settings)

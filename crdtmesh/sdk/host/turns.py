@@ -391,7 +391,8 @@ class Turns:
         refusal = _refusal(error)
         if item is None:
             is_job = context is not None and context.steps is not None
-            self.answers.fail(turn, _describe(error), refusal=refusal, traceback=traceback_of(error) if is_job else "")
+            traceback, is_final = traceback_of(error) if is_job else "", _is_excluded(cell, context, error)
+            self.answers.fail(turn, _describe(error), refusal=refusal, traceback=traceback, is_final=is_final)
         else:
             self.answers.add(turn, *payloads.encode(item), b"")
         now = self._now_s()
@@ -600,6 +601,16 @@ def _describe(error: BaseException) -> str:
     if isinstance(error, BindingError | payloads.PayloadError | CrdtError | Refused | StatusError):
         return text
     return f"{type(error).__name__}: {text}" if text else type(error).__name__
+
+
+def _is_excluded(cell: ActorRecord, context: Context[Any] | None, error: BaseException) -> bool:
+    """Whether the action has a retry policy that excludes this error. Arguments that do not fit never will."""
+    if isinstance(error, BindingError):
+        return any(action.retry is not None for action in cell.spec.actions.values())
+    action = None if context is None else cell.spec.actions.get(context.action)
+    if action is None or action.retry is None or isinstance(error, asyncio.CancelledError):
+        return False
+    return not isinstance(error, action.retry.on)
 
 
 def _refusal(error: BaseException) -> str:

@@ -1,5 +1,6 @@
 /** What a program hosts. */
 import { Opaque } from './opaque.js'
+import { type Retry, retryTag } from './retry.js'
 import type { ActionTypes } from './schemas.js'
 import { Replicated } from './states.js'
 import type { Turn } from './turn.js'
@@ -36,6 +37,8 @@ export interface ActorOptions {
   listens?: Record<string, string>
   /** Actions that get kept messages one after the other, those of one node as they were published. */
   inOrder?: string[]
+  /** Retry policies, by action: `{ charge: { attempts: 5, backoff: 1, maxBackoff: 300 } }`. */
+  retries?: Record<string, Retry>
   /**
    * What actions take and give, as JSON Schemas: `{ count: { argument: { type: 'integer' } } }`. The mesh's page makes forms
    * of them, and its OpenAPI document has them.
@@ -60,12 +63,14 @@ export function actor<S extends AnyState>(
   handlers: Record<string, Handler<S>>,
   options: ActorOptions = {},
 ): Hosted {
-  const { timers = {}, crons = {}, listens = {}, schemas = {} } = options
+  const { timers = {}, crons = {}, listens = {}, schemas = {}, retries = {} } = options
+  retryTag(retries)
   for (const action of [
     ...Object.keys(timers),
     ...Object.keys(crons),
     ...Object.values(listens),
     ...Object.keys(schemas),
+    ...Object.keys(retries),
   ]) {
     if (!Object.hasOwn(handlers, action)) throw new TypeError(`actor ${name} has no action ${JSON.stringify(action)}`)
   }

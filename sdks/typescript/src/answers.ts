@@ -60,10 +60,10 @@ export class Answers {
   }
 
   /** Queues the failure of a turn that left nothing. */
-  fail(turn: bigint, message: string, unknownAction: boolean, refusal = ''): void {
+  fail(turn: bigint, message: string, unknownAction: boolean, refusal = '', isFinal = false): void {
     const text = message.length > FAILURE_CHARS_MAX ? `${message.slice(0, FAILURE_CHARS_MAX)}…` : message
     this.#last(text.length).failures.push(
-      create(TurnFailureSchema, { turn, message: text.toWellFormed(), unknownAction, refusal }),
+      create(TurnFailureSchema, { turn, message: text.toWellFormed(), unknownAction, refusal, isFinal }),
     )
   }
 

@@ -5,6 +5,7 @@ import { Refused } from './errors.js'
 import type { ActorName } from './handles.js'
 import { Opaque } from './opaque.js'
 import { decodePayload, encodePayload } from './payloads.js'
+import { isExcluded } from './retry.js'
 import { Replicated } from './states.js'
 import type { Turn } from './turn.js'
 import { fromData } from './values.js'
@@ -126,7 +127,10 @@ export class Cell {
   #fail(task: Task, reason: unknown): void {
     if (this.#state instanceof Replicated || this.#state instanceof Opaque) this.#state.rollBack()
     if (reason instanceof Refused) this.answers.fail(task.turn, reason.message, false, reason.refusal)
-    else this.answers.fail(task.turn, describe(reason), false)
+    else {
+      const isFinal = isExcluded(this.hosted?.options.retries?.[task.action], reason)
+      this.answers.fail(task.turn, describe(reason), false, '', isFinal)
+    }
     if (task.isJob) this.answers.trace(stackOf(reason))
   }
 }

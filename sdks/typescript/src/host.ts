@@ -5,6 +5,7 @@ import { type Hosted, stateType } from './actors.js'
 import { Backoff } from './backoff.js'
 import type { Connection } from './connection.js'
 import { type MeshError, notApplied } from './errors.js'
+import { retryTag } from './retry.js'
 import { schemasOf } from './schemas.js'
 import { openStream } from './stream.js'
 import type { Transport } from './transport.js'
@@ -157,11 +158,12 @@ export class Host {
           seconds: Math.round(period * 1_000), // Spawn's name; they are milliseconds
         })),
         // With metadata an actor is active from its registration on, so that its timers run.
-        ...((options.timers || options.crons || options.listens) && {
+        ...((options.timers || options.crons || options.listens || options.retries) && {
           metadata: {
             channelGroup: Object.entries(listens).map(channel),
             tags: {
               ...(options.inOrder && { 'crdtmesh.in-order': JSON.stringify(options.inOrder) }),
+              ...(options.retries && { 'crdtmesh.retry': retryTag(options.retries) }),
               ...(options.crons && { 'crdtmesh.cron': cronTag(options.crons) }),
             },
           },

@@ -17,6 +17,7 @@ export {
   type TicketTerms,
 } from './mesh.js'
 export { Opaque, opaque } from './opaque.js'
+export type { Retry } from './retry.js'
 export type { ActionTypes } from './schemas.js'
 export { Session } from './session.js'
 export type { Operation, StateEntry, StateOptions, SwapOptions, Swapped, TypeName, UpdateOptions } from './state.js'

@@ -14,6 +14,8 @@ export interface SendTerms {
   delay?: number
   /** When to make the call, instead of a delay. */
   at?: Date
+  /** Makes the call durable, and names it for `cancelCall`. It replaces a waiting call with this id. */
+  callId?: string
   /** Of an instance: the template. It is spawned if need be. */
   template?: string
   /** Texts for the handler. */
@@ -25,15 +27,15 @@ export function invocation(
   actor: ActorName,
   action: string,
   argument: unknown,
-  { delay, at, metadata = {} }: SendTerms,
+  { delay, at, callId, metadata = {} }: SendTerms,
 ): InvocationRequest {
   return create(InvocationRequestSchema, {
     system: { name: actor.system },
     actor: { id: actor },
     actionName: action,
     payload: anyOf(argument),
-    metadata,
-    scheduledTo: BigInt(scheduledMs(at, delay)),
+    metadata: callId === undefined ? metadata : { ...metadata, 'crdtmesh.call-id': callId },
+    scheduledTo: BigInt(Math.max(scheduledMs(at, delay), callId === undefined ? 0 : 1)),
     async: true,
   })
 }

@@ -250,6 +250,14 @@ export class Mesh implements Transport {
     return (await this.ask(Actors.method.retryCalls, { ids })).found
   }
 
+  /**
+   * Cancels the waiting call of a system that was sent with this `callId`. Resolves to false if the call has started, has ended or
+   * never existed. During a partition, an unreachable node may still run the call.
+   */
+  async cancelCall(system: string, callId: string): Promise<boolean> {
+    return (await this.ask(Actors.method.cancelCall, { system, callId })).cancelled
+  }
+
   /** Has nobody make calls any more, and ends schedules; for each whether there was one. For operators. */
   async dropCalls(...ids: string[]): Promise<boolean[]> {
     return (await this.ask(Actors.method.dropCalls, { ids })).found

@@ -56,6 +56,14 @@ export class Turn {
     return this.metadata['crdtmesh.operation'] ?? ''
   }
 
+  /**
+   * The number of this attempt of a job, a durable call or a durable message, counted from 1. For calls and messages the count
+   * restarts when another node takes them over.
+   */
+  get attempt(): number {
+    return Number(this.metadata['crdtmesh.attempt']) || 1
+  }
+
   /** In an action that is told of answers: which message was answered, by the `messageId` that it was broadcast with. */
   get messageId(): string {
     return this.metadata['crdtmesh.message'] ?? ''
@@ -109,6 +117,11 @@ export class Turn {
       throw new RangeError(`at most ${EFFECTS_MAX} effects a turn; broadcast, or have each actor call the next ones`)
     }
     effects.push(create(SideEffectSchema, { request }))
+  }
+
+  /** Cancels the waiting call of this system that has this `callId`, if this turn is committed and the call has not started. */
+  cancelCall(callId: string): void {
+    this.effect(this.self.name, 'crdtmesh.cancel-call', undefined, { callId })
   }
 
   /** Calls an action whose answer is kept, when this turn has had its effect: `mesh.submit`, as an effect. Gives the id of the job. */

@@ -911,7 +911,9 @@ type TurnFailure struct {
 	// characters of ASCII; of a longer one the message alone is passed on.
 	Refusal string `protobuf:"bytes,4,opt,name=refusal,proto3" json:"refusal,omitempty"`
 	// Where the handler of a job raised the error, for operators. The node keeps the last 8,000 characters.
-	Traceback     string `protobuf:"bytes,5,opt,name=traceback,proto3" json:"traceback,omitempty"`
+	Traceback string `protobuf:"bytes,5,opt,name=traceback,proto3" json:"traceback,omitempty"`
+	// Set when the action's retry policy excludes this error, so that its task becomes a dead letter at once.
+	IsFinal       bool `protobuf:"varint,6,opt,name=is_final,json=isFinal,proto3" json:"is_final,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -979,6 +981,13 @@ func (x *TurnFailure) GetTraceback() string {
 		return x.Traceback
 	}
 	return ""
+}
+
+func (x *TurnFailure) GetIsFinal() bool {
+	if x != nil {
+		return x.IsFinal
+	}
+	return false
 }
 
 // From node to host. Within a batch releases come first, then states, then turns.
@@ -3674,13 +3683,14 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x05value\"T\n" +
 	"\x10HistoryBeginning\x12\x14\n" +
 	"\x05place\x18\x01 \x01(\x04R\x05place\x12*\n" +
-	"\x05state\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x05state\"\x9a\x01\n" +
+	"\x05state\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x05state\"\xb5\x01\n" +
 	"\vTurnFailure\x12\x12\n" +
 	"\x04turn\x18\x01 \x01(\x04R\x04turn\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12%\n" +
 	"\x0eunknown_action\x18\x03 \x01(\bR\runknownAction\x12\x18\n" +
 	"\arefusal\x18\x04 \x01(\tR\arefusal\x12\x1c\n" +
-	"\ttraceback\x18\x05 \x01(\tR\ttraceback\"\xb4\x04\n" +
+	"\ttraceback\x18\x05 \x01(\tR\ttraceback\x12\x19\n" +
+	"\bis_final\x18\x06 \x01(\bR\aisFinal\"\xb4\x04\n" +
 	"\tTurnBatch\x12;\n" +
 	"\n" +
 	"registered\x18\x01 \x01(\v2\x1b.spawn.RegistrationResponseR\n" +
@@ -3884,7 +3894,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x05phase\x18\x03 \x01(\tR\x05phase\x12\x12\n" +
 	"\x04node\x18\x04 \x01(\tR\x04node\x12\x16\n" +
 	"\x06caller\x18\x05 \x01(\tR\x06caller\x12\x17\n" +
-	"\aleft_ms\x18\x06 \x01(\x03R\x06leftMs2\xf3\v\n" +
+	"\aleft_ms\x18\x06 \x01(\x03R\x06leftMs2\xc2\f\n" +
 	"\x06Actors\x12C\n" +
 	"\bRegister\x12\x1a.spawn.RegistrationRequest\x1a\x1b.spawn.RegistrationResponse\x122\n" +
 	"\x05Spawn\x12\x13.spawn.SpawnRequest\x1a\x14.spawn.SpawnResponse\x12>\n" +
@@ -3906,7 +3916,9 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\tKeptCalls\x12!.crdtmesh.v1.ListKeptCallsRequest\x1a\".crdtmesh.v1.ListKeptCallsResponse\x12E\n" +
 	"\n" +
 	"RetryCalls\x12\x18.crdtmesh.v1.KeptCallIds\x1a\x1d.crdtmesh.v1.KeptCallsChanged\x12D\n" +
-	"\tDropCalls\x12\x18.crdtmesh.v1.KeptCallIds\x1a\x1d.crdtmesh.v1.KeptCallsChanged\x12G\n" +
+	"\tDropCalls\x12\x18.crdtmesh.v1.KeptCallIds\x1a\x1d.crdtmesh.v1.KeptCallsChanged\x12M\n" +
+	"\n" +
+	"CancelCall\x12\x1e.crdtmesh.v1.CancelCallRequest\x1a\x1f.crdtmesh.v1.CancelCallResponse\x12G\n" +
 	"\bSchedule\x12\x1c.crdtmesh.v1.ScheduleRequest\x1a\x1d.crdtmesh.v1.ScheduleResponse2J\n" +
 	"\tActorHost\x12=\n" +
 	"\aConnect\x12\x16.crdtmesh.v1.HostBatch\x1a\x16.crdtmesh.v1.TurnBatch(\x010\x01b\x06proto3"
@@ -3992,12 +4004,14 @@ var file_crdtmesh_v1_actors_proto_goTypes = []any{
 	(*InvocationRequest)(nil),          // 64: spawn.InvocationRequest
 	(*ListKeptCallsRequest)(nil),       // 65: crdtmesh.v1.ListKeptCallsRequest
 	(*KeptCallIds)(nil),                // 66: crdtmesh.v1.KeptCallIds
-	(*ScheduleRequest)(nil),            // 67: crdtmesh.v1.ScheduleRequest
-	(*SpawnResponse)(nil),              // 68: spawn.SpawnResponse
-	(*InvocationResponse)(nil),         // 69: spawn.InvocationResponse
-	(*ListKeptCallsResponse)(nil),      // 70: crdtmesh.v1.ListKeptCallsResponse
-	(*KeptCallsChanged)(nil),           // 71: crdtmesh.v1.KeptCallsChanged
-	(*ScheduleResponse)(nil),           // 72: crdtmesh.v1.ScheduleResponse
+	(*CancelCallRequest)(nil),          // 67: crdtmesh.v1.CancelCallRequest
+	(*ScheduleRequest)(nil),            // 68: crdtmesh.v1.ScheduleRequest
+	(*SpawnResponse)(nil),              // 69: spawn.SpawnResponse
+	(*InvocationResponse)(nil),         // 70: spawn.InvocationResponse
+	(*ListKeptCallsResponse)(nil),      // 71: crdtmesh.v1.ListKeptCallsResponse
+	(*KeptCallsChanged)(nil),           // 72: crdtmesh.v1.KeptCallsChanged
+	(*CancelCallResponse)(nil),         // 73: crdtmesh.v1.CancelCallResponse
+	(*ScheduleResponse)(nil),           // 74: crdtmesh.v1.ScheduleResponse
 }
 var file_crdtmesh_v1_actors_proto_depIdxs = []int32{
 	53, // 0: crdtmesh.v1.Binding.actor:type_name -> spawn.actors.ActorId
@@ -4084,32 +4098,34 @@ var file_crdtmesh_v1_actors_proto_depIdxs = []int32{
 	65, // 81: crdtmesh.v1.Actors.KeptCalls:input_type -> crdtmesh.v1.ListKeptCallsRequest
 	66, // 82: crdtmesh.v1.Actors.RetryCalls:input_type -> crdtmesh.v1.KeptCallIds
 	66, // 83: crdtmesh.v1.Actors.DropCalls:input_type -> crdtmesh.v1.KeptCallIds
-	67, // 84: crdtmesh.v1.Actors.Schedule:input_type -> crdtmesh.v1.ScheduleRequest
-	5,  // 85: crdtmesh.v1.ActorHost.Connect:input_type -> crdtmesh.v1.HostBatch
-	60, // 86: crdtmesh.v1.Actors.Register:output_type -> spawn.RegistrationResponse
-	68, // 87: crdtmesh.v1.Actors.Spawn:output_type -> spawn.SpawnResponse
-	69, // 88: crdtmesh.v1.Actors.Watch:output_type -> spawn.InvocationResponse
-	19, // 89: crdtmesh.v1.Actors.Delete:output_type -> crdtmesh.v1.DeleteActorsResponse
-	21, // 90: crdtmesh.v1.Actors.Stop:output_type -> crdtmesh.v1.StopActorsResponse
-	23, // 91: crdtmesh.v1.Actors.Subscribe:output_type -> crdtmesh.v1.ChannelMessage
-	37, // 92: crdtmesh.v1.Actors.Publish:output_type -> crdtmesh.v1.PublishResponse
-	40, // 93: crdtmesh.v1.Actors.Consume:output_type -> crdtmesh.v1.KeptMessage
-	42, // 94: crdtmesh.v1.Actors.CreateSubscription:output_type -> crdtmesh.v1.CreateSubscriptionResponse
-	44, // 95: crdtmesh.v1.Actors.Unsubscribe:output_type -> crdtmesh.v1.UnsubscribeResponse
-	69, // 96: crdtmesh.v1.Actors.Invoke:output_type -> spawn.InvocationResponse
-	3,  // 97: crdtmesh.v1.Actors.InvokeStream:output_type -> crdtmesh.v1.ReplyBatch
-	25, // 98: crdtmesh.v1.Actors.List:output_type -> crdtmesh.v1.ListActorsResponse
-	34, // 99: crdtmesh.v1.Actors.History:output_type -> crdtmesh.v1.HistoryResponse
-	32, // 100: crdtmesh.v1.Actors.RebuildProjection:output_type -> crdtmesh.v1.RebuildProgress
-	30, // 101: crdtmesh.v1.Actors.Job:output_type -> crdtmesh.v1.JobState
-	46, // 102: crdtmesh.v1.Actors.Calls:output_type -> crdtmesh.v1.ListCallsResponse
-	70, // 103: crdtmesh.v1.Actors.KeptCalls:output_type -> crdtmesh.v1.ListKeptCallsResponse
-	71, // 104: crdtmesh.v1.Actors.RetryCalls:output_type -> crdtmesh.v1.KeptCallsChanged
-	71, // 105: crdtmesh.v1.Actors.DropCalls:output_type -> crdtmesh.v1.KeptCallsChanged
-	72, // 106: crdtmesh.v1.Actors.Schedule:output_type -> crdtmesh.v1.ScheduleResponse
-	11, // 107: crdtmesh.v1.ActorHost.Connect:output_type -> crdtmesh.v1.TurnBatch
-	86, // [86:108] is the sub-list for method output_type
-	64, // [64:86] is the sub-list for method input_type
+	67, // 84: crdtmesh.v1.Actors.CancelCall:input_type -> crdtmesh.v1.CancelCallRequest
+	68, // 85: crdtmesh.v1.Actors.Schedule:input_type -> crdtmesh.v1.ScheduleRequest
+	5,  // 86: crdtmesh.v1.ActorHost.Connect:input_type -> crdtmesh.v1.HostBatch
+	60, // 87: crdtmesh.v1.Actors.Register:output_type -> spawn.RegistrationResponse
+	69, // 88: crdtmesh.v1.Actors.Spawn:output_type -> spawn.SpawnResponse
+	70, // 89: crdtmesh.v1.Actors.Watch:output_type -> spawn.InvocationResponse
+	19, // 90: crdtmesh.v1.Actors.Delete:output_type -> crdtmesh.v1.DeleteActorsResponse
+	21, // 91: crdtmesh.v1.Actors.Stop:output_type -> crdtmesh.v1.StopActorsResponse
+	23, // 92: crdtmesh.v1.Actors.Subscribe:output_type -> crdtmesh.v1.ChannelMessage
+	37, // 93: crdtmesh.v1.Actors.Publish:output_type -> crdtmesh.v1.PublishResponse
+	40, // 94: crdtmesh.v1.Actors.Consume:output_type -> crdtmesh.v1.KeptMessage
+	42, // 95: crdtmesh.v1.Actors.CreateSubscription:output_type -> crdtmesh.v1.CreateSubscriptionResponse
+	44, // 96: crdtmesh.v1.Actors.Unsubscribe:output_type -> crdtmesh.v1.UnsubscribeResponse
+	70, // 97: crdtmesh.v1.Actors.Invoke:output_type -> spawn.InvocationResponse
+	3,  // 98: crdtmesh.v1.Actors.InvokeStream:output_type -> crdtmesh.v1.ReplyBatch
+	25, // 99: crdtmesh.v1.Actors.List:output_type -> crdtmesh.v1.ListActorsResponse
+	34, // 100: crdtmesh.v1.Actors.History:output_type -> crdtmesh.v1.HistoryResponse
+	32, // 101: crdtmesh.v1.Actors.RebuildProjection:output_type -> crdtmesh.v1.RebuildProgress
+	30, // 102: crdtmesh.v1.Actors.Job:output_type -> crdtmesh.v1.JobState
+	46, // 103: crdtmesh.v1.Actors.Calls:output_type -> crdtmesh.v1.ListCallsResponse
+	71, // 104: crdtmesh.v1.Actors.KeptCalls:output_type -> crdtmesh.v1.ListKeptCallsResponse
+	72, // 105: crdtmesh.v1.Actors.RetryCalls:output_type -> crdtmesh.v1.KeptCallsChanged
+	72, // 106: crdtmesh.v1.Actors.DropCalls:output_type -> crdtmesh.v1.KeptCallsChanged
+	73, // 107: crdtmesh.v1.Actors.CancelCall:output_type -> crdtmesh.v1.CancelCallResponse
+	74, // 108: crdtmesh.v1.Actors.Schedule:output_type -> crdtmesh.v1.ScheduleResponse
+	11, // 109: crdtmesh.v1.ActorHost.Connect:output_type -> crdtmesh.v1.TurnBatch
+	87, // [87:110] is the sub-list for method output_type
+	64, // [64:87] is the sub-list for method input_type
 	64, // [64:64] is the sub-list for extension type_name
 	64, // [64:64] is the sub-list for extension extendee
 	0,  // [0:64] is the sub-list for field type_name

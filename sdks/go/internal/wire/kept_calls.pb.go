@@ -27,7 +27,14 @@ const (
 type ListKeptCallsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// At most so many; 0 is 1,000.
-	Limit         uint32 `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit uint32 `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"`
+	// Only the rows with this phase, kind, actor ("system/name" of an actor or a template) and action; empty for all.
+	Phase  string `protobuf:"bytes,2,opt,name=phase,proto3" json:"phase,omitempty"`
+	Kind   string `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`
+	Actor  string `protobuf:"bytes,4,opt,name=actor,proto3" json:"actor,omitempty"`
+	Action string `protobuf:"bytes,5,opt,name=action,proto3" json:"action,omitempty"`
+	// How many of the selected rows to skip.
+	Offset        uint32 `protobuf:"varint,6,opt,name=offset,proto3" json:"offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -69,11 +76,46 @@ func (x *ListKeptCallsRequest) GetLimit() uint32 {
 	return 0
 }
 
+func (x *ListKeptCallsRequest) GetPhase() string {
+	if x != nil {
+		return x.Phase
+	}
+	return ""
+}
+
+func (x *ListKeptCallsRequest) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *ListKeptCallsRequest) GetActor() string {
+	if x != nil {
+		return x.Actor
+	}
+	return ""
+}
+
+func (x *ListKeptCallsRequest) GetAction() string {
+	if x != nil {
+		return x.Action
+	}
+	return ""
+}
+
+func (x *ListKeptCallsRequest) GetOffset() uint32 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
 type ListKeptCallsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The latest that were given up, then those that are due next.
 	Calls []*KeptCall `protobuf:"bytes,1,rep,name=calls,proto3" json:"calls,omitempty"`
-	// All that there are.
+	// How many rows are selected, whatever the limit and the offset.
 	Count uint64 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
 	// Whether the caller may retry and drop them.
 	MayChange     bool `protobuf:"varint,3,opt,name=may_change,json=mayChange,proto3" json:"may_change,omitempty"`
@@ -134,7 +176,7 @@ func (x *ListKeptCallsResponse) GetMayChange() bool {
 
 type KeptCall struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The same on every node; of a job its own id.
+	// The same on every node; of a job its own id, and of a call the id that its caller gave, if any.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// "call", "timer", "schedule", "job" or "message"; "event" for one that an actor which follows others does not take.
 	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
@@ -389,6 +431,104 @@ func (x *KeptCallsChanged) GetFound() []bool {
 	return nil
 }
 
+type CancelCallRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The system of the call's actor; empty for the node's default.
+	System        string `protobuf:"bytes,1,opt,name=system,proto3" json:"system,omitempty"`
+	CallId        string `protobuf:"bytes,2,opt,name=call_id,json=callId,proto3" json:"call_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CancelCallRequest) Reset() {
+	*x = CancelCallRequest{}
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CancelCallRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CancelCallRequest) ProtoMessage() {}
+
+func (x *CancelCallRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CancelCallRequest.ProtoReflect.Descriptor instead.
+func (*CancelCallRequest) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *CancelCallRequest) GetSystem() string {
+	if x != nil {
+		return x.System
+	}
+	return ""
+}
+
+func (x *CancelCallRequest) GetCallId() string {
+	if x != nil {
+		return x.CallId
+	}
+	return ""
+}
+
+type CancelCallResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// False if no such call is waiting: it has started, has ended or never existed.
+	Cancelled     bool `protobuf:"varint,1,opt,name=cancelled,proto3" json:"cancelled,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CancelCallResponse) Reset() {
+	*x = CancelCallResponse{}
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CancelCallResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CancelCallResponse) ProtoMessage() {}
+
+func (x *CancelCallResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CancelCallResponse.ProtoReflect.Descriptor instead.
+func (*CancelCallResponse) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *CancelCallResponse) GetCancelled() bool {
+	if x != nil {
+		return x.Cancelled
+	}
+	return false
+}
+
 type ScheduleRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// What is called at each time. One with the same actor, action, expression and zone takes the place of the other.
@@ -403,7 +543,7 @@ type ScheduleRequest struct {
 
 func (x *ScheduleRequest) Reset() {
 	*x = ScheduleRequest{}
-	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[5]
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -415,7 +555,7 @@ func (x *ScheduleRequest) String() string {
 func (*ScheduleRequest) ProtoMessage() {}
 
 func (x *ScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[5]
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -428,7 +568,7 @@ func (x *ScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleRequest.ProtoReflect.Descriptor instead.
 func (*ScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{5}
+	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ScheduleRequest) GetCall() *InvocationRequest {
@@ -466,7 +606,7 @@ type ScheduleResponse struct {
 
 func (x *ScheduleResponse) Reset() {
 	*x = ScheduleResponse{}
-	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[6]
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -478,7 +618,7 @@ func (x *ScheduleResponse) String() string {
 func (*ScheduleResponse) ProtoMessage() {}
 
 func (x *ScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[6]
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -491,7 +631,7 @@ func (x *ScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleResponse.ProtoReflect.Descriptor instead.
 func (*ScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{6}
+	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ScheduleResponse) GetNextMs() int64 {
@@ -519,9 +659,14 @@ var File_crdtmesh_v1_kept_calls_proto protoreflect.FileDescriptor
 
 const file_crdtmesh_v1_kept_calls_proto_rawDesc = "" +
 	"\n" +
-	"\x1ccrdtmesh/v1/kept_calls.proto\x12\vcrdtmesh.v1\x1a\x19google/protobuf/any.proto\x1a\x18spawn/actors/actor.proto\x1a\x1bspawn/actors/protocol.proto\",\n" +
+	"\x1ccrdtmesh/v1/kept_calls.proto\x12\vcrdtmesh.v1\x1a\x19google/protobuf/any.proto\x1a\x18spawn/actors/actor.proto\x1a\x1bspawn/actors/protocol.proto\"\x9c\x01\n" +
 	"\x14ListKeptCallsRequest\x12\x14\n" +
-	"\x05limit\x18\x01 \x01(\rR\x05limit\"y\n" +
+	"\x05limit\x18\x01 \x01(\rR\x05limit\x12\x14\n" +
+	"\x05phase\x18\x02 \x01(\tR\x05phase\x12\x12\n" +
+	"\x04kind\x18\x03 \x01(\tR\x04kind\x12\x14\n" +
+	"\x05actor\x18\x04 \x01(\tR\x05actor\x12\x16\n" +
+	"\x06action\x18\x05 \x01(\tR\x06action\x12\x16\n" +
+	"\x06offset\x18\x06 \x01(\rR\x06offset\"y\n" +
 	"\x15ListKeptCallsResponse\x12+\n" +
 	"\x05calls\x18\x01 \x03(\v2\x15.crdtmesh.v1.KeptCallR\x05calls\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x1d\n" +
@@ -547,7 +692,12 @@ const file_crdtmesh_v1_kept_calls_proto_rawDesc = "" +
 	"\vKeptCallIds\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\tR\x03ids\"(\n" +
 	"\x10KeptCallsChanged\x12\x14\n" +
-	"\x05found\x18\x01 \x03(\bR\x05found\"g\n" +
+	"\x05found\x18\x01 \x03(\bR\x05found\"D\n" +
+	"\x11CancelCallRequest\x12\x16\n" +
+	"\x06system\x18\x01 \x01(\tR\x06system\x12\x17\n" +
+	"\acall_id\x18\x02 \x01(\tR\x06callId\"2\n" +
+	"\x12CancelCallResponse\x12\x1c\n" +
+	"\tcancelled\x18\x01 \x01(\bR\tcancelled\"g\n" +
 	"\x0fScheduleRequest\x12,\n" +
 	"\x04call\x18\x01 \x01(\v2\x18.spawn.InvocationRequestR\x04call\x12\x12\n" +
 	"\x04cron\x18\x02 \x01(\tR\x04cron\x12\x12\n" +
@@ -569,29 +719,31 @@ func file_crdtmesh_v1_kept_calls_proto_rawDescGZIP() []byte {
 	return file_crdtmesh_v1_kept_calls_proto_rawDescData
 }
 
-var file_crdtmesh_v1_kept_calls_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_crdtmesh_v1_kept_calls_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_crdtmesh_v1_kept_calls_proto_goTypes = []any{
 	(*ListKeptCallsRequest)(nil),  // 0: crdtmesh.v1.ListKeptCallsRequest
 	(*ListKeptCallsResponse)(nil), // 1: crdtmesh.v1.ListKeptCallsResponse
 	(*KeptCall)(nil),              // 2: crdtmesh.v1.KeptCall
 	(*KeptCallIds)(nil),           // 3: crdtmesh.v1.KeptCallIds
 	(*KeptCallsChanged)(nil),      // 4: crdtmesh.v1.KeptCallsChanged
-	(*ScheduleRequest)(nil),       // 5: crdtmesh.v1.ScheduleRequest
-	(*ScheduleResponse)(nil),      // 6: crdtmesh.v1.ScheduleResponse
-	(*ActorId)(nil),               // 7: spawn.actors.ActorId
-	(*anypb.Any)(nil),             // 8: google.protobuf.Any
-	(*InvocationRequest)(nil),     // 9: spawn.InvocationRequest
+	(*CancelCallRequest)(nil),     // 5: crdtmesh.v1.CancelCallRequest
+	(*CancelCallResponse)(nil),    // 6: crdtmesh.v1.CancelCallResponse
+	(*ScheduleRequest)(nil),       // 7: crdtmesh.v1.ScheduleRequest
+	(*ScheduleResponse)(nil),      // 8: crdtmesh.v1.ScheduleResponse
+	(*ActorId)(nil),               // 9: spawn.actors.ActorId
+	(*anypb.Any)(nil),             // 10: google.protobuf.Any
+	(*InvocationRequest)(nil),     // 11: spawn.InvocationRequest
 }
 var file_crdtmesh_v1_kept_calls_proto_depIdxs = []int32{
-	2, // 0: crdtmesh.v1.ListKeptCallsResponse.calls:type_name -> crdtmesh.v1.KeptCall
-	7, // 1: crdtmesh.v1.KeptCall.actor:type_name -> spawn.actors.ActorId
-	8, // 2: crdtmesh.v1.KeptCall.argument:type_name -> google.protobuf.Any
-	9, // 3: crdtmesh.v1.ScheduleRequest.call:type_name -> spawn.InvocationRequest
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	2,  // 0: crdtmesh.v1.ListKeptCallsResponse.calls:type_name -> crdtmesh.v1.KeptCall
+	9,  // 1: crdtmesh.v1.KeptCall.actor:type_name -> spawn.actors.ActorId
+	10, // 2: crdtmesh.v1.KeptCall.argument:type_name -> google.protobuf.Any
+	11, // 3: crdtmesh.v1.ScheduleRequest.call:type_name -> spawn.InvocationRequest
+	4,  // [4:4] is the sub-list for method output_type
+	4,  // [4:4] is the sub-list for method input_type
+	4,  // [4:4] is the sub-list for extension type_name
+	4,  // [4:4] is the sub-list for extension extendee
+	0,  // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_crdtmesh_v1_kept_calls_proto_init() }
@@ -607,7 +759,7 @@ func file_crdtmesh_v1_kept_calls_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_crdtmesh_v1_kept_calls_proto_rawDesc), len(file_crdtmesh_v1_kept_calls_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -197,7 +197,7 @@ async def test_a_time_that_is_none_is_answered_with_one() -> None:
     client = Client("127.0.0.1:1")
 
     with pytest.raises(ConfigError, match="2030-12-31T18:00"):
-        await _send(client, ("shops", "till", ""), "close", None, at="tomorrow", delay=None)
+        await _send(client, ("shops", "till", ""), "close", None, at="tomorrow", delay=None, call_id="")
 
 
 def test_a_command_without_a_node_says_how_to_get_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -169,18 +169,20 @@ class HistoryBeginning(_message.Message):
     def __init__(self, place: _Optional[int] = ..., state: _Optional[_Union[_any_pb2.Any, _Mapping]] = ...) -> None: ...
 
 class TurnFailure(_message.Message):
-    __slots__ = ("turn", "message", "unknown_action", "refusal", "traceback")
+    __slots__ = ("turn", "message", "unknown_action", "refusal", "traceback", "is_final")
     TURN_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     UNKNOWN_ACTION_FIELD_NUMBER: _ClassVar[int]
     REFUSAL_FIELD_NUMBER: _ClassVar[int]
     TRACEBACK_FIELD_NUMBER: _ClassVar[int]
+    IS_FINAL_FIELD_NUMBER: _ClassVar[int]
     turn: int
     message: str
     unknown_action: bool
     refusal: str
     traceback: str
-    def __init__(self, turn: _Optional[int] = ..., message: _Optional[str] = ..., unknown_action: _Optional[bool] = ..., refusal: _Optional[str] = ..., traceback: _Optional[str] = ...) -> None: ...
+    is_final: bool
+    def __init__(self, turn: _Optional[int] = ..., message: _Optional[str] = ..., unknown_action: _Optional[bool] = ..., refusal: _Optional[str] = ..., traceback: _Optional[str] = ..., is_final: _Optional[bool] = ...) -> None: ...
 
 class TurnBatch(_message.Message):
     __slots__ = ("registered", "bindings", "states", "turn", "actor", "action", "type_url", "payload", "timeout_ms", "extras", "cancelled", "released", "is_conflict", "notices", "left", "node", "shutting_down")

@@ -136,6 +136,11 @@ class ActorsStub:
                 request_serializer=crdtmesh_dot_v1_dot_kept__calls__pb2.KeptCallIds.SerializeToString,
                 response_deserializer=crdtmesh_dot_v1_dot_kept__calls__pb2.KeptCallsChanged.FromString,
                 _registered_method=True)
+        self.CancelCall = channel.unary_unary(
+                '/crdtmesh.v1.Actors/CancelCall',
+                request_serializer=crdtmesh_dot_v1_dot_kept__calls__pb2.CancelCallRequest.SerializeToString,
+                response_deserializer=crdtmesh_dot_v1_dot_kept__calls__pb2.CancelCallResponse.FromString,
+                _registered_method=True)
         self.Schedule = channel.unary_unary(
                 '/crdtmesh.v1.Actors/Schedule',
                 request_serializer=crdtmesh_dot_v1_dot_kept__calls__pb2.ScheduleRequest.SerializeToString,
@@ -304,6 +309,13 @@ class ActorsServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def CancelCall(self, request, context):
+        """Cancels a waiting durable call by the id in its metadata `crdtmesh.call-id`. Best effort during a partition.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def Schedule(self, request, context):
         """A call that is made at the times of a cron expression, once in the mesh, until it is dropped.
         """
@@ -413,6 +425,11 @@ def add_ActorsServicer_to_server(servicer, server):
                     servicer.DropCalls,
                     request_deserializer=crdtmesh_dot_v1_dot_kept__calls__pb2.KeptCallIds.FromString,
                     response_serializer=crdtmesh_dot_v1_dot_kept__calls__pb2.KeptCallsChanged.SerializeToString,
+            ),
+            'CancelCall': grpc.unary_unary_rpc_method_handler(
+                    servicer.CancelCall,
+                    request_deserializer=crdtmesh_dot_v1_dot_kept__calls__pb2.CancelCallRequest.FromString,
+                    response_serializer=crdtmesh_dot_v1_dot_kept__calls__pb2.CancelCallResponse.SerializeToString,
             ),
             'Schedule': grpc.unary_unary_rpc_method_handler(
                     servicer.Schedule,
@@ -960,6 +977,33 @@ class Actors:
             '/crdtmesh.v1.Actors/DropCalls',
             crdtmesh_dot_v1_dot_kept__calls__pb2.KeptCallIds.SerializeToString,
             crdtmesh_dot_v1_dot_kept__calls__pb2.KeptCallsChanged.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CancelCall(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/crdtmesh.v1.Actors/CancelCall',
+            crdtmesh_dot_v1_dot_kept__calls__pb2.CancelCallRequest.SerializeToString,
+            crdtmesh_dot_v1_dot_kept__calls__pb2.CancelCallResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -10,10 +10,20 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class ListKeptCallsRequest(_message.Message):
-    __slots__ = ("limit",)
+    __slots__ = ("limit", "phase", "kind", "actor", "action", "offset")
     LIMIT_FIELD_NUMBER: _ClassVar[int]
+    PHASE_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    ACTOR_FIELD_NUMBER: _ClassVar[int]
+    ACTION_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
     limit: int
-    def __init__(self, limit: _Optional[int] = ...) -> None: ...
+    phase: str
+    kind: str
+    actor: str
+    action: str
+    offset: int
+    def __init__(self, limit: _Optional[int] = ..., phase: _Optional[str] = ..., kind: _Optional[str] = ..., actor: _Optional[str] = ..., action: _Optional[str] = ..., offset: _Optional[int] = ...) -> None: ...
 
 class ListKeptCallsResponse(_message.Message):
     __slots__ = ("calls", "count", "may_change")
@@ -70,6 +80,20 @@ class KeptCallsChanged(_message.Message):
     FOUND_FIELD_NUMBER: _ClassVar[int]
     found: _containers.RepeatedScalarFieldContainer[bool]
     def __init__(self, found: _Optional[_Iterable[bool]] = ...) -> None: ...
+
+class CancelCallRequest(_message.Message):
+    __slots__ = ("system", "call_id")
+    SYSTEM_FIELD_NUMBER: _ClassVar[int]
+    CALL_ID_FIELD_NUMBER: _ClassVar[int]
+    system: str
+    call_id: str
+    def __init__(self, system: _Optional[str] = ..., call_id: _Optional[str] = ...) -> None: ...
+
+class CancelCallResponse(_message.Message):
+    __slots__ = ("cancelled",)
+    CANCELLED_FIELD_NUMBER: _ClassVar[int]
+    cancelled: bool
+    def __init__(self, cancelled: _Optional[bool] = ...) -> None: ...
 
 class ScheduleRequest(_message.Message):
     __slots__ = ("call", "cron", "zone")

@@ -18,7 +18,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file crdtmesh/v1/kept_calls.proto.
  */
 export const file_crdtmesh_v1_kept_calls: GenFile = /*@__PURE__*/
-  fileDesc("ChxjcmR0bWVzaC92MS9rZXB0X2NhbGxzLnByb3RvEgtjcmR0bWVzaC52MSIlChRMaXN0S2VwdENhbGxzUmVxdWVzdBINCgVsaW1pdBgBIAEoDSJgChVMaXN0S2VwdENhbGxzUmVzcG9uc2USJAoFY2FsbHMYASADKAsyFS5jcmR0bWVzaC52MS5LZXB0Q2FsbBINCgVjb3VudBgCIAEoBBISCgptYXlfY2hhbmdlGAMgASgIIqQCCghLZXB0Q2FsbBIKCgJpZBgBIAEoCRIMCgRraW5kGAIgASgJEg0KBXBoYXNlGAMgASgJEiQKBWFjdG9yGAQgASgLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWQSDgoGYWN0aW9uGAUgASgJEg0KBWF0X21zGAYgASgDEg0KBXRpbWVzGAcgASgJEg4KBnJlYXNvbhgIIAEoCRIKCgJieRgJIAEoCRImCghhcmd1bWVudBgKIAEoCzIULmdvb2dsZS5wcm90b2J1Zi5BbnkSEAoIZnJhY3Rpb24YCyABKAESDAoEdGV4dBgMIAEoCRIWCg5hcmd1bWVudF9ieXRlcxgNIAEoBBIMCgRub2RlGBQgASgJEhEKCXRyYWNlYmFjaxgVIAEoCSIaCgtLZXB0Q2FsbElkcxILCgNpZHMYASADKAkiIQoQS2VwdENhbGxzQ2hhbmdlZBINCgVmb3VuZBgBIAMoCCJVCg9TY2hlZHVsZVJlcXVlc3QSJgoEY2FsbBgBIAEoCzIYLnNwYXduLkludm9jYXRpb25SZXF1ZXN0EgwKBGNyb24YAiABKAkSDAoEem9uZRgDIAEoCSJHChBTY2hlZHVsZVJlc3BvbnNlEg8KB25leHRfbXMYASABKAMSEAoIcmVwbGFjZWQYAiABKAgSEAoId2FybmluZ3MYAyADKAliBnByb3RvMw", [file_google_protobuf_any, file_spawn_actors_actor, file_spawn_actors_protocol]);
+  fileDesc("ChxjcmR0bWVzaC92MS9rZXB0X2NhbGxzLnByb3RvEgtjcmR0bWVzaC52MSJxChRMaXN0S2VwdENhbGxzUmVxdWVzdBINCgVsaW1pdBgBIAEoDRINCgVwaGFzZRgCIAEoCRIMCgRraW5kGAMgASgJEg0KBWFjdG9yGAQgASgJEg4KBmFjdGlvbhgFIAEoCRIOCgZvZmZzZXQYBiABKA0iYAoVTGlzdEtlcHRDYWxsc1Jlc3BvbnNlEiQKBWNhbGxzGAEgAygLMhUuY3JkdG1lc2gudjEuS2VwdENhbGwSDQoFY291bnQYAiABKAQSEgoKbWF5X2NoYW5nZRgDIAEoCCKkAgoIS2VwdENhbGwSCgoCaWQYASABKAkSDAoEa2luZBgCIAEoCRINCgVwaGFzZRgDIAEoCRIkCgVhY3RvchgEIAEoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkEg4KBmFjdGlvbhgFIAEoCRINCgVhdF9tcxgGIAEoAxINCgV0aW1lcxgHIAEoCRIOCgZyZWFzb24YCCABKAkSCgoCYnkYCSABKAkSJgoIYXJndW1lbnQYCiABKAsyFC5nb29nbGUucHJvdG9idWYuQW55EhAKCGZyYWN0aW9uGAsgASgBEgwKBHRleHQYDCABKAkSFgoOYXJndW1lbnRfYnl0ZXMYDSABKAQSDAoEbm9kZRgUIAEoCRIRCgl0cmFjZWJhY2sYFSABKAkiGgoLS2VwdENhbGxJZHMSCwoDaWRzGAEgAygJIiEKEEtlcHRDYWxsc0NoYW5nZWQSDQoFZm91bmQYASADKAgiNAoRQ2FuY2VsQ2FsbFJlcXVlc3QSDgoGc3lzdGVtGAEgASgJEg8KB2NhbGxfaWQYAiABKAkiJwoSQ2FuY2VsQ2FsbFJlc3BvbnNlEhEKCWNhbmNlbGxlZBgBIAEoCCJVCg9TY2hlZHVsZVJlcXVlc3QSJgoEY2FsbBgBIAEoCzIYLnNwYXduLkludm9jYXRpb25SZXF1ZXN0EgwKBGNyb24YAiABKAkSDAoEem9uZRgDIAEoCSJHChBTY2hlZHVsZVJlc3BvbnNlEg8KB25leHRfbXMYASABKAMSEAoIcmVwbGFjZWQYAiABKAgSEAoId2FybmluZ3MYAyADKAliBnByb3RvMw", [file_google_protobuf_any, file_spawn_actors_actor, file_spawn_actors_protocol]);
 
 /**
  * @generated from message crdtmesh.v1.ListKeptCallsRequest
@@ -30,6 +30,35 @@ export type ListKeptCallsRequest = Message<"crdtmesh.v1.ListKeptCallsRequest"> &
    * @generated from field: uint32 limit = 1;
    */
   limit: number;
+
+  /**
+   * Only the rows with this phase, kind, actor ("system/name" of an actor or a template) and action; empty for all.
+   *
+   * @generated from field: string phase = 2;
+   */
+  phase: string;
+
+  /**
+   * @generated from field: string kind = 3;
+   */
+  kind: string;
+
+  /**
+   * @generated from field: string actor = 4;
+   */
+  actor: string;
+
+  /**
+   * @generated from field: string action = 5;
+   */
+  action: string;
+
+  /**
+   * How many of the selected rows to skip.
+   *
+   * @generated from field: uint32 offset = 6;
+   */
+  offset: number;
 };
 
 /**
@@ -51,7 +80,7 @@ export type ListKeptCallsResponse = Message<"crdtmesh.v1.ListKeptCallsResponse">
   calls: KeptCall[];
 
   /**
-   * All that there are.
+   * How many rows are selected, whatever the limit and the offset.
    *
    * @generated from field: uint64 count = 2;
    */
@@ -77,7 +106,7 @@ export const ListKeptCallsResponseSchema: GenMessage<ListKeptCallsResponse> = /*
  */
 export type KeptCall = Message<"crdtmesh.v1.KeptCall"> & {
   /**
-   * The same on every node; of a job its own id.
+   * The same on every node; of a job its own id, and of a call the id that its caller gave, if any.
    *
    * @generated from field: string id = 1;
    */
@@ -220,6 +249,49 @@ export const KeptCallsChangedSchema: GenMessage<KeptCallsChanged> = /*@__PURE__*
   messageDesc(file_crdtmesh_v1_kept_calls, 4);
 
 /**
+ * @generated from message crdtmesh.v1.CancelCallRequest
+ */
+export type CancelCallRequest = Message<"crdtmesh.v1.CancelCallRequest"> & {
+  /**
+   * The system of the call's actor; empty for the node's default.
+   *
+   * @generated from field: string system = 1;
+   */
+  system: string;
+
+  /**
+   * @generated from field: string call_id = 2;
+   */
+  callId: string;
+};
+
+/**
+ * Describes the message crdtmesh.v1.CancelCallRequest.
+ * Use `create(CancelCallRequestSchema)` to create a new message.
+ */
+export const CancelCallRequestSchema: GenMessage<CancelCallRequest> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_kept_calls, 5);
+
+/**
+ * @generated from message crdtmesh.v1.CancelCallResponse
+ */
+export type CancelCallResponse = Message<"crdtmesh.v1.CancelCallResponse"> & {
+  /**
+   * False if no such call is waiting: it has started, has ended or never existed.
+   *
+   * @generated from field: bool cancelled = 1;
+   */
+  cancelled: boolean;
+};
+
+/**
+ * Describes the message crdtmesh.v1.CancelCallResponse.
+ * Use `create(CancelCallResponseSchema)` to create a new message.
+ */
+export const CancelCallResponseSchema: GenMessage<CancelCallResponse> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_kept_calls, 6);
+
+/**
  * @generated from message crdtmesh.v1.ScheduleRequest
  */
 export type ScheduleRequest = Message<"crdtmesh.v1.ScheduleRequest"> & {
@@ -250,7 +322,7 @@ export type ScheduleRequest = Message<"crdtmesh.v1.ScheduleRequest"> & {
  * Use `create(ScheduleRequestSchema)` to create a new message.
  */
 export const ScheduleRequestSchema: GenMessage<ScheduleRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_kept_calls, 5);
+  messageDesc(file_crdtmesh_v1_kept_calls, 7);
 
 /**
  * @generated from message crdtmesh.v1.ScheduleResponse
@@ -283,5 +355,5 @@ export type ScheduleResponse = Message<"crdtmesh.v1.ScheduleResponse"> & {
  * Use `create(ScheduleResponseSchema)` to create a new message.
  */
 export const ScheduleResponseSchema: GenMessage<ScheduleResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_kept_calls, 6);
+  messageDesc(file_crdtmesh_v1_kept_calls, 8);
 

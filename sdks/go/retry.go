@@ -1,0 +1,67 @@
+package crdtmesh
+
+import (
+	"fmt"
+	"strconv"
+	"time"
+)
+
+const (
+	retryAttemptsMax       = 1_000_000
+	retryBackoffMax        = 30 * 24 * time.Hour
+	retryBackoffDefault    = time.Second
+	retryMaxBackoffDefault = 5 * time.Minute
+)
+
+// Retry says how an action is retried when it returns an error as a job, a durable call or a subscriber; see [ActorType.Retry].
+// The pause doubles after each failed attempt, and is shortened by up to a quarter. A refusal is never retried.
+type Retry struct {
+	// Attempts is the most attempts, including the first.
+	Attempts int
+	// Backoff is the first pause; one second if it is zero.
+	Backoff time.Duration
+	// MaxBackoff is the longest pause; if it is zero, five minutes or Backoff, whichever is longer.
+	MaxBackoff time.Duration
+	// On reports whether an error is worth retrying; nil retries all errors. Panics are always retried.
+	On func(error) bool
+}
+
+// Retry gives an action a retry policy. After its last attempt a task becomes a dead letter.
+func (a *ActorType[S]) Retry(action string, policy Retry) *ActorType[S] {
+	if policy.Backoff == 0 {
+		policy.Backoff = retryBackoffDefault
+	}
+	if policy.MaxBackoff == 0 {
+		policy.MaxBackoff = max(policy.Backoff, retryMaxBackoffDefault)
+	}
+	if err := policy.check(); err != nil {
+		a.refuse("actor %s, action %s: %w", a.name, action, err)
+	}
+	if a.retries == nil {
+		a.retries = map[string]Retry{}
+	}
+	a.retries[action] = policy
+	return a
+}
+
+func (r Retry) check() error {
+	if r.Attempts < 1 || r.Attempts > retryAttemptsMax {
+		return fmt.Errorf("expected 1 to %d attempts, got %d", retryAttemptsMax, r.Attempts)
+	}
+	if r.Backoff < 0 || r.MaxBackoff < r.Backoff || r.MaxBackoff > retryBackoffMax {
+		return fmt.Errorf("expected 0 <= Backoff <= MaxBackoff <= %v, got %v and %v", retryBackoffMax, r.Backoff, r.MaxBackoff)
+	}
+	return nil
+}
+
+// declared is the policy as the tag crdtmesh.retry has it.
+func (r Retry) declared() [3]int64 {
+	return [3]int64{int64(r.Attempts), r.Backoff.Milliseconds(), r.MaxBackoff.Milliseconds()}
+}
+
+// Attempt is the number of this attempt of a job, a durable call or a durable message, counted from 1. For calls and messages the
+// count restarts when another node takes them over.
+func (t *Turn) Attempt() int {
+	attempt, _ := strconv.Atoi(t.metadata["crdtmesh.attempt"])
+	return max(1, attempt)
+}

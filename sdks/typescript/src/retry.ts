@@ -1,0 +1,46 @@
+/** The retry policies of actions. */
+
+const ATTEMPTS_MAX = 1_000_000
+const BACKOFF_S_MAX = 30 * 24 * 3_600
+const MAX_BACKOFF_S_DEFAULT = 300
+
+/**
+ * How an action is retried when it throws as a job, a durable call or a subscriber. The pause doubles after each failed
+ * attempt, and is shortened by up to a quarter. After the last attempt the task becomes a dead letter. `Refused` is never retried.
+ */
+export interface Retry {
+  /** The most attempts, including the first. */
+  attempts: number
+  /** The first pause, in seconds; 1 if left out. */
+  backoff?: number
+  /** The longest pause, in seconds; if left out, five minutes or `backoff`, whichever is longer. */
+  maxBackoff?: number
+  /** Whether an error is worth retrying; all errors are if left out. */
+  on?: (error: unknown) => boolean
+}
+
+/** Returns the value of the tag `crdtmesh.retry`. Throws a RangeError for a policy that is out of range. */
+export function retryTag(policies: Record<string, Retry>): string {
+  const declared = Object.entries(policies).map(([action, policy]) => {
+    const { attempts, backoff = 1, maxBackoff = Math.max(backoff, MAX_BACKOFF_S_DEFAULT) } = policy
+    if (!(Number.isInteger(attempts) && attempts >= 1 && attempts <= ATTEMPTS_MAX)) {
+      throw new RangeError(`retry of ${action}: expected 1 to ${ATTEMPTS_MAX} attempts, got ${attempts}`)
+    }
+    if (!(backoff >= 0 && maxBackoff >= backoff && maxBackoff <= BACKOFF_S_MAX)) {
+      throw new RangeError(
+        `retry of ${action}: expected 0 <= backoff <= maxBackoff <= ${BACKOFF_S_MAX} s, got ${backoff} and ${maxBackoff}`,
+      )
+    }
+    return [action, [attempts, Math.round(backoff * 1_000), Math.round(maxBackoff * 1_000)]]
+  })
+  return JSON.stringify(Object.fromEntries(declared))
+}
+
+/** Whether a policy excludes an error from retries. If its `on` throws, the error is retried. */
+export function isExcluded(policy: Retry | undefined, error: unknown): boolean {
+  try {
+    return policy?.on !== undefined && !policy.on(error)
+  } catch {
+    return false
+  }
+}
