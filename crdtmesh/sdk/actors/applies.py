@@ -33,14 +33,14 @@ EVENTS_MAX: Final = 1_024
 
 
 def applies(method: F) -> F:
-    """Marks a method `(self, state, event)` as the change that an event makes; its annotation names the event.
+    """Marks a method `(self, state, event)` that applies an event to the state; the annotation selects the event.
 
         @applies
         def item_put(self, state: Cart, event: ItemPut) -> None:
             state.items[event.item] = state.items.get(event.item, 0) + 1
 
-    The method changes the state, or returns another one. Only state and event may decide the result, and not the time,
-    say: the events are folded again when the state is rebuilt.
+    The method changes the state or returns a new state. Its result must depend only on the state and the event, and not
+    on the time, for example, because events are replayed when the state is rebuilt.
     """
     setattr(method, _MARK, True)
     return method
