@@ -120,8 +120,8 @@ class PendingCalls:
         method(self._caller, call, *arguments)
         return await self._wait(call, future)
 
-    async def job_changed(self, job: str, seen: str, *, timeout_ms: int) -> Reply | CallFailure:
-        """Waits until a job has another version than the one seen, at most so long; see `Jobs.follow`."""
+    async def job_changed(self, job: str, seen: str | None, *, timeout_ms: int) -> Reply | CallFailure:
+        """Waits until a job has a version other than `seen` or, with None, until it ends; see `Jobs.follow`."""
         call, future = self._next()
         self._engine.woken().jobs.follow(self._caller, call, job, seen, timeout_ms=timeout_ms)
         return await self._wait(call, future)

@@ -398,6 +398,10 @@ class Replica:
         """
         self._quorum.prepare(ticket, key, ballot, above=above, timeout_ns=timeout_ns, now_ns=now_ns)
 
+    def promised(self, key: EntryKey) -> Ballot:
+        """Returns the highest ballot that this node has promised for an entry; NO_BALLOT for none."""
+        return self._quorum.promises.of(key)
+
     def read_at(self, key: EntryKey, *, level: Level, ticket: Hashable, timeout_ns: int, now_ns: int) -> None:
         """Reads an entry at a level: joined from so many voters, and repaired at them before the answer.
 

@@ -60,6 +60,13 @@ def announcement(start_id: bytes, offers: Offers, topics: Sequence[Topic] = ()) 
     ]
     if consumers:
         entry["consumers"] = consumers
+    slots: list[PlainValue] = [
+        [offer.address.system, offer.address.name, offer.job_hosts, [list(limit) for limit in offer.limits]]
+        for offer in offers
+        if offer.job_hosts is not None and offer.state is StateKind.NONE
+    ]
+    if slots:
+        entry["slots"] = slots
     if topics:
         entry["topics"] = [list(topic) for topic in topics]
     return Operation("set", (entry,))
@@ -189,6 +196,11 @@ def _read(value: Any) -> _Entry | None:
         consumers: dict[tuple[str, str], list[tuple[str, int]]] = {}
         for system, name, action, host in value.get("consumers", ()):
             consumers.setdefault((system, name), []).append((str(action), int(host)))
+        job_hosts: dict[tuple[str, str], int] = {}
+        limits: dict[tuple[str, str], tuple[tuple[str, int], ...]] = {}
+        for system, name, count, pairs in value.get("slots", ()):
+            job_hosts[system, name] = max(0, int(count))
+            limits[system, name] = tuple((str(action), max(0, int(limit))) for action, limit in pairs)
         offers = [
             ActorOffer(
                 address=ActorAddress(system, name),
@@ -198,6 +210,8 @@ def _read(value: Any) -> _Entry | None:
                 state=StateKind[state],
                 is_available=is_available,
                 channels=tuple(Channel(topic, action) for topic, action in channels),
+                job_hosts=job_hosts.get((system, name)),
+                limits=limits.get((system, name), ()),
                 consumers=tuple(consumers.get((system, name), ())),
             )
             for system, name, state_type, actions, kind, state, is_available, channels in value["actors"]

@@ -291,6 +291,8 @@ class ActorOffer:
         is_available: see `placement.where`.
         channels: topics that it listens to.
         consumers: (action, host) for each host that shares the messages of an action; see `messaging.consumers`.
+        job_hosts: how many of its hosts accept jobs; None if the node does not announce that.
+        limits: (action, how many jobs one host runs at once), where that is not the default.
     """
 
     address: ActorAddress
@@ -301,6 +303,8 @@ class ActorOffer:
     is_available: bool = False
     channels: tuple[Channel, ...] = ()
     consumers: tuple[tuple[str, int], ...] = ()
+    job_hosts: int | None = None
+    limits: tuple[tuple[str, int], ...] = ()
 
 
 Offers: TypeAlias = Sequence[ActorOffer]

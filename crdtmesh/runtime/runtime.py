@@ -204,6 +204,7 @@ class Runtime:
             record.is_finishing = True
             self._retire_replaced()
             self.jobs.owners_changed()
+            self._kernel.emit(OffersChanged())
 
     def _retire_replaced(self) -> None:
         for record in self._hosts.retire_replaced():
@@ -226,6 +227,7 @@ class Runtime:
         self._channels.names_changed()
         self._kernel.lease.hold(is_held=bool(self._hosts.offers()))
         self._lifecycle.host_lost(record, now_ns=self._kernel.now_ns)
+        self.jobs.owners_changed()
         self._kernel.emit(OffersChanged())
 
     # --- instances of templates
@@ -445,6 +447,7 @@ class Runtime:
 
     def answered(self, event: TicketEvent) -> None:
         """The outcome of a ticket of the replica; tickets of others are ignored."""
+        self.jobs.answered(event)
         ticket, now_ns, followers = event.ticket, self._kernel.now_ns, self._scheduler.followers
         if isinstance(event, ReadAt):
             self._loaded(ticket, None, event.ballot)
@@ -542,6 +545,7 @@ class Runtime:
     def finish_jobs(self) -> None:
         """Starts no new jobs from here on. Everything else continues, because running jobs may make calls."""
         self._hosts.finish_all()
+        self._kernel.emit(OffersChanged())
         self.jobs.owners_changed()
 
     def drain(self) -> None:

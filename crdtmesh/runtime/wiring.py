@@ -125,18 +125,19 @@ class Parts:
             router=self.router,
             replies=self.replies,
         )
-        book = JobStore(kernel)
-        submissions = Submissions(kernel, book=book, instances=self.instances, replies=self.replies)
+        store = JobStore(kernel, self.scheduler.give_up)
+        submissions = Submissions(kernel, store=store, instances=self.instances, replies=self.replies)
         self.jobs = Jobs(
             kernel,
-            book=book,
+            store=store,
             instances=self.instances,
             router=self.router,
             routes=self.routes,
             turns=self.turns,
             replies=self.replies,
-            scheduler=self.scheduler,
         )
+        self.scheduler.list.runs_apart = self.jobs.is_running
+        self.calls.drop_job = self.jobs.drop
         self.type_rules = TypeRules(kernel.options.type_rules)
         self.conflicts = Conflicts(kernel, self.instances)
         self.commands = Commands(
@@ -156,7 +157,6 @@ class Parts:
                 Need.PLACE: (self.router.place_anew,),
                 Need.LATER: (self.scheduler.schedule,),
                 Need.SUBMIT: (submissions.submit,),
-                Need.JOB: (self.jobs.take,),
                 Need.COMMAND: (self.commands.take,),
                 Need.RIGHTS: (self.router.await_rights,),
                 Need.CONFIRM: (self.workflows.confirm,),

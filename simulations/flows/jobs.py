@@ -1,30 +1,29 @@
-"""Jobs under faults: each that was acknowledged ends with its answer, and runs at one place at a time.
+"""The workload of jobs: handlers with distinct results that fail, time out, are cancelled and are submitted again.
 
-It may run at two while a cut hides the one from the other. What counts is whether the second node had a link to the
-first from its beginning on, for long enough to tell it, and the first went on all the same.
+`job_clients` makes the requests and `job_checks` judges the history. This module runs the handlers, and checks what
+needs a view of the running mesh: that no job is lost, that limits hold, and that no due job waits beside a free slot.
 """
 
 import asyncio
 import random
 from collections import Counter
-from collections.abc import Mapping
-from dataclasses import dataclass
-from typing import Any, Final
+from collections.abc import Iterator, Mapping
+from functools import partial
+from typing import Any, Final, Protocol
 
-from crdtmesh.common.call_metadata import JOB_METADATA
-from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.durable.jobs.jobs import HOST_LOSSES_MAX
-from crdtmesh.runtime.durable.jobs.records import JobPhase
-from crdtmesh.runtime.messages import CallExtra, CallFailure
+from crdtmesh.replication.quorum.lease import LeaseState
+from crdtmesh.runtime.durable.jobs.records import CANCELLED as CANCELLATION
+from crdtmesh.runtime.durable.jobs.records import Job, JobPhase
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.decorators import action
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.wire import payloads
-from simulations.clients.history import History, Outcome, told_by
-from simulations.clients.thinking import ThinkingClient
-from simulations.clients.workload import SYSTEM
-from simulations.flows.endpoint import TIMEOUT_MS, ErrandEndpoint, Nodes
-from simulations.flows.history import Errand
+from simulations.clients.history import History
+from simulations.flows import job_checks
+from simulations.flows.endpoint import Nodes
+from simulations.flows.job_checks import NOTICE_NS
+from simulations.flows.job_clients import JobClient, JobEndpoint
+from simulations.flows.job_history import BAKE, CANCELLED, OVEN, Execution, Order, Report
 from simulations.runs.plan import JobPlan
 from simulations.world.clocks import MachineClock
 from simulations.world.network import Path
@@ -33,208 +32,298 @@ from simulations.world.scheduler import SECOND_NS, Scheduler, SeedStreams
 from simulations.world.trace import Trace
 from simulations.world.workloads import Workload
 
-OVEN: Final = ActorAddress(SYSTEM, "oven")
-BAKE: Final = "bake"
+STALL_SAMPLES: Final = 8
+"""For so many seconds a due job may wait beside a free slot in a healthy mesh: a claim, a hold and a slow disk."""
 
-# A handler that was cancelled hears of it behind the disk of its node, a way to it and a moment of its host.
-GOING_NS: Final = 5 * SECOND_NS
+CLEANUP_S_MAX: Final = 2.0
+"""How long a cancelled handler may take to end. Its slot must stay occupied meanwhile."""
+
+_WITHOUT_MAJORITY: Final = (LeaseState.ISOLATED, LeaseState.SURVIVOR)
 
 
-@dataclass(slots=True)
-class Baked:
-    """A run of a job's handler.
+class Mesh(Nodes, Protocol):
+    """The cluster, whose hosts a poison job crashes."""
 
-    Attributes:
-        number: of the job.
-        node: where.
-        began_ns: when.
-        linked: the nodes to which that one had a link then, over a path that was open, and for `GOING_NS`.
-        ended_ns: when it ended or was cancelled; 0 for one that was lost with its host.
-    """
+    def crash_host(self, name: str) -> bool:
+        """Ends the actor host of a node."""
 
-    number: int
-    node: str
-    began_ns: int
-    linked: set[str]
-    ended_ns: int = 0
+
+class _Host:
+    """One host process, with the number of handlers that it is running."""
+
+    def __init__(self, node: SimulatedNode | None) -> None:
+        self.node = node
+        self.busy = 0
 
 
 class JobWork(Workload):
-    """Clients that submit jobs, and the actor that runs them.
-
-    Attributes:
-        baked: the runs of its handler.
-    """
+    """Clients that submit jobs, and the actor that runs them."""
 
     def __init__(
-        self,
-        plan: JobPlan,
-        mesh: Nodes,
-        *,
-        scheduler: Scheduler,
-        streams: SeedStreams,
-        trace: Trace,
-        history: History,
+        self, plan: JobPlan, mesh: Mesh, *, scheduler: Scheduler, streams: SeedStreams, trace: Trace, history: History
     ) -> None:
-        self.baked: list[Baked] = []
         self._plan = plan
         self._job_ns_max = plan.job_ns_max
         self._mesh = mesh
         self._scheduler = scheduler
         self._history = history
-        self._errands: list[Errand] = []
-        self._endpoint = _JobEndpoint(mesh, scheduler=scheduler, trace=trace)
+        self._orders: list[Order] = []
+        self._executions: list[Execution] = []
+        self._hosts: dict[str, _Host] = {}
+        self._violations: list[str] = []
+        # By job: for how many samples it has waited beside a free slot. Ended jobs are not sampled again.
+        self._stalls: dict[int, int] = {}
+        self._ended: set[int] = set()
+        # When each node was last seen without a majority, and when any node was last the survivor of two voters.
+        self._isolated_ns: dict[str, int] = {}
+        self._survived_ns = -1
+        # For how many samples each node has been current, and when such a node last missed each of the others.
+        self._current_samples: Counter[str] = Counter()
+        self._missed_ns: dict[str, int] = {}
+        self._is_closed = False
+        endpoint = JobEndpoint(mesh, scheduler, trace, self._reported)
         self._clients = [
-            _Submitter(plan, mesh, streams.stream("jobs", number), scheduler, self._endpoint, self._errands)
+            JobClient(
+                plan,
+                mesh,
+                rng=streams.stream("jobs", number),
+                scheduler=scheduler,
+                endpoint=endpoint,
+                orders=self._orders,
+            )
             for number in range(plan.clients)
         ]
         mesh.network.watch(self._path_changed)
+
+    # --- handlers
 
     def declare(self, system: System, node: str, *, rng: random.Random, clock: MachineClock) -> None:
         """Adds the actor to what a host offers."""
         del clock
         work = self
+        host = self._hosts[node] = _Host(self._mesh.nodes.get(node))
 
         class Oven:
             @action(name=BAKE, limit=work._plan.limit)
             async def bake(self, ctx: Context[Any], number: int) -> int:
-                run = work.begin(number, node)
                 ctx.progress(0.5, "half")
-                try:
-                    await asyncio.sleep(rng.randint(0, work._job_ns_max) / SECOND_NS)
-                finally:
-                    run.ended_ns = work._scheduler.now_ns
-                return number
+                return await work._bake(work._orders[number], node, host, rng)
 
         system.actor(OVEN.name)(Oven)
 
-    def begin(self, number: int, node: str) -> Baked:
-        """A handler begins."""
-        here = self._mesh.nodes.get(node)
-        linked = [name for name in self._mesh.names if here is not None and here.engine.runtime.reaches(name)]
-        # A link outlives its path until its idle timeout.
-        is_open = self._mesh.network.is_open
-        heard = {name for name in linked if is_open(node, name) and is_open(name, node)}
-        self.baked.append(run := Baked(number, node, self._scheduler.now_ns, heard))
-        return run
+    async def _bake(self, order: Order, node: str, host: _Host, rng: random.Random) -> int:
+        execution = self._begin(order, node)
+        host.busy += 1
+        if host.busy > self._plan.limit and host.node is self._mesh.nodes.get(node):
+            self._violations.append(f"{host.busy} handlers ran at once on {node}, with a limit of {self._plan.limit}")
+        if order.is_poison:
+            self._scheduler.after(rng.randint(0, SECOND_NS), partial(self._crash, node, host))
+        try:
+            await asyncio.sleep(3_600 if order.is_poison else rng.randint(0, self._job_ns_max) / SECOND_NS)
+        except asyncio.CancelledError:
+            execution.ended_ns, execution.is_interrupted = self._scheduler.now_ns, True
+            execution.was_suspected = self._missed_ns.get(node, -NOTICE_NS) + NOTICE_NS > execution.began_ns
+            try:
+                await asyncio.sleep(rng.random() * CLEANUP_S_MAX)
+            finally:
+                host.busy -= 1
+            raise
+        host.busy -= 1
+        execution.ended_ns = self._scheduler.now_ns
+        if order.executions.index(execution) < order.failures:
+            raise ConnectionError("the oven is cold")
+        execution.has_returned = True
+        return execution.serial
 
-    def _just_begun(self, node: str) -> list[Baked]:
-        """The runs at a node of which others need not have heard yet."""
-        since_ns = self._scheduler.now_ns - GOING_NS
-        return [run for run in self.baked if run.node == node and run.began_ns > since_ns]
+    def _crash(self, node: str, host: _Host) -> None:
+        if self._hosts.get(node) is host:
+            self._mesh.crash_host(node)
+
+    def _begin(self, order: Order, name: str) -> Execution:
+        self._note_leases()
+        node, is_open, now_ns = self._mesh.nodes.get(name), self._mesh.network.is_open, self._scheduler.now_ns
+        # A link outlives its path until its idle timeout.
+        linked = {
+            other
+            for other in self._mesh.names
+            if node is not None and node.engine.runtime.reaches(other) and is_open(name, other) and is_open(other, name)
+        }
+        was_isolated = name in self._isolated_ns and self._isolated_ns[name] + NOTICE_NS > now_ns
+        execution = Execution(
+            serial=len(self._executions), node=name, began_ns=now_ns, linked=linked, was_isolated=was_isolated
+        )
+        self._executions.append(execution)
+        order.executions.append(execution)
+        return execution
+
+    def _just_begun(self, node: str) -> list[Execution]:
+        """Returns the executions at a node that other nodes need not know of yet."""
+        since_ns = self._scheduler.now_ns - NOTICE_NS
+        return [each for each in self._executions if each.node == node and each.began_ns > since_ns]
 
     def _path_changed(self, path: Path, is_open: bool) -> None:
         if not is_open:
             for here, there in (path, path[::-1]):
-                for run in self._just_begun(here):
-                    run.linked.discard(there)
+                for execution in self._just_begun(here):
+                    execution.linked.discard(there)
+
+    # --- outcomes
+
+    def _reported(self, order: Order, node: SimulatedNode, job: Job) -> None:
+        self._note_leases()
+        report = Report(
+            node=node.name,
+            at_ns=self._scheduler.now_ns,
+            outcome=_outcome_of(job),
+            generation=job.generation,
+            is_provisional=self._is_provisional(order, node, job),
+        )
+        order.reports.append(report)
+
+    def _is_provisional(self, order: Order, node: SimulatedNode, job: Job) -> bool:
+        """Whether one of the documented limits applies, so that this outcome may still be replaced."""
+        if job.label.startswith("failover:"):  # exactly two voters, one of which has missed the other
+            return self._survived_ns >= min(order.submitted_at.values())
+        # Accepted without a majority, by a non-voter or while the id was also submitted at another node.
+        return job.is_local and (len(order.submitted_at) > 1 or job.node not in node.engine.replica.lease.voters)
+
+    # --- sampling
 
     def start(self) -> None:
-        """The clients begin."""
+        """Starts the clients."""
         for client in self._clients:
             client.start()
+        self._sample()
+
+    def _ready_nodes(self) -> list[SimulatedNode]:
+        return [node for node in self._mesh.nodes.values() if node.is_ready]
+
+    def _note_leases(self) -> None:
+        for node in self._ready_nodes():
+            lease = node.engine.replica.lease
+            if lease.state in _WITHOUT_MAJORITY or not lease.voters:
+                self._isolated_ns[node.name] = self._scheduler.now_ns
+            if lease.state is LeaseState.SURVIVOR:
+                self._survived_ns = self._scheduler.now_ns
+
+    def _note_missing(self) -> None:
+        for node in self._ready_nodes():
+            is_current = node.engine.replica.lease.state is LeaseState.CURRENT
+            self._current_samples[node.name] = self._current_samples[node.name] + 1 if is_current else 0
+            for name in self._hosts:
+                if name == node.name:
+                    is_missed = node.engine.replica.is_read_only or name not in self._mesh.names
+                else:
+                    is_missed = self._current_samples[node.name] > 3 and not node.engine.runtime.reaches(name)
+                if is_missed:
+                    self._missed_ns[name] = self._scheduler.now_ns
+
+    def _sample(self) -> None:
+        if self._is_closed:
+            return
+        self._scheduler.after(SECOND_NS, self._sample)
+        self._note_leases()
+        self._note_missing()
+        waiting = list(self._waiting_beside_a_free_slot())
+        self._stalls = {number: self._stalls.get(number, 0) + 1 for number in waiting}
+        for number in waiting:
+            if self._stalls[number] == STALL_SAMPLES:
+                self._violations.append(f"job-{number} was due for {STALL_SAMPLES} s while a host had a free slot")
+
+    def _waiting_beside_a_free_slot(self) -> Iterator[int]:
+        """Yields the due jobs, if all nodes are healthy and linked and a host has a free slot."""
+        nodes, now_ns, is_open = self._ready_nodes(), self._scheduler.now_ns, self._mesh.network.is_open
+        for node in nodes:
+            replica = node.engine.replica
+            if replica.is_read_only or replica.lease.state is not LeaseState.CURRENT or replica.lagging:
+                return
+            if not all(
+                node.engine.runtime.reaches(other.name) and is_open(node.name, other.name)
+                for other in nodes
+                if other is not node
+            ):
+                return
+        hosts = [host for host in self._hosts.values() if host.node in nodes and host.node.engine.runtime.offers()]
+        if not any(host.busy < self._plan.limit for host in hosts):
+            return
+        for order in self._orders:
+            for node in nodes if order.number not in self._ended else ():
+                job = node.engine.runtime.jobs.find(order.id)
+                if job is not None and job.is_final:
+                    self._ended.add(order.number)
+                elif job is not None and job.node == node.name and job.phase is JobPhase.WAITING:
+                    # A suspect waits for a host without a suspect, and the due time is judged by the owner's clock.
+                    is_due = job.due_ms == 0 and now_ns > min(order.submitted_at.values())
+                    if is_due and not job.is_suspect and job.ending is None:
+                        yield order.number
+                        break
 
     def stop(self) -> None:
-        """They end. Jobs that begin later are short, or a queue of long ones would outlast the wait for them."""
+        """Stops the clients. Later executions are short, or a queue of long ones would outlast the wait for them."""
         self._job_ns_max = min(self._job_ns_max, SECOND_NS)
         for client in self._clients:
             client.stop()
 
+    def close(self) -> None:
+        """Ends the sampling."""
+        self._is_closed = True
+
     def lost(self, node: SimulatedNode) -> None:
         """A node's process is gone."""
-        self._endpoint.lost(node)
-        for run in self._just_begun(node.name):
-            run.linked.clear()
+        for execution in self._just_begun(node.name):
+            execution.linked.clear()
+
+    # --- verdict
 
     def unfinished(self) -> list[str]:
-        """Jobs that have no answer yet."""
-        if any(errand.outcome is Outcome.OPEN for errand in self._errands):
-            return ["it is not known yet whether a job was taken"]
-        return self._lost()[:3]
+        """Returns acknowledged jobs that have no outcome yet."""
+        return [text for order in self._orders for text in self._unfinished(order)][:3]
+
+    def _unfinished(self, order: Order) -> Iterator[str]:
+        now_ns = self._scheduler.now_ns
+        if not any(
+            name in self._mesh.nodes and not self._history.wipes_between(name, order.submitted_at[name], now_ns)
+            for name in order.accepted_at
+        ):
+            return
+        for node in self._ready_nodes():
+            job = node.engine.runtime.jobs.find(order.id)
+            if job is None or not job.is_final:
+                yield f"{order.id} is {job and (job.phase.value, job.node, job.label)} on {node.name}"
+                return
 
     def verdict(self, *, was_peaceful: bool) -> list[str]:
-        """Broken promises."""
-        failures = [f"jobs: {text}" for text in (*self._lost()[:5], *self._doubled()[:5])]
-        if was_peaceful:
-            counts = Counter(run.number for run in self.baked)
-            failures += [f"peace: job {number} ran {count} times" for number, count in counts.items() if count > 1]
-        return failures
+        """Returns the violated guarantees."""
+        found = list(self._violations)
+        for order in self._orders:
+            for node in self._ready_nodes():
+                job = node.engine.runtime.jobs.find(order.id)
+                if job is not None and job.is_final:
+                    self._reported(order, node, job)
+            found += self._unfinished(order)
+            found += job_checks.justified_outcomes(order)
+            found += job_checks.one_outcome(order)
+            found += job_checks.no_start_after_the_end(order)
+            found += job_checks.one_execution_at_a_time(order)
+            found += job_checks.healthy_owners_keep_their_jobs(order)
+            if was_peaceful:
+                found += (job_checks.poison_is_isolated if self._plan.poison else job_checks.no_repeat_in_peace)(order)
+        return [f"jobs: {text}" for text in found[:10]]
 
     def counted(self) -> Mapping[str, int]:
-        """What happened, for the report."""
-        again = len(self.baked) - len({run.number for run in self.baked})
-        return {"job.submitted": len(self._errands), "job.again": again}
-
-    def _lost(self) -> list[str]:
-        """Jobs that were taken, and have no answer on some node, although the disk that took them is there.
-
-        One that was under way at so many hosts that ended was given up.
-        """
-        runs = Counter(run.number for run in self.baked)
-        found = []
-        for errand in self._errands:
-            now_ns, number = self._scheduler.now_ns, errand.number
-            is_gone = self._history.wipes_between(errand.node, errand.invoked_ns, now_ns)
-            if errand.outcome is not Outcome.OK or is_gone or errand.node not in self._mesh.nodes:
-                continue
-            for node in self._mesh.nodes.values():
-                job = node.engine.runtime.jobs.find(name_of(number)) if node.is_ready else None
-                if not node.is_ready or (
-                    job is not None and job.phase is JobPhase.FAILED and runs[number] >= HOST_LOSSES_MAX
-                ):
-                    continue
-                if job is None or job.answer != payloads.encode(number):
-                    found.append(f"job {number} is {job and (job.phase, job.keeper, job.answer)} on {node.name}")
-        return found
-
-    def _doubled(self) -> list[str]:
-        """Jobs that ran at two places, which no cut explains."""
-        before: dict[int, list[Baked]] = {}
-        found = []
-        for run in self.baked:
-            found += [
-                f"job {run.number} began on {run.node}, and went on on {other.node}, to which there was a link"
-                for other in before.get(run.number, ())
-                if other.ended_ns > run.began_ns + GOING_NS and other.node in {run.node, *run.linked}
-            ]
-            before.setdefault(run.number, []).append(run)
-        return found
+        """Returns what happened, for the report."""
+        outcomes = Counter(order.reports[-1].outcome for order in self._orders if order.reports)
+        return {
+            "job.submitted": len(self._orders),
+            "job.again": sum(len(order.executions[1:]) for order in self._orders),
+            "job.cancelled": outcomes[CANCELLED],
+            "job.timed_out": outcomes["timeout"],
+            "job.resubmitted": sum(len(order.submitted_at) > 1 for order in self._orders),
+        }
 
 
-def name_of(number: int) -> str:
-    """The id of a job."""
-    return f"job-{number}"
-
-
-class _JobEndpoint(ErrandEndpoint):
-    """Takes jobs to their nodes: an errand is over when its job is kept."""
-
-    async def _ask(self, node: SimulatedNode, errand: Errand) -> None:
-        type_url, payload = payloads.encode(errand.number)
-        extra = CallExtra({JOB_METADATA: name_of(errand.number)}, None, scheduled_ms=node.wall_ms())
-        reply = await self._calls_of(node).invoke(
-            errand.actor, BAKE, type_url=type_url, payload=payload, timeout_ms=TIMEOUT_MS, extra=extra
-        )
-        self._complete(errand, *(told_by(reply) if isinstance(reply, CallFailure) else (Outcome.OK, "")))
-
-
-class _Submitter(ThinkingClient):
-    """One client, which submits one job after the other."""
-
-    def __init__(
-        self,
-        plan: JobPlan,
-        mesh: Nodes,
-        rng: random.Random,
-        scheduler: Scheduler,
-        endpoint: ErrandEndpoint,
-        errands: list[Errand],
-    ) -> None:
-        super().__init__(plan, mesh, rng=rng, scheduler=scheduler)
-        self._endpoint = endpoint
-        self._errands = errands
-
-    def _call(self) -> None:
-        errand = Errand(number=len(self._errands), node=self._node, actor=OVEN, invoked_ns=self._scheduler.now_ns)
-        self._errands.append(errand)
-        self._endpoint.submit(errand, self._think)
+def _outcome_of(job: Job) -> int | str:
+    if job.failure is not None:
+        return CANCELLED if job.failure == CANCELLATION else job.failure.code.name.lower()
+    assert job.answer is not None
+    return int(payloads.decode(*job.answer))

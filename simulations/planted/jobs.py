@@ -1,55 +1,187 @@
-"""Planted bugs of jobs: each is one of their rules left out (`runtime.durable.jobs.jobs`)."""
+"""Planted bugs of jobs: each disables one rule of `crdtmesh.runtime.durable.jobs`."""
 
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 from dataclasses import replace
+from typing import Any
 
+from crdtmesh.replication.replica import Replica
+from crdtmesh.runtime.durable.jobs import slots
+from crdtmesh.runtime.durable.jobs.agreement import JobAgreement
+from crdtmesh.runtime.durable.jobs.attempts import Attempts
+from crdtmesh.runtime.durable.jobs.failover import Failover
 from crdtmesh.runtime.durable.jobs.jobs import Jobs
-from crdtmesh.runtime.durable.jobs.records import Job
-from crdtmesh.runtime.durable.scheduled_calls import ScheduledCall
+from crdtmesh.runtime.durable.jobs.ready import ReadyJobs
+from crdtmesh.runtime.durable.jobs.records import Job, Kind
+from crdtmesh.runtime.durable.jobs.store import Record
+from crdtmesh.runtime.durable.jobs.submissions import Submissions
+from crdtmesh.runtime.registry.lease_view import LeaseView
+from crdtmesh.runtime.registry.records import Host
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
-from simulations.runs.plan import JobPlan, RunPlan
-from simulations.world.scheduler import MILLISECOND_NS
+from simulations.runs.plan import DiskShape, FaultPlan, JobPlan, PathShape, RunPlan
+from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 
-def follow_a_keeper_that_lives(patch: Patch) -> None:
-    """A job is its keeper's while that one lives, wherever it would be by the hash."""
-
-    def inherits(self: Jobs, job: Job, now_ns: int) -> bool:
-        del now_ns
-        return self._hosts.has_host(job.actor)
-
-    patch.setattr(Jobs, "_inherits", inherits)
+def start_jobs_before_catching_up(patch: Patch) -> None:
+    """A node that has just started or returned waits for a majority, because its jobs may have ended elsewhere."""
+    patch.setattr(LeaseView, "may_run_own_work", property(lambda self: True))
 
 
-def clear_a_job_before_it_has_run(patch: Patch) -> None:
-    """The call of a job is kept until its answer is."""
-
-    def begin(self: Jobs, job: str, call: ScheduledCall, host: object) -> None:
-        original(self, job, call, host)  # type: ignore[arg-type]
-        self._schedules.clear(call.key, wall_ms=self._kernel.wall_ms)
-
-    original = Jobs._begin
-    patch.setattr(Jobs, "_begin", begin)
+def take_over_jobs_of_a_live_owner(patch: Patch) -> None:
+    """A job stays with its recorded owner while that node lives, whatever the hash says."""
+    patch.setattr(Failover, "is_missing", lambda self, node: True)
 
 
-def keep_no_count_of_who_is_gone(patch: Patch) -> None:
-    """Others follow a keeper that does not come back."""
-    patch.setattr(Jobs, "_inherits", lambda self, job, now_ns: False)
+def take_over_jobs_right_after_a_partition(patch: Patch) -> None:
+    """A node acts only on failures that it has observed while it had a majority."""
+    patch.setattr(LeaseView, "may_take_over", property(lambda self: self.is_current))
 
 
-def jobs_all_the_time(plan: RunPlan) -> RunPlan:
-    """Clients that hardly pause, with little beside them."""
-    workload = replace(plan.workload, clients=1, padding=0, levels=0.0, overload_clients=0)
-    jobs = JobPlan(clients=2, think_ns_mean=500 * MILLISECOND_NS)
-    return replace(
-        plan, jobs=jobs, workload=workload, messages=None, flows=None, state=None, blackbox=None, hostile=None
-    )
+def never_take_over_jobs(patch: Patch) -> None:
+    """Another node continues the jobs of an owner that stays away."""
+    patch.setattr(Failover, "is_successor", lambda self, job: False)
+
+
+def let_the_survivor_of_two_wait(patch: Patch) -> None:
+    """The survivor of exactly two voters runs all open jobs."""
+    patch.setattr(Jobs, "_may_start_as_survivor", lambda self, job: False)
+
+
+def start_chosen_job_ids_unclaimed(patch: Patch) -> None:
+    """An id that may exist elsewhere is claimed under a ballot before its job starts."""
+    original = Submissions._first_version
+    patch.setattr(Submissions, "_first_version", lambda self, job, *, is_new: original(self, job, is_new=True))
+
+
+def report_job_outcomes_unconfirmed(patch: Patch) -> None:
+    """An owner reports an outcome only after a majority has confirmed it."""
+    patch.setattr(JobAgreement, "_decides_alone", lambda self, job: job.node == self._here and job.is_claimed)
+
+
+def cancel_jobs_without_a_ballot(patch: Patch) -> None:
+    """A cancellation is a compare-and-set, which finds an outcome that its node has not received yet."""
+    original = JobAgreement._decides_alone
+
+    def decides_alone(self: JobAgreement, job: Job) -> bool:
+        return self.cancellation(job) is not None or original(self, job)
+
+    patch.setattr(JobAgreement, "_decides_alone", decides_alone)
+
+
+def confirm_job_outcomes_under_old_ballots(patch: Patch) -> None:
+    """Voters refuse an outcome under a ballot that is lower than their promise."""
+    original = Replica.acknowledge
+
+    def acknowledge(self: Replica, ticket: Hashable, *arguments: Any, **options: Any) -> None:
+        if isinstance(ticket, tuple) and ticket[0] == "job":
+            options["ballots"] = {}
+        original(self, ticket, *arguments, **options)
+
+    patch.setattr(Replica, "acknowledge", acknowledge)
+
+
+def overwrite_a_proposed_job_outcome(patch: Patch) -> None:
+    """A compare-and-set adopts an outcome that it finds, because a majority may have confirmed it."""
+    original = JobAgreement._next_version
+
+    def next_version(self: JobAgreement, record: Record) -> Job | None:
+        if self.cancellation(record.job) is not None and not record.job.is_final:
+            record = record._replace(job=record.job._replace(ending=None))
+        return original(self, record)
+
+    patch.setattr(JobAgreement, "_next_version", next_version)
+
+
+def free_a_slot_before_its_handler_has_ended(patch: Patch) -> None:
+    """A cancelled handler occupies its slot until it has really ended."""
+
+    def busy(host: Host, kind: Kind) -> int:
+        return sum(turn.caller is not None for each in host.apart.get(kind, ()) for turn in each.in_flight)
+
+    patch.setattr(slots, "_busy", busy)
+
+
+def stall_the_queue_after_a_cancelled_job(patch: Patch) -> None:
+    """The queue is woken when a cancelled handler has ended."""
+    original = Attempts.take_freed
+    patch.setattr(Attempts, "take_freed", lambda self: original(self)[:0])
+    patch.setattr(ReadyJobs, "kinds", property(lambda self: ()))  # the periodic check would hide the bug
+
+
+def blame_every_job_for_a_crash(patch: Patch) -> None:
+    """A crash counts only against the only job, or the only suspect, of its host."""
+    original = Attempts._crashed
+
+    def crashed(self: Attempts, jobs: Sequence[tuple[Record, Job]]) -> None:
+        for record, job in jobs:
+            original(self, [(record, job)])
+
+    patch.setattr(Attempts, "_crashed", crashed)
+    patch.setattr(Attempts, "hosts_with_suspect", lambda self: [])
+
+
+def _only(plan: RunPlan, jobs: JobPlan, faults: FaultPlan, **changes: Any) -> RunPlan:
+    """Returns the plan with these jobs and faults, and with hardly anything else."""
+    workload = replace(plan.workload, clients=1, think_ns_mean=5 * SECOND_NS, padding=0, turns=0.0, overload_clients=0)
+    others = dict.fromkeys(("messages", "flows", "state", "actors", "blackbox", "hostile", "payload_loss"))
+    quiet = {"datagrams": PathShape(), "segments": PathShape(), "disk": DiskShape(), "stays_down": False}
+    return replace(plan, jobs=jobs, workload=workload, faults=faults, **{**others, **quiet, **changes})
+
+
+def short_jobs(plan: RunPlan) -> RunPlan:
+    """Many short jobs, so that cancellations and repeated submissions race with their ends."""
+    jobs = JobPlan(clients=2, think_ns_mean=100 * MILLISECOND_NS, job_ns_max=10 * MILLISECOND_NS)
+    return _only(plan, jobs, FaultPlan(), faulty_ns=10 * SECOND_NS)
+
+
+def one_slot(plan: RunPlan) -> RunPlan:
+    """A queue in front of a single slot."""
+    jobs = JobPlan(think_ns_mean=SECOND_NS, job_ns_max=4 * SECOND_NS, limit=1)
+    return _only(plan, jobs, FaultPlan(), hostless=plan.nodes - 1)
+
+
+def poison_jobs(plan: RunPlan) -> RunPlan:
+    """Some jobs crash the only host, and nothing else goes wrong."""
+    jobs = JobPlan(think_ns_mean=2 * SECOND_NS, job_ns_max=10 * SECOND_NS, poison=0.1)
+    return _only(plan, jobs, FaultPlan(), hostless=plan.nodes - 1)
+
+
+def jobs_in_partitions(plan: RunPlan) -> RunPlan:
+    """Long jobs, while nodes are isolated until the others have taken over."""
+    jobs = JobPlan(think_ns_mean=SECOND_NS, job_ns_max=20 * SECOND_NS, limit=8)
+    return _only(plan, jobs, FaultPlan(takeovers=2), faulty_ns=60 * SECOND_NS, hostless=0)
+
+
+def queued_jobs_in_crashes(plan: RunPlan) -> RunPlan:
+    """Queues at nodes that crash, and stay down until the others have run their jobs."""
+    jobs = JobPlan(think_ns_mean=SECOND_NS, job_ns_max=6 * SECOND_NS, limit=1)
+    faults = FaultPlan(crashes=2, disk_losses=0.0, all_at_once=0.0, down_ns_max=40 * SECOND_NS)
+    return _only(plan, jobs, faults, faulty_ns=60 * SECOND_NS, hostless=0)
+
+
+def an_owner_stays_down(plan: RunPlan) -> RunPlan:
+    """One node is killed with running jobs, and returns only when they have ended."""
+    return _only(plan, JobPlan(think_ns_mean=SECOND_NS), FaultPlan(), stays_down=True, hostless=0)
+
+
+def one_of_two_stays_down(plan: RunPlan) -> RunPlan:
+    """The same in a mesh of two nodes."""
+    return replace(an_owner_stays_down(plan), nodes=2)
 
 
 PLANTED: Sequence[Planted] = (
-    Planted(follow_a_keeper_that_lives, jobs_all_the_time, first=16),
-    Planted(clear_a_job_before_it_has_run, jobs_all_the_time),
-    Planted(keep_no_count_of_who_is_gone, jobs_all_the_time, first=2),
+    Planted(blame_every_job_for_a_crash, poison_jobs),
+    Planted(cancel_jobs_without_a_ballot, short_jobs),
+    Planted(confirm_job_outcomes_under_old_ballots, short_jobs),
+    Planted(free_a_slot_before_its_handler_has_ended, one_slot),
+    Planted(let_the_survivor_of_two_wait, one_of_two_stays_down),
+    Planted(never_take_over_jobs, an_owner_stays_down),
+    Planted(overwrite_a_proposed_job_outcome, short_jobs),
+    Planted(report_job_outcomes_unconfirmed, jobs_in_partitions),
+    Planted(stall_the_queue_after_a_cancelled_job, one_slot),
+    Planted(start_chosen_job_ids_unclaimed, short_jobs),
+    Planted(start_jobs_before_catching_up, queued_jobs_in_crashes),
+    Planted(take_over_jobs_of_a_live_owner, jobs_in_partitions),
+    Planted(take_over_jobs_right_after_a_partition, jobs_in_partitions),
 )
 """All of them."""

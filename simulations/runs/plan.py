@@ -343,6 +343,7 @@ class JobPlan:
         stickiness: probability that a client stays with its node.
         job_ns_max: how long a job may take.
         limit: how many one host has at once.
+        poison: probability that a job crashes its host.
     """
 
     clients: int = 1
@@ -350,6 +351,7 @@ class JobPlan:
     stickiness: float = 0.5
     job_ns_max: int = 15 * SECOND_NS
     limit: int = 4
+    poison: float = 0.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from crdtmesh.edge.access import Access
+from crdtmesh.edge.access import Access, current, is_operator
 from crdtmesh.edge.grpc_api.errors import failure_to_proto
 from crdtmesh.edge.grpc_api.failures import Failed, done
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
 from crdtmesh.runtime.durable.jobs.records import Job
-from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.refusals import told
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
@@ -21,22 +21,27 @@ WAIT_MS_MAX: Final = 60_000
 # A job may have been submitted at another node a moment ago.
 REPLICATION_WAIT_MS: Final = 1_000
 
+# How long one request waits for a cancellation to be confirmed. Clients then ask again, until their own timeout.
+CANCEL_WAIT_MS: Final = 4_000
+
 
 async def job_state(
     engine: Engine, pending: PendingCalls, access: Access, request: actors_pb2.JobRequest
 ) -> actors_pb2.JobState:
-    """A job as it is, or as soon as it is another than the caller knows."""
+    """Returns the state of a job, after waiting for a change or for its end if the request says so."""
     jobs = engine.runtime.jobs
-    if jobs.find(request.id) is None:
+    if jobs.find(request.id) is None and not request.at_once:
         await pending.job_changed(request.id, "", timeout_ms=REPLICATION_WAIT_MS)
     job = _known(jobs.find(request.id), request.id)
     forbidden = access.check_call(job.actor, job.action, None, engine.runtime.instances.template_of)
     if forbidden is not None:
         raise Failed(forbidden.code, forbidden.reason)
+    wait_ms = min(request.wait_ms, WAIT_MS_MAX)
     if request.cancel:
-        engine.woken().jobs.cancel(job.id)
-    elif request.wait_ms and job.version == request.seen:
-        reply = await pending.job_changed(job.id, job.version, timeout_ms=min(request.wait_ms, WAIT_MS_MAX))
+        if engine.woken().jobs.cancel(job.id):
+            await await_cancellation(pending, job.id)
+    elif wait_ms and (not job.is_final if request.until_end else job.version == request.seen):
+        reply = await pending.job_changed(job.id, None if request.until_end else job.version, timeout_ms=wait_ms)
         if not isinstance(reply, CallFailure) or reply.code is not ErrorCode.TIMEOUT:
             done(reply)
     job = _known(jobs.find(job.id), job.id)
@@ -44,10 +49,25 @@ async def job_state(
     return _to_proto(job)
 
 
+async def await_cancellation(pending: PendingCalls, job: str) -> None:
+    """Waits until a job that is being cancelled has a final outcome.
+
+    Raises:
+        Failed: there is none yet. The outcome is unknown, because the cancellation may still take effect.
+    """
+    reply = await pending.job_changed(job, None, timeout_ms=CANCEL_WAIT_MS)
+    if isinstance(reply, CallFailure):
+        message = reply.message
+        if reply.code is ErrorCode.TIMEOUT:
+            message = f"job {job!r} is not cancelled yet: a majority of the voters, or its node, is unreachable"
+        done(reply._replace(outcome=Outcome.UNKNOWN, message=message))
+
+
 def _known(job: Job | None, name: str) -> Job:
     if job is None:
-        words = f"job {name!r:.140} is not known here: it was never submitted, or its answer was kept long enough"
-        raise Failed(ErrorCode.INVALID_REQUEST, words)
+        # The SDKs recognise an unknown id by the words "is not known here".
+        message = f"job {name!r:.140} is not known here: it was never submitted, or its result has expired"
+        raise Failed(ErrorCode.INVALID_REQUEST, message)
     return job
 
 
@@ -58,13 +78,15 @@ def _to_proto(job: Job) -> actors_pb2.JobState:
         actor=actor_pb2.ActorId(system=system, name=name, parent=parent),
         action=job.action,
         phase=job.phase.value,
-        node=job.keeper,
+        node=job.node,
         fraction=job.run.fraction,
         text=job.run.text,
         version=job.version,
+        attempt=job.attempt,
     )
     if job.answer is not None and job.answer[0]:
         state.answer.type_url, state.answer.value = job.answer
     if job.failure is not None:
         state.failure.CopyFrom(failure_to_proto(told(job.failure)))
+        state.traceback = job.traceback if job.traceback and is_operator(current()) else ""
     return state

@@ -21,6 +21,13 @@ from crdtmesh.runtime.durable.task import Partition, ScheduledCall
 SUSPECT_LOSSES: Final = 2
 
 
+def culprit_among(are_suspects: Sequence[bool]) -> int | None:
+    """Returns the position of the only task, or of the only suspect, that a dead host had; None if there is none."""
+    if len(are_suspects) == 1:
+        return 0
+    return are_suspects.index(True) if are_suspects.count(True) == 1 else None
+
+
 class Failures:
     """What went wrong with one task so far.
 
@@ -87,8 +94,8 @@ class Attempts:
 
     def culprit(self, lost: Sequence[EntryKey]) -> EntryKey | None:
         """Returns the task that is charged with a host's death, of those that were in flight; None if it is unclear."""
-        candidates = lost if len(lost) == 1 else [key for key in lost if self.is_suspect(key)]
-        return candidates[0] if len(candidates) == 1 else None
+        position = culprit_among([self.is_suspect(key) for key in lost])
+        return None if position is None else lost[position]
 
     def pause(self, failures: Failures, until_ns: int) -> None:
         """Makes `due` return a task at this time."""

@@ -69,6 +69,8 @@ class CallCommands:
         self._routes = routes
         self._router = router
         self._replies = replies
+        # Ends the open job with this id and replies to the turn; returns False if there is no such job.
+        self.drop_job: Callable[[Turn, str], bool] = lambda turn, name: False
 
     def counts(self) -> Iterable[WorkCount]:
         """Returns the counts of pending calls and messages and of all dead letters; see `CallList.counts`."""
@@ -143,6 +145,8 @@ class CallCommands:
     def drop(self, caller: CallerId, call_id: int, name: str) -> None:
         """Has nobody make a call, or ends a schedule; the reply is STATE_UNCHANGED where there is none of that id."""
         if (turn := self._admit(caller, call_id)) is None:
+            return
+        if self.drop_job(turn, name):
             return
         scheduler = self._scheduler
         keys, dead = scheduler.index.keys(name), scheduler.given_up.index.keys(name)

@@ -27,6 +27,7 @@ from crdtmesh.runtime.durable.cron_schedules import CronSchedules, is_cron
 from crdtmesh.runtime.durable.dead_letters import DeadLetters
 from crdtmesh.runtime.durable.dispatcher import Dispatcher, Terms
 from crdtmesh.runtime.durable.durable_messages import DurableMessages
+from crdtmesh.runtime.durable.jobs.records import job_in
 from crdtmesh.runtime.durable.projection_sources import is_followed
 from crdtmesh.runtime.durable.projections import Projections
 from crdtmesh.runtime.durable.retention import RetentionSweep, is_ageing
@@ -39,7 +40,7 @@ from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import NO_PAYLOAD, NOOP_URL, ONE_WAY_TIMEOUT_MS, CallExtra, CallFailure
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.registry.instances import Instances
-from crdtmesh.runtime.registry.kernel import Kernel, Need
+from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TimedTask
 from crdtmesh.runtime.registry.records import Activation, Turn
 from crdtmesh.runtime.routing.router import Router
@@ -135,7 +136,6 @@ class Scheduler:
         self._with_crons: dict[ActorAddress, None] = {}
         # The cancellations by turns of other nodes that this node has already left to their writer once.
         self._deferred: set[EntryKey] = set()
-        self.making: set[EntryKey] = set()
         self.list = CallList(
             kernel,
             schedules=self.schedules,
@@ -240,6 +240,8 @@ class Scheduler:
             self._queue.remove(key)
             self._dispatcher.closed(key)
             return
+        if job_in(key) and not self.index.has_backlog:
+            return
         due_ms = self.schedules.due_ms(key, self._kernel.agreed_ms)
         self.schedules.note(due_ms, key)
         if self.schedules.next_ms() == due_ms or self.index.has_backlog:
@@ -331,13 +333,10 @@ class Scheduler:
             if is_its(key):
                 take(key)
                 return
-        call = self.schedules.find(key)
+        call = None if job_in(key) else self.schedules.find(key)  # `jobs` starts a job, by its record
         if call is None:
             return
-        if call.about.kind is CallKind.JOB:
-            if key not in self.making:
-                self._kernel.pass_on(Need.JOB, call, self._kernel.now_ns)
-        elif call.action == CANCEL_COMMAND:
+        if call.action == CANCEL_COMMAND:
             self._cancel(call)
         else:
             self._queue.add(call)

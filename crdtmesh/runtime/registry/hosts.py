@@ -165,6 +165,8 @@ class Hosts:
                 state=definition.state,
                 is_available=definition.is_available,
                 channels=definition.channels,
+                job_hosts=sum(not host.is_finishing for host in self.equals(address)),
+                limits=definition.limits,
             )
             for address, definition in sorted(self._definitions.items(), key=lambda item: item[0])
             if address in self._hosts_of

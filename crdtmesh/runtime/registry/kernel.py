@@ -32,8 +32,6 @@ class Need(enum.Enum):
     """The turn is a call that is to be made later."""
     SUBMIT = enum.auto()
     """The turn is a call whose answer is to be kept."""
-    JOB = enum.auto()
-    """The kept call of a job is due."""
     COMMAND = enum.auto()
     """The turn is a command that a node sends to another one beside calls."""
     CONFIRM = enum.auto()

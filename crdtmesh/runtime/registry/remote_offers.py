@@ -28,6 +28,7 @@ class RemoteOffers:
     def __init__(self) -> None:
         self._nodes: dict[ActorAddress, tuple[str, ...]] = {}
         self._offers: dict[ActorAddress, ActorOffer] = {}
+        self._by_actor: dict[ActorAddress, dict[str, ActorOffer]] = {}
         self._consumers: dict[tuple[ActorAddress, str], list[tuple[str, int]]] = {}
         self._live: frozenset[str] = frozenset()
         self._by_node: Mapping[str, Offers] = {}
@@ -38,11 +39,12 @@ class RemoteOffers:
         """Takes the offers of all other live nodes, by node name. Complexity: O(offers)."""
         self._live, self._by_node = frozenset(offers), offers
         nodes: dict[ActorAddress, list[str]] = {}
-        self._offers, self._consumers = {}, {}
+        self._offers, self._by_actor, self._consumers = {}, {}, {}
         for node in sorted(offers):
             for offer in offers[node]:
                 nodes.setdefault(offer.address, []).append(node)
                 self._offers.setdefault(offer.address, offer)
+                self._by_actor.setdefault(offer.address, {})[node] = offer
                 for action, host in offer.consumers:
                     self._consumers.setdefault((offer.address, action), []).append((node, host))
         self._nodes = {address: tuple(names) for address, names in nodes.items()}
@@ -50,6 +52,10 @@ class RemoteOffers:
     def nodes(self, address: ActorAddress) -> tuple[str, ...]:
         """Names of the live nodes that offer it, or the template that it is an instance of, sorted."""
         return self._nodes.get(declared_as(address), ())
+
+    def by_node(self, address: ActorAddress) -> Mapping[str, ActorOffer]:
+        """Returns the offer of each of the `nodes` of an actor."""
+        return self._by_actor.get(declared_as(address), {})
 
     def consumers(self, actor: ActorAddress, action: str) -> list[tuple[str, int]]:
         """Returns the node and the host of each remote consumer of a shared group."""

@@ -8,7 +8,14 @@ target may have no host for a while, and the turn fails if they cannot be stored
 from collections.abc import Callable, Iterable
 from typing import Final, Protocol
 
-from crdtmesh.common.call_metadata import CALL_ID_METADATA, CANCEL_ACTION, JOB_METADATA, NOT_INHERITED, ONE_CALL
+from crdtmesh.common.call_metadata import (
+    CALL_ID_METADATA,
+    CANCEL_ACTION,
+    JOB_DUE_METADATA,
+    JOB_METADATA,
+    NOT_INHERITED,
+    ONE_CALL,
+)
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.crdts.core.values import encode
 from crdtmesh.replication.outputs import EntryKey
@@ -149,8 +156,12 @@ class OutboxCalls:
     def _kept(self, turn: Turn, number: int, effect: Invocation) -> DurableCall:
         name = self._name(turn, number, effect)
         actor, extra = self.called(turn, number, effect, name)
-        call = plain(actor, effect.action, effect.type_url, effect.payload, extra.metadata, extra.caller)
-        return DurableCall(effect.scheduled_ms, name, call)
+        at_ms, metadata, now_ms = effect.scheduled_ms, extra.metadata, self._kernel.agreed_ms
+        if JOB_METADATA in metadata and at_ms > now_ms and self._kernel.records_owners:
+            # A delayed job is submitted at once, so that its id can be awaited and cancelled before it is due.
+            at_ms, metadata = now_ms, {**metadata, JOB_DUE_METADATA: str(at_ms)}
+        call = plain(actor, effect.action, effect.type_url, effect.payload, metadata, extra.caller)
+        return DurableCall(at_ms, name, call)
 
     def called(self, turn: Turn, number: int, effect: Invocation, name: str = "") -> tuple[ActorAddress, CallExtra]:
         """The actor that an effect of a turn calls, and the extras of the call.

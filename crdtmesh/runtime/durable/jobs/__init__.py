@@ -1,1 +1,1 @@
-"""Jobs: kept calls whose answer is kept, too."""
+"""Jobs: durable calls whose outcome is stored. Start with `jobs`; `records` has the stored format."""

@@ -1,424 +1,418 @@
-"""Jobs: kept calls whose answer is kept, too, and that run for as long as they take.
+"""Jobs: durable calls that run for as long as they take, and whose outcome is stored.
 
-A caller that submits a job gets its id at once, and asks any node for its answer. The call is kept, timed and given up
-as every kept call (`durable.scheduler`); here stands where a job runs, and when.
+1. A job has one recorded *owner*, at first the node that accepted it. An id that may exist elsewhere is claimed under
+   a ballot before the job starts (`agreement`).
+2. The owner starts the job on one of its hosts, or transfers it to a node with a free slot (`slots`). It does so while
+   it is current, or after the grace period without a majority (`registry.lease_view`).
+3. A running job stays where it is. If its owner fails, a current voter takes it over under a ballot (`failover`).
+4. The survivor of exactly two voters runs all open jobs without changing their owner.
+5. An outcome is reported only when it is final.
 
-1. Each job has one *keeper*: the node that runs it, or hands it on. The first one is the node that took it.
-2. The keeper gives it to a host of its own, or to the node that keeps the fewest of this kind. `limit` of an action
-   bounds how many of its jobs one host has at once; the others wait, the oldest first.
-3. When the keeper has gone, the others know the next keeper by the hash that places actors. So a job runs twice only
-   where a cut hides a living keeper, or a node was lost with it. When they meet again, the later keeper goes on, and
-   the other one's handler is cancelled. A node whose disk has failed counts as gone, and runs none: it could keep no
-   answer, and would not hear which keeper follows it.
-4. A job has a place of its own in its host (`Turns.hand_apart`), so other calls of its actor go on beside it, and it
-   stays when the actor moves.
-5. A job whose host is lost begins again, under the same id. One with which hosts are lost `HOST_LOSSES_MAX` times is
-   given up, since it would end every host that there is.
+Everything is driven by events. `_review` derives from a job's record what this node has to do, and is idempotent. It
+runs when the record changes, when the job becomes due, and when its owner or this node's lease changes state.
 """
 
 import sys
-from collections.abc import Iterable
-from contextlib import suppress
+from collections import OrderedDict
+from collections.abc import Iterable, Iterator
+from heapq import heappop, heappush
 from typing import Final
 
-from crdtmesh.replication.errors import ReplicationError
-from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.outputs import EntryKey, TicketEvent
+from crdtmesh.replication.quorum.lease import LeaseState
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.runtime.durable.jobs import records
-from crdtmesh.runtime.durable.jobs.records import Job, Run
-from crdtmesh.runtime.durable.jobs.store import JobStore, Kind
+from crdtmesh.runtime.durable.jobs.agreement import JobAgreement
+from crdtmesh.runtime.durable.jobs.attempts import MS_NS, Attempts
+from crdtmesh.runtime.durable.jobs.failover import Failover
+from crdtmesh.runtime.durable.jobs.ready import Lane, ReadyJobs
+from crdtmesh.runtime.durable.jobs.records import CANCELLED, DROPPED, Job, Kind, Run
+from crdtmesh.runtime.durable.jobs.slots import Slots
+from crdtmesh.runtime.durable.jobs.store import JobStore, Record
 from crdtmesh.runtime.durable.jobs.waiters import JobWaiters
-from crdtmesh.runtime.durable.retry import UPGRADE_MS_MAX
-from crdtmesh.runtime.durable.scheduled_calls import RECHECK_NS, ScheduledCall
-from crdtmesh.runtime.durable.scheduler import Scheduler
+from crdtmesh.runtime.durable.retry import JOB_DEFAULTS, decide
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.messages import CallerId, CallExtra, CallFailure, HostId
-from crdtmesh.runtime.refusals import with_refusal
+from crdtmesh.runtime.messages import CallerId, CallFailure, HostId
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
-from crdtmesh.runtime.registry.phases import TimedTask
-from crdtmesh.runtime.registry.records import Caller, Host, Turn
+from crdtmesh.runtime.registry.phases import TimedTask, TurnPhase
+from crdtmesh.runtime.registry.records import Host, Turn
 from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.turns.dispatch import Turns
 from crdtmesh.runtime.turns.replies import Replies
+from crdtmesh.runtime.work_counts import WorkCount
 from gossip.timers import NEVER_NS
 
-MS_NS: Final = 1_000_000
+CHECK_NS: Final = 1_000_000_000
+"""Interval of the check for missing owners and for jumps of the wall clock. It costs O(nodes + kinds)."""
 
-HOST_LOSSES_MAX: Final = 3
-"""A host that is merely restarted, or moved, says so and counts for nothing."""
+SLICE: Final = 200
+"""Jobs that one loop iteration reviews or places. Each takes up to 0.1 ms."""
 
-ANSWER_BYTES_MAX: Final = 1024 * 1024
-"""Every node holds the answers of all jobs in memory. A film belongs into a store of files; its name is the answer."""
-
-PROGRESS_INTERVAL_NS: Final = 1_000_000_000
-"""How often the progress of a job is written down. Each time is an event on every node, and people read no faster."""
-
-TEXT_CHARS_MAX: Final = 256
-
-_RETRYABLE: Final = frozenset({ErrorCode.NO_HOST, ErrorCode.MAILBOX_FULL, ErrorCode.DRAINING})
-"""The job has done nothing, and is not itself the cause of the failure."""
-
-CANCELLED: Final = CallFailure(
-    *(0, ErrorCode.HANDLER_ERROR, Outcome.UNKNOWN),
-    with_refusal("the job was cancelled", '{"reason": "cancelled", "values": {}}'),
-)
-
-
-DROPPED: Final = CallFailure(0, ErrorCode.HANDLER_ERROR, Outcome.UNKNOWN, "an operator has dropped the job")
-
-
-class _Running:
-    """A job that a host has.
-
-    Attributes:
-        call: as it is kept.
-        turn: at the host.
-        run: the progress that its handler told last.
-        written_ns: when its record was written.
-        is_written: whether the record says all that the handler has told.
-    """
-
-    __slots__ = ("call", "host", "is_written", "run", "turn", "written_ns")
-
-    def __init__(self, call: ScheduledCall, host: HostId, turn: Turn, run: Run, now_ns: int) -> None:
-        self.call = call
-        self.host = host
-        self.turn = turn
-        self.run = run
-        self.written_ns = now_ns - PROGRESS_INTERVAL_NS  # the first step is told at once
-        self.is_written = True
+_WITHOUT_MAJORITY: Final = (LeaseState.ISOLATED, LeaseState.SURVIVOR)
 
 
 class Jobs:
-    """The jobs that one node keeps, and its view of the others."""
+    """The jobs of one node, and its view of all others."""
 
     def __init__(
         self,
         kernel: Kernel,
         *,
-        book: JobStore,
+        store: JobStore,
         instances: Instances,
         router: Router,
         routes: PeerCalls,
         turns: Turns,
         replies: Replies,
-        scheduler: Scheduler,
     ) -> None:
         self._kernel = kernel
+        self._lease = kernel.lease
         self._here = kernel.placement.node
-        self._book = book
-        self._hosts = instances.hosts
-        self._remote_offers = instances.remote_offers
+        self._store = store
+        self._index = store.index
         self._router = router
-        self._routes = routes
-        self._turns = turns
         self._replies = replies
-        self._scheduler = scheduler
-        self._schedules = scheduler.schedules
-        self._followers = JobWaiters(book, replies)
-        self._caller = Caller(None, None)
-        self._last = 0
-        # By kind, the jobs that wait here, the oldest first, and where their calls are kept.
-        self._waiting: dict[Kind, dict[str, EntryKey]] = {}
-        self._running: dict[str, _Running] = {}
-        # Since when the keeper of a job is missed.
-        self._missed: dict[str, int] = {}
-        scheduler.list.runs_apart = self._is_running
-
-    def _is_running(self, key: EntryKey) -> bool:
-        """Whether a host has the job whose call is kept there, on any node."""
-        job = self._book.find(records.job_in(key))
-        return job is not None and job.run.is_running
-
-    @property
-    def running_count(self) -> int:
-        """The number of jobs that the hosts of this node are running."""
-        return len(self._running)
-
-    def traced(self, host: HostId, tracebacks: Iterable[tuple[int, str]]) -> None:
-        """Takes the tracebacks of failed jobs by turn number, just before the failures themselves."""
+        self._waiters = JobWaiters(replies)
+        self._ready = ReadyJobs()
+        self._failover = Failover(kernel, store, instances, routes)
+        self._slots = Slots(kernel, store, instances=instances, routes=routes, router=router)
+        self._agreement = JobAgreement(kernel, store, self._failover, self._review_after)
+        self._attempts = Attempts(
+            kernel, store, self._agreement, router=router, turns=turns, retry_after=self._retry_after
+        )
+        self._lease_seen = LeaseState.WAITING, 0
+        self._check_ns = 0
+        # Kinds that may have both a ready job and a free slot.
+        self._woken: dict[Kind, None] = {}
+        # Own jobs whose next step depends on the state of the lease.
+        self._on_lease: dict[str, None] = {}
+        # Jobs to review: as soon as possible, and at a time. Retries also have the due time that they stored.
+        self._backlog: OrderedDict[str, None] = OrderedDict.fromkeys(store.load())
+        self._reviews: list[tuple[int, str]] = []
+        self._review_ns: dict[str, int] = {}
+        self._retries: list[tuple[int, str, int]] = []
+        kernel.lease.listeners.append(self._lease_changed)
+        self._arm()
 
     # --- callers
 
     def find(self, job: str) -> Job | None:
-        """A job as this node knows it; show it to others behind a commit."""
-        return self._book.find(job)
+        """Returns a job as this node knows it, or None. Show it to others only after a commit."""
+        record = self._store.find(job)
+        return None if record is None else record.shown
 
-    def follow(self, caller: CallerId, number: int, job: str, seen: str, *, timeout_ms: int) -> None:
-        """Replies to a call of the edge when a job has another version than the caller has seen."""
+    def is_running(self, key: EntryKey) -> bool:
+        """Whether any node is running the job whose call is stored under a key."""
+        job = self.find(records.job_in(key))
+        return job is not None and job.run.is_running
+
+    def counts(self) -> Iterator[WorkCount]:
+        """Yields the numbers of open jobs in the mesh. Complexity: O(kinds)."""
+        return self._index.counts()
+
+    @property
+    def running_count(self) -> int:
+        """The number of jobs that this node's hosts are running, or whose outcome awaits confirmation."""
+        return len(self._attempts) + self._agreement.outcomes_in_flight
+
+    def follow(self, caller: CallerId, number: int, job: str, seen: str | None, *, timeout_ms: int) -> None:
+        """Replies to a call when a job has a version other than `seen`; with None, when it has ended."""
         call = (number, ActorAddress(MESH_SYSTEM, job), "", "", b"", timeout_ms, None)
         turn = self._router.admit(self._replies.caller(caller), call, now_ns=self._kernel.now_ns)
         if turn is not None:
-            self._followers.add(turn, job, seen)
+            self._waiters.add(turn, job, seen)
+            if (found := self.find(job)) is not None:
+                self._waiters.changed(found)
 
-    def cancel(self, job: str) -> None:
-        """Ends a job, wherever it runs. One that has ended stays as it is."""
-        found = self._book.find(job)
-        call = None if found is None else self._schedules.find(found.call_key)
-        if call is not None:
-            self._book.close(call, [records.ended(CANCELLED)])
-
-    # --- what is due
-
-    def take(self, call: ScheduledCall, now_ns: int) -> None:
-        """A job is due: it waits here for room in a host, or is another node's, and looked at again later."""
-        job = self._book.find(records.job_in(call.key))
-        if job is None or job.id in self._running:
-            return
-        run, is_ours = job.run, job.keeper == self._here
-        if not is_ours and not self._inherits(job, now_ns):
-            self._schedules.again(call.key, now_ns=now_ns)
-            return
-        if run.is_running or not is_ours:
-            # Its keeper went away with it, or an earlier run of this node.
-            run = Run(lost_count=run.lost_count + run.is_running)
-            self._book.write(job.id, records.kept_by(self._here), records.under_way(run))
-        if run.lost_count < HOST_LOSSES_MAX:
-            self._wait(job.id, call)
-        else:
-            self._end(call, _lost(run.lost_count), run)
-
-    def _inherits(self, job: Job, now_ns: int) -> bool:
-        """Whether this node follows the keeper of a job, which has been away, or without its disk, for some time."""
-        is_there = job.keeper in self._routes.reachable and job.keeper not in self._remote_offers.read_only
-        if is_there or self._remote_offers.is_live(job.keeper):
-            self._missed.pop(job.id, None)
+    def cancel(self, job: str, ending: CallFailure = CANCELLED) -> bool:
+        """Begins to end a job wherever it runs; `follow` reports the outcome. Returns False if it is not open."""
+        record = self._store.find(job)
+        if record is None or record.job.is_final:
             return False
-        if now_ns - self._missed.setdefault(job.id, now_ns) < RECHECK_NS or not self._hosts.has_host(job.actor):
-            return False
-        offering = self._remote_offers.nodes(job.actor)
-        if not self._kernel.placement.owns(ActorAddress(MESH_SYSTEM, job.id), offering):
-            return False
-        del self._missed[job.id]
+        self._agreement.cancel(record.job, ending)
+        self._review(job, record)
         return True
 
-    def _wait(self, job: str, call: ScheduledCall) -> None:
-        self._waiting.setdefault((call.actor, call.action), {})[job] = call.key
-        self._go_on((call.actor, call.action))
+    def drop(self, turn: Turn, job: str) -> bool:
+        """Ends a job for an operator, and replies when the outcome is final. Returns False if the job is not open."""
+        if not self.cancel(job, DROPPED):
+            return False
+        turn.has_written, turn.phase = True, TurnPhase.HELD
+        self._waiters.add(turn, job, None)
+        return True
 
-    # --- places
-
-    def owners_changed(self) -> None:
-        """Hosts have come, here or elsewhere: there may be room for the jobs that wait."""
-        for kind in list(self._waiting):
-            self._go_on(kind)
-
-    def _go_on(self, kind: Kind) -> None:
-        """Finds places for the jobs of a kind that wait here, the oldest first, as far as there is room."""
-        if self._kernel.replica.is_read_only:
-            return
-        waiting = self._waiting.get(kind, {})
-        while waiting and (place := self._place(kind, next(iter(waiting)))) is not None:
-            job = next(iter(waiting))
-            self._book.unplaced.discard(job)
-            call = self._schedules.find(waiting.pop(job))
-            if call is None:
-                continue  # it was cancelled
-            if isinstance(place, Host):
-                self._begin(job, call, place)
-            else:
-                self._hand_on(job, call, place)
-        if not waiting:
-            self._waiting.pop(kind, None)
-
-    def _place(self, kind: Kind, job: str) -> Host | str | None:
-        """A host of this node that has room, or another node that has fewer jobs of this kind; None for neither.
-
-        Once a job was handed on it stays where there is room: two nodes must not pass it to and fro.
-        """
-        if self._router.is_draining:
-            return self._other(kind)[1] or None
-        fewest, other = self._other(kind)
-        room, host = self._room(kind)
-        is_settled = host is not None and job not in self._book.unplaced
-        return other if other and fewest < room and not is_settled else host
-
-    def _room(self, kind: Kind) -> tuple[int, Host | None]:
-        """The host of this node that has room for a job, if any; and below how many jobs another node is to have it."""
-        actor, action = kind
-        hosts = [host for host in self._hosts.equals(actor) if action in host.definition(actor).actions]
-        hosts = [host for host in hosts if not host.is_finishing]
-        if not hosts:
-            return sys.maxsize, None
-        limit = hosts[0].definition(actor).beside_max(action)
-        counts = [len(host.apart.get(kind, ())) for host in hosts]
-        least = min(counts)
-        return min(limit, sum(counts)), hosts[counts.index(least)] if least < limit else None
-
-    def _other(self, kind: Kind) -> tuple[int, str]:
-        """Of the other nodes that offer it, the one that keeps the fewest jobs of a kind; an empty name for none."""
-        nodes = self._remote_offers.nodes(kind[0])
-        return min(((self._book.load(kind, node), node) for node in nodes), default=(0, ""))
-
-    def _hand_on(self, job: str, call: ScheduledCall, node: str) -> None:
-        """Makes another node the keeper of a job that waits."""
-        self._book.write(job, records.kept_by(node))
-        self._schedules.again(call.key, now_ns=self._kernel.now_ns)
-
-    def _begin(self, job: str, call: ScheduledCall, host: Host) -> None:
-        """Gives a job to a host."""
-        now_ns = self._kernel.now_ns
-        found = self._book.find(job)
-        run = Run(is_running=True, lost_count=0 if found is None else found.run.lost_count)
-        self._last += 1
-        extra = CallExtra(call.metadata, call.caller)
-        asked = (self._last, call.actor, call.action, call.type_url, call.payload, 0, extra)
-        turn = self._router.admit(self._caller, asked, now_ns=now_ns)
-        if turn is None:
-            self._schedules.again(call.key, now_ns=now_ns)
-            return
-        # This node may not have heard yet that another one has followed it. A repair may take long; this push tells
-        # the other one at once that the job has a later keeper.
-        self._book.write(job, records.kept_by(self._here), records.under_way(run), lives_on=True)
-        self._running[job] = _Running(call, host.id, turn, run, now_ns)
-        self._scheduler.making.add(call.key)
-        timeout_ms = records.terms_in(call.about.notes)[1]
-        turn.deadline_ns = now_ns + timeout_ms * MS_NS if timeout_ms else NEVER_NS
-        self._turns.hand_apart(host.definition(call.actor), host, turn, now_ns=now_ns)
-
-    # --- progress
-
-    def told(self, host: HostId, steps: Iterable[tuple[int, float, str]]) -> None:
-        """Handlers of a host tell how far they are: number of the turn, fraction and text."""
-        numbers = {running.turn.number: running for running in self._running.values() if running.host == host}
-        for number, fraction, text in steps:
-            running = numbers.get(number)
-            if running is None or not 0 <= fraction <= 1:
-                continue  # it has ended meanwhile
-            running.run = running.run._replace(fraction=fraction, text=text[:TEXT_CHARS_MAX])
-            running.is_written = False
-            self._kernel.timers.arm_by(
-                TimedTask.JOBS, max(self._kernel.now_ns, running.written_ns + PROGRESS_INTERVAL_NS)
-            )
-
-    def tick(self, *, now_ns: int) -> None:
-        """Writes down the progress that handlers have told."""
-        for job, running in self._running.items():
-            if not running.is_written and running.written_ns + PROGRESS_INTERVAL_NS <= now_ns:
-                running.is_written, running.written_ns = True, now_ns
-                self._book.write(job, records.under_way(running.run))
-
-    def next_ns(self) -> int | None:
-        """When `tick` has something to do."""
-        due = (
-            running.written_ns + PROGRESS_INTERVAL_NS for running in self._running.values() if not running.is_written
-        )
-        return min(due, default=None)
-
-    # --- ends
-
-    def settle(self) -> None:
-        """Takes the answers and failures of the jobs that hosts had."""
-        if self._running and self._kernel.replica.is_read_only:
-            self._let_go(list(self._running))
-        out, self._caller.out = self._caller.out, None
-        if out is None:
-            return
-        ends: list[tuple[int, CallFailure | tuple[str, bytes]]] = [(failure.id, failure) for failure in out.failures]
-        ends += zip(out.ids, zip(out.type_urls, out.payloads, strict=True), strict=True)
-        jobs = {running.turn.id: job for job, running in self._running.items()}
-        for number, end in ends:
-            if number in jobs:
-                self._answered(jobs[number], end)
-
-    def _answered(self, job: str, end: CallFailure | tuple[str, bytes]) -> None:
-        running = self._taken(job)
-        call, run = running.call, running.run
-        if isinstance(end, CallFailure) and self._is_due_again(call, end):
-            run = Run(lost_count=run.lost_count + (end.code is ErrorCode.HOST_LOST))
-            if run.lost_count < HOST_LOSSES_MAX:
-                self._book.write(job, records.under_way(run))
-                self._schedules.again(call.key, now_ns=self._kernel.now_ns)
-            else:
-                self._end(call, _lost(run.lost_count), run)
-        else:
-            self._end(call, end, run)
-        self._go_on((call.actor, call.action))
-
-    def _taken(self, job: str) -> _Running:
-        """A job whose host has it no more."""
-        running = self._running.pop(job)
-        self._scheduler.making.discard(running.call.key)
-        return running
-
-    def _is_due_again(self, call: ScheduledCall, failure: CallFailure) -> bool:
-        """Whether a job begins again, at this host or another one."""
-        if failure.code is ErrorCode.UNKNOWN_ACTION:
-            return self._kernel.wall_ms < call.asked_ms + UPGRADE_MS_MAX
-        return failure.code is ErrorCode.HOST_LOST or failure.code in _RETRYABLE
-
-    def _end(self, call: ScheduledCall, end: CallFailure | tuple[str, bytes], run: Run) -> None:
-        """Keeps how a job ended, and clears its call; one that failed is among the calls that were given up."""
-        if not isinstance(end, CallFailure) and len(end[1]) > ANSWER_BYTES_MAX:
-            words = f"it ran, and its answer of {len(end[1])} bytes exceeds {ANSWER_BYTES_MAX}, the most that is kept"
-            words += "; put it into a store of files, and answer with its name"
-            end = CallFailure(0, ErrorCode.LIMIT_REACHED, Outcome.UNKNOWN, words)
-        told = [records.ended(end), records.under_way(run._replace(is_running=False, lost_count=0))]
-        if not isinstance(end, CallFailure):
-            self._book.close(call, told)
-            return
-        with suppress(ReplicationError):  # on a node that is read-only the call stays, for the keeper that follows it
-            self._scheduler.give_up(call, end, [(records.key_of(records.job_in(call.key)), told)])
+    # --- events
 
     def changed(self, key: EntryKey) -> None:
-        """The record of a job has changed, or its call was kept or cleared."""
-        job = records.job_in(key)
-        if not job:
+        """Takes the change of an entry, which may be a job's record or call."""
+        name = records.job_in(key)
+        if not name:
             return
-        before = self._book.keeper(job)
-        found = self._book.note(job)
-        is_ours = found is not None and found.is_open and found.keeper == self._here
-        if found is not None and found.is_dropped and found.keeper == self._here:
-            self._book.end(job, [records.ended(DROPPED)])
-        if job in self._running and not is_ours:
-            self._schedules.again(self._stop(job).key, now_ns=self._kernel.now_ns)
-        if found is not None:
-            kind = (found.actor, found.action)
-            if not is_ours and self._waiting.get(kind, {}).pop(job, None) is not None:
-                self._schedules.again(found.call_key, now_ns=self._kernel.now_ns)
-            self._followers.changed(job)
-            if is_ours and before != self._here:
-                self._came(found)
-            self._go_on(kind)
+        owner = self._index.owner(name)
+        record = self._store.refresh(name)
+        if record is not None:
+            job = record.job
+            if job.node == self._here and owner != self._here and job.is_placed and not job.is_final:
+                self._slots.received(job.kind)
+            self._waiters.changed(record.shown)
+            self._wake(job.kind)
+        self._review(name, record)
+        self._arm()
 
-    def _came(self, job: Job) -> None:
-        """A job was handed on to this node. It is due, regardless of the clock here, and waits for room at most."""
-        call = self._schedules.find(job.call_key)
-        if call is None or self._router.is_draining or job.run.is_running:
-            return
-        if self._hosts.has_host(job.actor):
-            self._wait(job.id, call)
-        else:  # it has gone meanwhile
-            self._schedules.again(call.key, now_ns=self._kernel.now_ns)
+    def answered(self, event: TicketEvent) -> None:
+        """Takes the result of a ticket of the replica; the tickets of others are ignored."""
+        self._agreement.answered(event)
 
-    def _stop(self, job: str) -> ScheduledCall:
-        """Has the handler of a job cancelled, which is none of this host any more; gives its call."""
-        running = self._taken(job)
-        self._router.cancel(self._caller, (running.turn.id,))
-        return running.call
+    def told(self, host: HostId, steps: Iterable[tuple[int, float, str]]) -> None:
+        """Takes the progress that a host's handlers have reported: turn number, fraction and text."""
+        self._attempts.report(host, steps)
+
+    def traced(self, host: HostId, tracebacks: Iterable[tuple[int, str]]) -> None:
+        """Takes the tracebacks of failed jobs by turn number, just before the failures themselves."""
+        self._attempts.trace(host, tracebacks)
+
+    def owners_changed(self) -> None:
+        """Hosts or nodes have come or gone, so slots may be free and the successors of failed owners may differ."""
+        self._failover.update()
+        self._review_jobs_of(self._failover.failed)
+        self._woken.update(dict.fromkeys(self._ready.kinds))
+        self._arm()
+
+    def _lease_changed(self) -> None:
+        if self._index and self._lease_seen != (seen := (self._lease.state, self._lease.since_ns)):
+            self._lease_seen = seen
+            self._review_soon(self._on_lease)
+            self._on_lease.clear()
+            self.owners_changed()
 
     def host_leaving(self, host: HostId) -> None:
-        """A host is to end, and would wait for its jobs: they begin again elsewhere."""
-        self._let_go([job for job, running in self._running.items() if running.host == host])
+        """Interrupts the jobs of a host that is about to exit. They start again elsewhere."""
+        self._interrupt(host)
 
     def drain(self) -> None:
-        """This node is to end: other nodes go on with its jobs, or its own next run."""
-        self._let_go(list(self._running))
-        self.owners_changed()
-        self._followers.drain()
+        """Interrupts all jobs and transfers them, because this node is about to exit."""
+        self._slots.release_holds()
+        self._interrupt(None)
+        self._waiters.drain()
 
-    def _let_go(self, jobs: Iterable[str]) -> None:
+    def _interrupt(self, host: HostId | None) -> None:
+        for name in self._attempts.interrupt(host):
+            self._review(name, self._store.find(name))
+        self._woken.update(dict.fromkeys(self._ready.kinds))
+        self.settle()
+
+    # --- deciding
+
+    def _review(self, name: str, record: Record | None, *, is_overdue: bool = False) -> None:
+        """Takes the next step for a job. `is_overdue` says that another node has had time to finish its round."""
+        self._attempts.stop_if_outdated(name, record)
+        if record is None or record.job.is_final:
+            self._ready.remove(name)
+            self._agreement.forget(name)
+            self._on_lease.pop(name, None)
+            if record is not None:
+                self._store.tidy(record)
+            return
+        job = record.job
+        if name in self._store.marked_running and name not in self._attempts:
+            self._on_lease[name] = None
+            if self._lease.may_run_own_work:
+                self._attempts.recover()
+                return
+        if job.ending is not None or self._agreement.cancellation(job) is not None:
+            self._pursue_end(record, is_overdue=is_overdue)
+        elif job.node == self._here:
+            self._secure(record)
+        elif self._is_heir(job) and not self._index.is_delayed(name):
+            self._take_over(record)
+        lane = self._lane_of(self._store.find(name))
+        if lane is None:
+            self._ready.remove(name)
+        else:
+            self._ready.put(job, lane)
+            self._wake(job.kind)
+
+    def _is_heir(self, job: Job) -> bool:
+        """Whether the owner of a job has failed, and this node is to continue with it."""
+        if not self._failover.is_orphan(job):
+            return False
+        return (self._lease.is_survivor and not self._store.is_legacy(job)) or self._failover.is_successor(job)
+
+    def _pursue_end(self, record: Record, *, is_overdue: bool) -> None:
+        job = record.job
+        if job.node != self._here and self._agreement.cancellation(job) is None and not self._is_heir(job):
+            return
+        if self._agreement.is_in_flight(job.id):
+            return
+        # A new ballot would preempt the node that has proposed the outcome and is having it confirmed.
+        if job.ending is None or is_overdue:
+            self._agreement.settle(record)
+        self._review_after(job.id, CHECK_NS)
+
+    def _secure(self, record: Record) -> None:
+        """Claims an own job that is only submitted, and makes a local job available for takeover."""
+        job = record.job
+        if job.is_claimed and not job.is_local:
+            return
+        self._on_lease[job.id] = None
+        if not job.is_claimed:
+            self._agreement.request_ballot(job.id)
+        elif self._lease.is_current:
+            self._store.write(record, job._replace(is_local=False))
+
+    def _take_over(self, record: Record) -> None:
+        job = record.job
+        if self._store.is_legacy(job):
+            self._store.write(record, job._replace(node=self._here, run=Run(lost_count=job.run.lost_count)))
+        elif not self._lease.is_survivor:
+            self._agreement.request_ballot(job.id)
+
+    def _lane_of(self, record: Record | None) -> Lane | None:
+        """Returns the lane in which a job waits for a slot; None if this node may not start it."""
+        if record is None or not record.has_call or record.job.ending is not None:
+            return None
+        job = record.job
+        if job.id in self._store.marked_running or job.id in self._attempts or self._index.is_delayed(job.id):
+            return None
+        if not self._may_start_as_owner(job) and not self._may_start_as_survivor(job):
+            return None
+        if any(each.run.is_running and not self._failover.is_missing(each.node) for each in record.failovers):
+            self._review_after(job.id, CHECK_NS)  # the other voter began it while this node was away
+            return None
+        if job.id in self._store.accepted_alone and not self._lease.may_run_own_work:
+            return Lane.IMMEDIATE
+        return Lane.SUSPECT if job.is_suspect else Lane.NORMAL
+
+    def _may_start_as_owner(self, job: Job) -> bool:
+        if job.node != self._here:
+            return False
+        return job.is_claimed or (job.ballot is None and self._lease.state in _WITHOUT_MAJORITY)
+
+    def _may_start_as_survivor(self, job: Job) -> bool:
+        if job.node != self._here and not self._failover.is_orphan(job):
+            return False
+        return self._lease.is_survivor and not self._store.is_legacy(job)
+
+    # --- dispatching
+
+    def _wake(self, kind: Kind) -> None:
+        if self._ready.has(kind):
+            self._woken[kind] = None
+
+    def settle(self) -> None:
+        """Does the work of this loop iteration: takes the ends of attempts, starts rounds, and fills free slots."""
+        self._attempts.collect()
+        if self._kernel.replica.is_read_only:
+            self._attempts.interrupt(None)
+            self._woken.clear()
+            return
+        self._agreement.start_rounds()
+        for kind in self._attempts.take_freed():
+            self._wake(kind)
+        if self._woken:
+            woken, self._woken = self._woken, {}
+            for kind in woken:
+                self._dispatch(kind)
+            self._arm()
+
+    def _dispatch(self, kind: Kind) -> None:
+        """Starts or transfers the ready jobs of a kind, in their order, until no slot is free."""
+        lanes = [Lane.IMMEDIATE, Lane.NORMAL, Lane.SUSPECT] if self._lease.may_run_own_work else [Lane.IMMEDIATE]
+        for _ in range(sys.maxsize if self._router.is_draining else SLICE):
+            first = self._ready.first(kind, lanes)
+            if first is None:
+                return
+            record = self._store.find(first[0])
+            if record is None or self._lane_of(record) is None or self._place(record):
+                self._ready.remove(first[0])
+            else:
+                lanes.remove(first[1])
+        self._woken[kind] = None
+
+    def _place(self, record: Record) -> bool:
+        """Starts or transfers a job. Returns False if it has to wait."""
+        job = record.job
+        is_owner = self._may_start_as_owner(job)
+        place = self._slots.choose(job, self._attempts.hosts_with_suspect(), may_transfer=is_owner)
+        if isinstance(place, Host):
+            return self._attempts.begin(record, place, is_failover=not is_owner)
+        if place is not None:
+            self._store.write(record, job._replace(node=place, due_ms=0, is_placed=True))
+            return True
+        if not is_owner or not self._slots.lacks_action(job):
+            return False
+        message = f"no host of actor {job.actor} has the action {job.action!r:.64} any more"
+        failure = CallFailure(0, ErrorCode.UNKNOWN_ACTION, Outcome.NOT_APPLIED, message)
+        age_ms = self._kernel.agreed_ms - (job.asked_ms or self._kernel.agreed_ms)
+        if decide(JOB_DEFAULTS, None, failure, attempts=0, age_ms=age_ms, name=job.id) is not None:
+            return False
+        self._agreement.propose(record, job._replace(ending=failure))
+        return True
+
+    # --- time
+
+    def _review_soon(self, jobs: Iterable[str]) -> None:
         for job in jobs:
-            run = Run(lost_count=self._running[job].run.lost_count)
-            call = self._stop(job)
-            self._book.write(job, records.under_way(run))
-            self._wait(job, call)
+            self._backlog[job] = None
 
+    def _review_jobs_of(self, owners: Iterable[str]) -> None:
+        for owner in sorted(owners):
+            self._review_soon(self._index.owned_by(owner))
 
-def _lost(count: int) -> CallFailure:
-    """The failure of a job that may itself end its hosts."""
-    words = f"{count} hosts went away while they ran it, so it is not given to another one; their logs may say why"
-    return CallFailure(0, ErrorCode.HOST_LOST, Outcome.UNKNOWN, words)
+    def _review_after(self, job: str, delay_ns: int) -> None:
+        at_ns = self._kernel.now_ns + delay_ns
+        if at_ns < self._review_ns.get(job, NEVER_NS):
+            self._review_ns[job] = at_ns
+            heappush(self._reviews, (at_ns, job))
+            self._kernel.timers.arm_by(TimedTask.JOBS, at_ns)
+
+    def _retry_after(self, job: Job, delay_ns: int) -> None:
+        heappush(self._retries, (self._kernel.now_ns + delay_ns, job.id, job.due_ms))
+        self._arm()
+
+    def tick(self, *, now_ns: int) -> None:
+        """Does the work whose time has come."""
+        self._attempts.write_progress()
+        if self._check_ns <= now_ns:
+            self._check_ns = now_ns + CHECK_NS
+            self._lease_changed()
+            self._review_jobs_of(self._failover.update())
+            self._slots.release_holds()
+            # Holds expire without an event, and calls of task actors share slots with jobs.
+            self._woken.update(dict.fromkeys(self._ready.kinds))
+        self._review_soon(self._index.take_due(self._kernel.agreed_ms, SLICE))
+        while self._retries and self._retries[0][0] <= now_ns:
+            _, name, due_ms = heappop(self._retries)
+            if self._index.make_due(name, due_ms):
+                self._backlog[name] = None
+        for _ in range(min(SLICE, len(self._backlog))):
+            name = self._backlog.popitem(last=False)[0]
+            self._review(name, self._store.find(name))
+        for _ in range(SLICE):
+            if not self._reviews or self._reviews[0][0] > now_ns:
+                break
+            at_ns, name = heappop(self._reviews)
+            if self._review_ns.get(name) == at_ns:
+                del self._review_ns[name]
+                self._review(name, self._store.find(name), is_overdue=True)
+
+    def next_ns(self) -> int | None:
+        """When `tick` has work; may be early."""
+        now_ns = self._kernel.now_ns
+        if self._backlog:
+            return now_ns
+        next_ns = min(self._attempts.next_ns(), self._check_ns if self._index else NEVER_NS)
+        if self._reviews:
+            next_ns = min(next_ns, self._reviews[0][0])
+        if self._retries:
+            next_ns = min(next_ns, self._retries[0][0])
+        if (due_ms := self._index.next_due_ms) is not None:
+            next_ns = min(next_ns, now_ns + min(CHECK_NS, max(0, due_ms - self._kernel.agreed_ms) * MS_NS))
+        return None if next_ns == NEVER_NS else next_ns
+
+    def _arm(self) -> None:
+        if (next_ns := self.next_ns()) is not None:
+            self._kernel.timers.arm_by(TimedTask.JOBS, next_ns)

@@ -1,58 +1,95 @@
-"""Record of a job: an entry that says how far it is and how it ended, with the job's call kept beside it.
+"""The stored format of a job: its record, an LWWMap, and its call, a companion entry in the same shard.
 
-So the event that ends a job writes its answer and clears its call: a job waits, runs, or has ended, and is never lost
-in between. The record is for callers that ask; the call, as long as it is there, keeps the job going. Readers
-of state don't see either.
+The map holds *versions* of the job. Each version is a complete `Job` under a key that only one node at a time writes,
+and readers take the version with the highest rank. Clocks therefore never decide who owns a job or how it ended.
 
-| key of the map | written by | holds |
-|---|---|---|
-| `job` | the node that took the job | its actor, its action, when it is due |
-| `keeper` | the keeper | the one node that runs it, or hands it on |
-| `run` | the keeper | whether it runs, how often its host was lost with it, and its handler's progress |
-| `end` | the node that ends it | its answer, or how it failed |
+| Map key, by rising rank | Version |
+|---|---|
+| `submitted:NODE` | A submission that has not been claimed under a ballot. |
+| `final:submitted:NODE` | Its outcome, decided by an isolated node. |
+| `job`, `keeper`, `run`, `end`, `more` | The legacy format, written while a node lacks `Ability.OWNERSHIP`. |
+| `ballot:HEX` | The owner and, once proposed, the outcome. Ballot zero (`ballot:`) needs no promise. |
+| `final:failover:NODE` | An outcome decided by the survivor of two voters. |
+| `final:ballot:HEX` | The outcome that a majority has confirmed. |
+
+`failover:NODE` records a survivor's attempt. It has no rank, because it does not change the owner.
+
+The event that writes a final version also clears the call, so a job is never lost between the two. Retrying a dead
+letter restores the call with the next *generation* in its notes. A higher generation outranks every older version.
 """
 
 import enum
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from hashlib import blake2b
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeAlias
 
-from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
+from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot, ballot_of
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.durable_calls import beside
 from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM
+from crdtmesh.runtime.durable.attempts import SUSPECT_LOSSES
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
+from crdtmesh.runtime.refusals import with_refusal
+
+Kind: TypeAlias = tuple[ActorAddress, str]
+"""The actor and the action. Jobs of one kind share a queue and a limit."""
+
+Ending: TypeAlias = CallFailure | tuple[str, bytes]
+"""A failure, or the type URL and payload of a result."""
+
+STORE_FORMAT: Final = 6
+"""The store format of every version except the legacy one."""
+
+LEGACY: Final = ""
+SUBMITTED: Final = "submitted:"
+BALLOT: Final = "ballot:"
+FAILOVER: Final = "failover:"
+FINAL: Final = "final:"
+
+LEGACY_KEYS: Final = ("job", "keeper", "run", "end", "more")
+
+GENERATION_NOTE: Final = "generation"
+"""In the notes of a dead letter's call: the generation that a retry starts."""
+
+CANCELLED: Final = CallFailure(
+    *(0, ErrorCode.HANDLER_ERROR, Outcome.UNKNOWN),
+    with_refusal("the job was cancelled", '{"reason": "cancelled", "values": {}}'),
+)
+DROPPED: Final = CallFailure(0, ErrorCode.HANDLER_ERROR, Outcome.UNKNOWN, "an operator has dropped the job")
+_UNREADABLE: Final = CallFailure(0, ErrorCode.STORAGE_FAILED, Outcome.UNKNOWN, "the job's outcome cannot be read")
 
 _PREFIX: Final = "job\x1f"
 _MARK: Final = f"{SEPARATOR}job"
 _TYPE: Final = "LWWMap"
-_VERSION_BYTES: Final = 8
+
+# The types of a version's leading fields, and of the fields that it shares with the legacy key `more`.
+_HEAD_TYPES: Final = [str, str, str, str, int, str, bool, int, float, str]
+_MORE_TYPES: Final = [int, int, int, int, int, int, int, str, str]
 
 
 class JobPhase(enum.StrEnum):
-    """How far a job is."""
+    """The phase that clients see."""
 
     WAITING = "waiting"
-    """For its time, for a host, or for room in one."""
+    """For its due time, a retry, a host or a free slot."""
     RUNNING = "running"
     DONE = "done"
     FAILED = "failed"
 
 
 class Run(NamedTuple):
-    """A job under way.
+    """The current attempt of a job.
 
     Attributes:
-        is_running: a host has it.
-        lost_count: how often a host, or its node, went away with it.
-        fraction: how much of it is done, from 0 to 1, as its handler told last.
-        text: the step that it is at.
+        is_running: a host is running it.
+        lost_count: how many host crashes count against the job.
+        fraction, text: the progress that the handler last reported.
     """
 
     is_running: bool = False
@@ -62,137 +99,230 @@ class Run(NamedTuple):
 
 
 class Job(NamedTuple):
-    """A job, as far as it is known.
+    """One version of a job.
 
     Attributes:
-        id: its name in the mesh.
-        actor, action: the target of its call.
-        at_ms: when it is due, in Unix milliseconds.
-        keeper: the node that runs it, or hands it on.
-        run: how far it is.
-        is_open: its call is still kept: it waits or runs, even if `answer` or `failure` tells of an earlier try.
-        answer: the parts of an Any; None while there is none.
-        failure: how it ended in the place of an answer.
-        is_dropped: its call was cleared, and nothing says how it ended.
-        version: another one when anything of this has changed; the same on each node.
+        at_ms: the due time in the key of its call, in Unix milliseconds; 0 for at once.
+        node: the owner. In a failover version, the survivor.
+        label: the map key of this version, without `FINAL`.
+        generation: how often the job was retried as a dead letter.
+        asked_ms: when it was first due. Orders jobs of equal priority.
+        due_ms: it does not start earlier; 0 means that it is due by every clock.
+        attempt: how many attempts have started.
+        failures: how many attempts count against the retry policy.
+        crashes: how many hosts crashed while it was running, up to `SUSPECT_LOSSES`.
+        is_claimed: the owner may start it, because a majority has confirmed the ballot or the id cannot exist twice.
+        is_local: it was accepted without a majority. No other node may take it over or cancel it.
+        is_placed: it has been transferred or started, so it stays wherever a slot is free.
+        reason: why the last attempt failed, while the job waits for a retry.
+        traceback: of the attempt that ended the job.
+        ending: the proposed or final outcome.
+        is_final: the outcome may be reported.
     """
 
     id: str
     actor: ActorAddress
     action: str
     at_ms: int
-    keeper: str = ""
+    node: str = ""
     run: Run = Run()
-    is_open: bool = True
-    answer: tuple[str, bytes] | None = None
-    failure: CallFailure | None = None
-    is_dropped: bool = False
-    version: str = ""
+    label: str = LEGACY
+    generation: int = 0
+    asked_ms: int = 0
+    due_ms: int = 0
+    priority: int = 0
+    attempt: int = 0
+    failures: int = 0
+    crashes: int = 0
+    is_claimed: bool = True
+    is_local: bool = False
+    is_placed: bool = False
+    reason: str = ""
+    traceback: str = ""
+    ending: Ending | None = None
+    is_final: bool = False
+
+    @property
+    def kind(self) -> Kind:
+        """The actor and the action."""
+        return self.actor, self.action
+
+    @property
+    def is_suspect(self) -> bool:
+        """Whether it may be the job that crashes hosts."""
+        return self.crashes >= SUSPECT_LOSSES
+
+    @property
+    def answer(self) -> tuple[str, bytes] | None:
+        """The final result, or None."""
+        return self.ending if self.is_final and not isinstance(self.ending, CallFailure) else None
+
+    @property
+    def failure(self) -> CallFailure | None:
+        """The final failure, or None."""
+        return self.ending if self.is_final and isinstance(self.ending, CallFailure) else None
 
     @property
     def phase(self) -> JobPhase:
-        """How far it is."""
-        if self.is_open:
-            return JobPhase.RUNNING if self.run.is_running else JobPhase.WAITING
-        return JobPhase.FAILED if self.answer is None else JobPhase.DONE
+        """The phase. A job whose outcome awaits confirmation stays in the phase that it had."""
+        if self.is_final:
+            return JobPhase.FAILED if isinstance(self.ending, CallFailure) else JobPhase.DONE
+        return JobPhase.RUNNING if self.run.is_running else JobPhase.WAITING
+
+    @property
+    def version(self) -> str:
+        """A token that changes whenever the state that clients see changes. It is the same on every node."""
+        shown = self.node, self.run, self.generation, self.attempt, self.is_final
+        return blake2b(ascii(shown).encode(), digest_size=8).hexdigest()
 
     @property
     def call_key(self) -> EntryKey:
-        """Where its call is kept."""
+        """The entry that stores its call."""
         return beside(key_of(self.id), f"{self.at_ms:016x}\x1f{self.id}")
+
+    @property
+    def ballot(self) -> Ballot | None:
+        """The ballot of this version; None if it has not been written under one. Legacy versions have ballot zero."""
+        if self.label in (LEGACY, BALLOT):
+            return NO_BALLOT
+        return ballot_of(bytes.fromhex(self.label.removeprefix(BALLOT))) if self.label.startswith(BALLOT) else None
 
 
 def key_of(job: str) -> EntryKey:
-    """The record of a job."""
+    """Returns the key of a job's record."""
     return EntryKey(MESH_SYSTEM, f"{_PREFIX}{job}{_MARK}", _TYPE)
 
 
 def known(replica: Replica) -> Iterator[str]:
-    """The ids of all jobs that are known here. Complexity: O(keys)."""
+    """Yields the ids of all jobs in the replica. Complexity: O(keys)."""
     return filter(None, map(job_in, replica.marked(_TYPE, _MARK)))
 
 
 def job_in(key: EntryKey) -> str:
-    """The id of the job whose record or call this is; empty for other entries."""
+    """Returns the id of the job whose record, call or dead letter this is; empty for other entries."""
     if key.system != MESH_SYSTEM or not key.key.startswith(_PREFIX):
         return ""
     job, mark, _ = key.key.removeprefix(_PREFIX).partition(_MARK)
     return job if mark else ""
 
 
-def find(replica: Replica, job: str) -> Job | None:
-    """A job as this node knows it; None for one that is unknown, or over for longer than its answer is kept."""
-    view = replica.read(key_of(job))
-    value: Any = None if view is None else view.value()
-    if value is None:
-        return None
-    match value.get("job"):
-        case (str(system), str(name), str(parent), str(action), int(at_ms)):
-            found = Job(job, ActorAddress(system, name, parent), action, at_ms)
-        case _:
-            return None
-    call = replica.read(found.call_key)
-    is_open = call is not None and call.value() is not None
-    answer, failure = (None, None) if is_open else _end_in(value.get("end"))
-    run = _run_in(value.get("run"))
-    told = [value.get("keeper"), value.get("run"), is_open, None if is_open else value.get("end")]
-    return found._replace(
-        keeper=str(value.get("keeper", "")),
-        run=run,
-        is_open=is_open,
-        answer=answer,
-        failure=failure,
-        is_dropped=not is_open and "end" not in value,
-        version=blake2b(values.encode(told), digest_size=_VERSION_BYTES).hexdigest(),
-    )
+def label_of(ballot: Ballot) -> str:
+    """Returns the label of the version that is written under a ballot."""
+    return BALLOT + ballot.encode().hex()
 
 
-def about(job: Job) -> Operation:
-    """Writes down whom a job calls, and when."""
+def rank(job: Job) -> tuple[int, int, bool, bool, bool, str]:
+    """Orders versions as in the table above. Among submissions, the one that has progressed further ranks higher."""
+    if job.label.startswith(SUBMITTED):
+        return job.generation, int(job.is_final), job.ending is not None, job.attempt > 0, not job.is_local, job.label
+    if job.label == LEGACY:
+        level = 4 if job.is_final else 2
+    elif job.is_final:
+        level = 5 if job.label.startswith(FAILOVER) else 6
+    else:
+        level = 3
+    return job.generation, level, False, False, False, job.label
+
+
+def operations(job: Job) -> list[Operation]:
+    """Returns the operations that write a version."""
+    flags = job.is_claimed | job.is_local << 1 | job.is_placed << 2 | job.crashes << 3
+    more: list[PlainValue] = [job.generation, job.asked_ms, job.due_ms, job.priority, job.attempt, job.failures, flags]
+    more += [job.reason, job.traceback]
+    ending = _plain_ending(job.ending)
+    if job.label != LEGACY:
+        value = [*job.actor, job.action, job.at_ms, job.node, *job.run, *more, ending]
+        return [Operation("put", (FINAL + job.label if job.is_final else job.label, value))]
+    return [
+        Operation("put", ("keeper", job.node)),
+        Operation("put", ("run", [*job.run])),
+        Operation("put", ("more", more)),
+        Operation("put", ("end", ending)) if job.is_final else Operation("remove", ("end",)),
+    ]
+
+
+def legacy_target(job: Job) -> Operation:
+    """Returns the operation that begins a record in the legacy format."""
     return Operation("put", ("job", [*job.actor, job.action, job.at_ms]))
 
 
-def kept_by(node: str) -> Operation:
-    """Makes a node the keeper of a job."""
-    return Operation("put", ("keeper", node))
+def versions_in(job: str, record: Mapping[str, Any]) -> list[Job]:
+    """Returns the readable versions in a record. A legacy version is not final yet, because its call decides that."""
+    found = [_version(job, key, value) for key, value in record.items() if key not in LEGACY_KEYS]
+    if "job" in record:
+        found.append(_legacy_version(job, record))
+    return [each for each in found if each is not None]
 
 
-def under_way(run: Run) -> Operation:
-    """Writes down how far a job is."""
-    return Operation("put", ("run", [run.is_running, run.lost_count, run.fraction, run.text]))
+def _version(job: str, key: str, value: Any) -> Job | None:
+    head = len(_HEAD_TYPES)
+    if not isinstance(value, list | tuple) or len(value) <= head + len(_MORE_TYPES):
+        return None
+    if [type(item) for item in value[:head]] != _HEAD_TYPES:
+        return None
+    run = Run(value[6], value[7], value[8], value[9])
+    found = Job(job, ActorAddress(value[0], value[1], value[2]), value[3], value[4], value[5], run)
+    ending = value[head + len(_MORE_TYPES)]
+    return _with_more(found, value[head:])._replace(
+        label=key.removeprefix(FINAL),
+        ending=None if ending is None else _ending_in(ending),
+        is_final=key.startswith(FINAL),
+    )
 
 
-def ended(end: CallFailure | tuple[str, bytes]) -> Operation:
-    """Writes down how a job ended."""
-    if isinstance(end, CallFailure):
-        kept: Sequence[PlainValue] = [int(end.code), int(end.outcome), end.message]
-    else:
-        kept = [end[0], end[1]]
-    return Operation("put", ("end", list(kept)))
-
-
-def _run_in(value: Any) -> Run:
-    match value:
+def _legacy_version(job: str, record: Mapping[str, Any]) -> Job | None:
+    match record["job"]:
+        case (str(system), str(name), str(parent), str(action), int(at_ms)):
+            owner = str(record.get("keeper", ""))
+            found = Job(job, ActorAddress(system, name, parent), action, at_ms, owner, due_ms=at_ms, is_placed=True)
+        case _:
+            return None
+    match record.get("run"):
         case (bool(is_running), int(lost_count), float(fraction), str(text)):
-            return Run(is_running, lost_count, fraction, text)
-    return Run()
+            found = found._replace(run=Run(is_running, lost_count, fraction, text))
+    ending = _ending_in(record["end"]) if "end" in record else None
+    return _with_more(found, record.get("more"))._replace(ending=ending)
 
 
-def _end_in(value: Any) -> tuple[tuple[str, bytes] | None, CallFailure | None]:
+def _with_more(job: Job, more: Any) -> Job:
+    if not isinstance(more, list | tuple) or [type(item) for item in more[: len(_MORE_TYPES)]] != _MORE_TYPES:
+        return job
+    flags = more[6]
+    return job._replace(
+        generation=more[0],
+        asked_ms=more[1],
+        due_ms=more[2],
+        priority=more[3],
+        attempt=more[4],
+        failures=more[5],
+        is_claimed=bool(flags & 1),
+        is_local=bool(flags & 2),
+        is_placed=bool(flags & 4),
+        crashes=flags >> 3 & 3,
+        reason=more[7],
+        traceback=more[8],
+    )
+
+
+def _plain_ending(ending: Ending | None) -> PlainValue:
+    if isinstance(ending, CallFailure):
+        return [int(ending.code), int(ending.outcome), ending.message]
+    return None if ending is None else [ending[0], ending[1]]
+
+
+def _ending_in(value: Any) -> Ending:
     match value:
         case (str(type_url), bytes(payload)):
-            return (type_url, payload), None
+            return type_url, payload
         case (int(code), int(outcome), str(message)):
-            return None, CallFailure(0, ErrorCode(code), Outcome(outcome), message)
-    return None, CallFailure(0, ErrorCode.STORAGE_FAILED, Outcome.UNKNOWN, "how it ended can't be read")
+            try:
+                return CallFailure(0, ErrorCode(code), Outcome(outcome), message)
+            except ValueError:
+                return _UNREADABLE
+    return _UNREADABLE
 
 
-def notes(*, ttl_ms: int, timeout_ms: int) -> Mapping[str, PlainValue]:
-    """The notes of a job's call about the job's end; see `terms_in`."""
-    return {"ttl_ms": ttl_ms, "timeout_ms": timeout_ms}
-
-
-def terms_in(kept: Mapping[str, PlainValue]) -> tuple[int, int]:
-    """How long the answer is kept, and how long the job may take; in milliseconds, 0 for as long as it does."""
-    ttl_ms, timeout_ms = kept.get("ttl_ms"), kept.get("timeout_ms")
-    return ttl_ms if isinstance(ttl_ms, int) else 0, timeout_ms if isinstance(timeout_ms, int) else 0
+def number_in(notes: Mapping[str, PlainValue], name: str) -> int:
+    """Returns a number from the notes of a job's call, such as `ttl_ms` or `timeout_ms`; 0 if it is absent."""
+    number = notes.get(name)
+    return number if isinstance(number, int) else 0

@@ -1,18 +1,27 @@
-"""Submissions: a call whose answer is to be kept becomes a job, or is refused with the reason."""
+"""Submissions: validates a call that carries a job id, and stores it as a job that this node owns."""
 
-from collections.abc import Mapping
 from typing import Final
 
-from crdtmesh.common.call_metadata import JOB_METADATA, JOB_TIMEOUT_METADATA, JOB_TTL_METADATA
+from crdtmesh.common.call_metadata import (
+    JOB_DUE_METADATA,
+    JOB_METADATA,
+    JOB_NEW_METADATA,
+    JOB_PRIORITY_MAX,
+    JOB_PRIORITY_METADATA,
+    JOB_TIMEOUT_METADATA,
+    JOB_TTL_METADATA,
+)
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import CrdtError
+from crdtmesh.replication.agreement.ballots import NO_BALLOT
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.options import TTL_MS_MAX
 from crdtmesh.replication.state.operation_ids import OPERATION_ID_CHARS_MAX
-from crdtmesh.runtime.durable.jobs.records import Job
+from crdtmesh.runtime.durable.jobs.records import BALLOT, SUBMITTED, Job, key_of
 from crdtmesh.runtime.durable.jobs.store import JobStore
+from crdtmesh.runtime.durable.task import TIME_MS_MAX
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import NO_PAYLOAD
 from crdtmesh.runtime.registry.instances import Instances
@@ -23,85 +32,118 @@ from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import refusal
 
 JOBS_MAX: Final = 100_000
-"""Jobs that wait or run. Each takes about a kilobyte and its arguments, on every node."""
-
-
-AT_ONCE_MS: Final = 10
-"""From when a request was read until it is here."""
+"""Open jobs in the mesh. Each takes about two kilobytes plus its arguments, on every node."""
 
 ANSWERS_BYTES_MAX: Final = 256 * 1024 * 1024
-"""Every node holds them in memory."""
+"""The size of all stored results. Every node holds them in memory."""
+
+AT_ONCE_MS: Final = 10
+"""A job that is due this soon counts as due at once. It covers the time between reading a request and storing it."""
+
+# The numbers in a submission's metadata: the name in messages and notes, and the range.
+_NUMBERS: Final = {
+    JOB_TTL_METADATA: ("ttl_ms", 1, TTL_MS_MAX),
+    JOB_TIMEOUT_METADATA: ("timeout_ms", 1, TTL_MS_MAX),
+    JOB_PRIORITY_METADATA: ("priority", -JOB_PRIORITY_MAX, JOB_PRIORITY_MAX),
+    JOB_DUE_METADATA: ("due_ms", 0, TIME_MS_MAX),
+}
+_DIGITS_MAX: Final = 19
 
 
 class Submissions:
-    """Takes jobs at one node, which becomes their first keeper."""
+    """Accepts jobs at one node. A submission is acknowledged when it is on this node's disk."""
 
-    def __init__(self, kernel: Kernel, *, book: JobStore, instances: Instances, replies: Replies) -> None:
+    def __init__(self, kernel: Kernel, *, store: JobStore, instances: Instances, replies: Replies) -> None:
         self._kernel = kernel
-        self._book = book
+        self._store = store
         self._instances = instances
         self._replies = replies
 
     def submit(self, turn: Turn, now_ns: int) -> None:
-        """Keeps a job, and tells its caller so. A repeat under its id is told the same, and nothing is done twice."""
+        """Stores a job and replies. A known id gets the same reply, and changes nothing."""
         _, actor, action, type_url, payload, _, extra = turn.call
         assert extra is not None
         metadata = dict(extra.metadata)
-        terms = {"ttl_ms": metadata.pop(JOB_TTL_METADATA, ""), "timeout_ms": metadata.pop(JOB_TIMEOUT_METADATA, "")}
-        asked_ms = max(extra.scheduled_ms, self._kernel.wall_ms)
-        # One for now is due by every clock: that of this node may be an hour ahead.
-        at_ms = asked_ms if asked_ms > self._kernel.wall_ms + AT_ONCE_MS else 0
-        job = Job(metadata[JOB_METADATA], actor, action, at_ms, keeper=self._kernel.placement.node)
-        problem = _malformed(job.id, terms) or self._problem(job)
-        if problem is not None:
-            self._replies.fail(turn, problem[0], Outcome.NOT_APPLIED, problem[1])
+        name = metadata[JOB_METADATA]
+        is_new = metadata.pop(JOB_NEW_METADATA, None) == name
+        try:
+            numbers = _take_numbers(name, metadata)
+        except ValueError as error:
+            self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, str(error))
             return
-        if self._book.find(job.id) is None:
-            # Its handler passes the id on to whoever does a thing once under a name.
-            metadata[OPERATION_METADATA] = job.id
-            notes: dict[str, PlainValue] = {name: int(text) for name, text in terms.items() if text}
-            notes[ASKED_NOTE] = asked_ms
+        asked_ms = max(extra.scheduled_ms, numbers.pop("due_ms", 0), self._kernel.wall_ms)
+        # A job for now must be due by every clock, because this node's clock may be ahead.
+        at_ms = asked_ms if asked_ms > self._kernel.wall_ms + AT_ONCE_MS else 0
+        job = Job(name, actor, action, at_ms, self._kernel.placement.node, asked_ms=asked_ms, due_ms=at_ms)
+        known = self._store.find(name)
+        problem = self._problem(job) if known is None else _conflict(known.job, job)
+        if problem is None and known is None:
+            metadata[OPERATION_METADATA] = name
+            job = self._first_version(job._replace(priority=numbers.pop("priority", 0)), is_new=is_new)
+            notes: dict[str, PlainValue] = {**numbers, ASKED_NOTE: asked_ms}
             about = CallDetails(CallKind.JOB, extra.by, notes)
-            call = Operation("set", (plain(actor, action, type_url, payload, metadata, extra.caller, about),))
+            call = plain(actor, action, type_url, payload, metadata, extra.caller, about)
             try:
-                self._book.open(job, call)
+                self._store.create(job, Operation("set", (call,)))
+                turn.has_written = True
             except (CrdtError, ReplicationError) as error:
-                code, words = refusal(error)
-                self._replies.fail(turn, code, Outcome.NOT_APPLIED, words)
-                return
-            turn.has_written = True
-        self._replies.hold(turn, NO_PAYLOAD, b"")
+                problem = refusal(error)
+        if problem is None:
+            self._replies.hold(turn, NO_PAYLOAD, b"")
+        else:
+            self._replies.fail(turn, problem[0], Outcome.NOT_APPLIED, problem[1])
+
+    def _first_version(self, job: Job, *, is_new: bool) -> Job:
+        """Gives a job ballot zero if no other node can have its id. Otherwise it has to be claimed first."""
+        if not self._kernel.records_owners:
+            return job
+        lease = self._kernel.lease
+        job = job._replace(is_local=not lease.is_current)
+        is_only_voter = lease.is_current and lease.voters <= {job.node}
+        if is_new or (is_only_voter and self._kernel.replica.promised(key_of(job.id)) == NO_BALLOT):
+            return job._replace(label=BALLOT)
+        return job._replace(label=SUBMITTED + job.node, is_claimed=False)
 
     def _problem(self, job: Job) -> tuple[ErrorCode, str] | None:
-        """Why a job can't be taken; None where it can, or is known already."""
-        known = self._book.find(job.id)
-        if known is not None:
-            if (known.actor, known.action) == (job.actor, job.action):
-                return None
-            words = f"job {job.id!r} is {known.action!r:.64} of actor {known.actor}; give each job an id of its own"
-            return ErrorCode.INVALID_REQUEST, words
+        """Returns why a new job is refused, or None."""
         if self._instances.has_state(job.actor):
-            words = "a job is an action of an actor without state, whose other calls go on beside it"
-            return ErrorCode.INVALID_REQUEST, f"{words}; actor {job.actor} has a state"
+            message = "a job is an action of an actor without state, whose other calls go on beside it"
+            return ErrorCode.INVALID_REQUEST, f"{message}; actor {job.actor} has a state"
         if not self._kernel.keeps_work:
-            words = "jobs wait for a node of an older version, which would lose them; `crdtmesh status` names it"
-            return ErrorCode.LIMIT_REACHED, words
-        if self._book.answers_bytes >= ANSWERS_BYTES_MAX:
-            words = f"the answers of jobs take {ANSWERS_BYTES_MAX} bytes, as much as a mesh keeps"
-            return ErrorCode.LIMIT_REACHED, f"{words}; submit later, and have them kept for less time"
-        if len(self._book) >= JOBS_MAX:
-            return ErrorCode.LIMIT_REACHED, f"{JOBS_MAX} jobs wait or run, as many as a mesh keeps; submit later"
+            message = "jobs wait for a node of an older version, which would lose them; `crdtmesh status` names it"
+            return ErrorCode.LIMIT_REACHED, message
+        if self._store.results_bytes >= ANSWERS_BYTES_MAX:
+            message = f"the answers of jobs take {ANSWERS_BYTES_MAX} bytes, which is the limit"
+            return ErrorCode.LIMIT_REACHED, f"{message}; submit later, and use a shorter result_ttl"
+        if len(self._store.index) >= JOBS_MAX:
+            return ErrorCode.LIMIT_REACHED, f"{JOBS_MAX} jobs wait or run, which is the limit; submit later"
         return None
 
 
-def _malformed(job: str, terms: Mapping[str, str]) -> tuple[ErrorCode, str] | None:
-    """The fault in the text that came with a job; None for none."""
+def _conflict(known: Job, job: Job) -> tuple[ErrorCode, str] | None:
+    """Returns an error if an id is submitted again for another actor or action."""
+    if known.kind == job.kind:
+        return None
+    message = f"job {job.id!r} is {known.action!r:.64} of actor {known.actor}; give each job an id of its own"
+    return ErrorCode.INVALID_REQUEST, message
+
+
+def _take_numbers(job: str, metadata: dict[str, str]) -> dict[str, int]:
+    """Removes the numeric options from a submission's metadata, and returns them by name.
+
+    Raises:
+        ValueError: the id or a number is invalid.
+    """
     if not 0 < len(job) <= OPERATION_ID_CHARS_MAX or not job.isprintable():
-        words = f"{JOB_METADATA}: an id of 1 to {OPERATION_ID_CHARS_MAX} printable characters expected, got {job!r:.64}"
-        return ErrorCode.INVALID_REQUEST, words
-    for name, text in terms.items():
-        is_number = text.isascii() and text.isdecimal() and len(text) <= len(str(TTL_MS_MAX))
-        if text and not (is_number and 0 < int(text) <= TTL_MS_MAX):
-            words = f"job {job!r}: {name} of 1 to {TTL_MS_MAX} milliseconds expected, got {text!r:.64}"
-            return ErrorCode.INVALID_REQUEST, words
-    return None
+        expected = f"an id of 1 to {OPERATION_ID_CHARS_MAX} printable characters"
+        raise ValueError(f"{JOB_METADATA}: {expected} expected, got {job!r:.64}")
+    numbers: dict[str, int] = {}
+    for key, (name, least, most) in _NUMBERS.items():
+        text = metadata.pop(key, "")
+        if not text:
+            continue
+        digits = text.removeprefix("-")
+        if not (digits.isascii() and digits.isdecimal() and len(digits) <= _DIGITS_MAX and least <= int(text) <= most):
+            raise ValueError(f"job {job!r}: {name} of {least} to {most} expected, got {text!r:.64}")
+        numbers[name] = int(text)
+    return numbers

@@ -1,55 +1,61 @@
-"""Followers: callers that wait until something is new of a job. Each asks by a call that the node answers itself."""
+"""Long polls: calls that the node answers itself when a job changes or ends."""
 
 from typing import Final
 
-from crdtmesh.runtime.durable.jobs.store import JobStore
+from crdtmesh.runtime.durable.jobs.records import Job
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.messages import NO_PAYLOAD
+from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_CHANGED
 from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Turn
 from crdtmesh.runtime.turns.replies import Replies
 
-_SWEPT_FROM: Final = 64
+_SWEEP_MIN: Final = 64
 
 
 class JobWaiters:
-    """Waiting calls, by job. One whose caller went away, or waited long enough, stays until it comes up."""
+    """Waiting calls, by job. A call that has timed out or lost its caller is removed lazily."""
 
-    def __init__(self, book: JobStore, replies: Replies) -> None:
-        self._book = book
+    def __init__(self, replies: Replies) -> None:
         self._replies = replies
-        self._waiting: dict[str, list[Turn]] = {}
-        self._swept_at = _SWEPT_FROM
+        self._waiting: dict[str, list[tuple[Turn, str | None]]] = {}
+        self._sweep_at = _SWEEP_MIN
 
-    def add(self, turn: Turn, job: str, seen: str) -> None:
-        """Answers a call when a job has another version than the caller has seen; at once, if it has."""
+    def add(self, turn: Turn, name: str, seen: str | None) -> None:
+        """Registers a call that waits for a version other than `seen`; with None, for the end of the job."""
         turn.kind = TurnKind.OWN
-        found = self._book.find(job)
-        if found is not None and found.version != seen:
-            self._replies.reply(turn, NO_PAYLOAD, b"")
-            return
-        if len(self._waiting) >= self._swept_at:
+        if len(self._waiting) >= self._sweep_at:
             self._sweep()
-        waiting = [each for each in self._waiting.get(job, ()) if each.phase is TurnPhase.QUEUED]
-        self._waiting[job] = [*waiting, turn]
+        waiting = [each for each in self._waiting.get(name, ()) if _is_waiting(each[0])]
+        self._waiting[name] = [*waiting, (turn, seen)]
 
     def _sweep(self) -> None:
         """Forgets the jobs for which nobody waits any more. Complexity: O(1) for each call, amortised."""
-        for job, turns in list(self._waiting.items()):
-            if all(turn.phase is not TurnPhase.QUEUED for turn in turns):
-                del self._waiting[job]
-        self._swept_at = 2 * len(self._waiting) + _SWEPT_FROM
+        for name, waiting in list(self._waiting.items()):
+            if not any(_is_waiting(turn) for turn, _ in waiting):
+                del self._waiting[name]
+        self._sweep_at = 2 * len(self._waiting) + _SWEEP_MIN
 
-    def changed(self, job: str) -> None:
-        """There is something new of a job."""
-        for turn in self._waiting.pop(job, ()):
-            if turn.phase is TurnPhase.QUEUED:
+    def changed(self, job: Job) -> None:
+        """Answers the calls whose condition the job now meets."""
+        for turn, seen in self._waiting.pop(job.id, ()):
+            if not _is_waiting(turn):
+                continue
+            if not (job.is_final if seen is None else job.version != seen):
+                self._waiting.setdefault(job.id, []).append((turn, seen))
+            elif turn.has_written:  # an operator's drop
+                self._replies.hold(turn, STATE_CHANGED, b"")
+            else:
                 self._replies.reply(turn, NO_PAYLOAD, b"")
 
     def drain(self) -> None:
-        """This node is to end: another one may be asked."""
-        for turns in self._waiting.values():
-            for turn in turns:
-                if turn.phase is TurnPhase.QUEUED:
-                    self._replies.fail(turn, ErrorCode.DRAINING, Outcome.NOT_APPLIED, "the node is shutting down")
+        """Fails all calls, so that their callers ask another node."""
+        for waiting in self._waiting.values():
+            for turn, _ in waiting:
+                if _is_waiting(turn):
+                    outcome = Outcome.UNKNOWN if turn.has_written else Outcome.NOT_APPLIED
+                    self._replies.fail(turn, ErrorCode.DRAINING, outcome, "the node is shutting down")
         self._waiting.clear()
+
+
+def _is_waiting(turn: Turn) -> bool:
+    return turn.phase is not TurnPhase.DONE

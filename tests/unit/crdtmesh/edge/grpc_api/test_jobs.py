@@ -14,7 +14,7 @@ from crdtmesh.runtime.durable.jobs.records import Job
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
-JOB = Job("j1", ActorAddress("media", "render"), "encode", 0, is_open=False, answer=("text", b"film"), version="v")
+JOB = Job("j1", ActorAddress("media", "render"), "encode", 0, ending=("text", b"film"), is_final=True)
 
 
 class Asking:

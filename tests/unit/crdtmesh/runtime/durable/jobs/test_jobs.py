@@ -5,12 +5,13 @@ from typing import Any
 import pytest
 
 from crdtmesh.common.call_metadata import JOB_METADATA
+from crdtmesh.common.retry_policy import RetryPolicy
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.runtime.definition import Kind
 from crdtmesh.runtime.durable.jobs import submissions
-from crdtmesh.runtime.durable.jobs.jobs import ANSWER_BYTES_MAX, HOST_LOSSES_MAX
-from crdtmesh.runtime.durable.jobs.records import Job, JobPhase
-from crdtmesh.runtime.durable.scheduled_calls import RECHECK_NS
+from crdtmesh.runtime.durable.jobs.attempts import ANSWER_BYTES_MAX, HOST_LOSSES_MAX
+from crdtmesh.runtime.durable.jobs.records import Job, JobPhase, key_of
+from crdtmesh.runtime.durable.retry import JOB_DEFAULTS
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, STATE_CHANGED, CallExtra, TurnEffects
 from crdtmesh.runtime.workflow import Invocation, Workflow
@@ -18,24 +19,23 @@ from tests.unit.crdtmesh.runtime.durable.test_call_commands import asked, listed
 from tests.unit.crdtmesh.runtime.mesh import (
     CALLER,
     ECHO,
-    MS_NS,
     STOCK,
     TYPE_URL,
     Host,
     Node,
     definition,
-    deliver,
-    link,
-    unlink,
 )
 
-AGAIN_MS = RECHECK_NS // MS_NS
+AGAIN_MS = JOB_DEFAULTS.policy.backoff_ms
 
 
 def node_with_host(**changes: Any) -> tuple[Node, Host]:
     """A node of a mesh that keeps jobs, with one host."""
     node = Node()
     node.runtime.keep_calls(are_kept=True, is_work_kept=True)
+    node.runtime.record_owners(is_enabled=True)
+    node.runtime.use_ballots(has_ballots=True)
+    node.enlist("a")
     return node, node.connect(definition(ECHO, **changes), definition(STOCK, "PNCounter"))
 
 
@@ -259,125 +259,87 @@ def test_who_follows_a_job_hears_of_each_step_and_of_its_end() -> None:
     assert ErrorCode.TIMEOUT == node.failure(late).code
 
 
-def two_nodes(**changes: Any) -> tuple[Node, Host, Node, Host]:
-    """Two linked nodes with a host each."""
-    found: list[Any] = []
-    for name in ("a", "b"):
-        node = Node(name)
-        node.runtime.keep_calls(are_kept=True, is_work_kept=True)
-        found += [node, node.connect(definition(ECHO, **changes))]
-    link(found[0], found[2])
-    return found[0], found[1], found[2], found[3]
+@pytest.mark.parametrize("how", ["cancel", "timeout"])
+def test_next_job_starts_when_a_stopped_handler_has_really_ended(how):
+    node, host = node_with_host(limits=(("echo", 1),))
+    submit(node, timeout="3000")
+    submit(node, "j2")
+    (turn,) = host.take()
+    if how == "cancel":
+        node.runtime.jobs.cancel("j1")
+    node.advance(3_000)
+    node.advance(600_000)
+    assert (JobPhase.FAILED, []) == (job(node).phase, host.take())
+    host.answer([], [(turn.number, "cancelled", ErrorCode.HANDLER_ERROR)])
+    assert 1 == len(host.take())
 
 
-def both(a: Node, b: Node, ms: int) -> None:
-    """Time passes at both."""
-    for _ in range(2):
-        a.advance(ms // 2)
-        b.advance(ms // 2)
-        deliver(a, b)
+def test_higher_priority_starts_first_and_equal_priorities_keep_their_order():
+    node, host = node_with_host(limits=(("echo", 1),))
+    priorities = {"first": "0", "low": "-1", "plain": "0", "high": "10", "later": "0", "also high": "10"}
+    for name, priority in priorities.items():
+        submit(node, name, priority=priority)
+    order = []
+    while turns := host.take():
+        order += [name for name in priorities if job(node, name).phase is JobPhase.RUNNING]
+        finish(host, turns[0].number)
+    assert ["first", "high", "also high", "plain", "later", "low"] == order
 
 
-def test_jobs_are_spread_over_the_nodes_that_have_hosts() -> None:
-    a, at_a, b, at_b = two_nodes(limits=(("echo", 2),))
-    for name in ("j1", "j2", "j3", "j4", "j5"):
-        submit(a, name)
-        both(a, b, 100)
-    both(a, b, AGAIN_MS)
-    taken = at_b.take()
-    assert (2, 2) == (len(at_a.take()), len(taken))
-    assert JobPhase.WAITING is job(b, "j5").phase
-    finish(at_b, taken[0].number)
-    deliver(a, b)
-    both(a, b, AGAIN_MS)
-    assert 1 == len(at_b.take())
-    assert (JobPhase.RUNNING, "b") == (job(a, "j5").phase, job(a, "j5").keeper)
+def test_retry_policy_repeats_a_failed_job_with_backoff_and_numbers_its_attempts():
+    node, host = node_with_host(retries=(("echo", RetryPolicy(3, 1_000, 60_000, jitter=0.0)),))
+    submit(node)
+    attempts = []
+    for pause_ms in (1_000, 2_000, 4_000):
+        attempts += [extra.metadata.get("crdtmesh.attempt") for _, extra in node.turns[host.id][-1].extras]
+        (turn,) = host.take()
+        host.answer([], [(turn.number, "no route", ErrorCode.HANDLER_ERROR)])
+        node.advance(pause_ms - 1)
+        assert [] == host.take()
+        node.advance(1)
+    assert ([None, "2", "3"], JobPhase.FAILED, 3) == (attempts, job(node).phase, job(node).attempt)
+    assert 1 == len(list(node.runtime.given_up))
 
 
-def test_a_job_goes_on_elsewhere_when_its_node_is_gone() -> None:
-    a, at_a, b, at_b = two_nodes()
-    submit(a)
-    deliver(a, b)
-    (turn,) = at_a.take()
-    unlink(a, b)
-    b.advance(3 * AGAIN_MS)
-    assert [] == at_b.take()
-    b.runtime.at(b.now_ns, b.wall_ms).remote_offers_changed({})
-    b.advance(AGAIN_MS)
-    b.advance(AGAIN_MS)
-    assert (1, 1) == (len(at_b.take()), job(b).run.lost_count)
-    link(a, b)
-    at_a.take()
-    assert ([turn.number], JobPhase.RUNNING, "b") == (at_a.cancelled, job(a).phase, job(a).keeper)
+def test_only_the_job_that_crashes_its_hosts_becomes_a_dead_letter():
+    node, host = node_with_host()
+    names = ["a", "b", "poison", "c"]
+    for name in names:
+        submit(node, name)
+    for _ in range(12):
+        turns = host.take()
+        if job(node, "poison").phase is JobPhase.RUNNING:
+            node.lose(host)
+            host = node.connect(definition(ECHO))
+        elif turns:
+            finish(host, turns[0].number)
+        node.advance(AGAIN_MS)
+    assert ["done", "done", "failed", "done"] == [job(node, name).phase for name in names]
 
 
-def test_a_job_runs_at_one_place_though_its_former_keeper_is_not_repaired_yet() -> None:
-    a, at_a = node_with_host(limits=(("echo", 1),))
-    b = Node("b")
-    b.runtime.keep_calls(are_kept=True, is_work_kept=True)
-    link(a, b)
-    submit(a)
-    submit(a, "j2")
-    deliver(a, b)
-    (first,) = at_a.take()
-    unlink(a, b)
-    at_b = b.connect(definition(ECHO))
-    b.runtime.at(b.now_ns, b.wall_ms).remote_offers_changed({})
-    for _ in range(3):
-        a.advance(AGAIN_MS)
-        b.advance(AGAIN_MS)
-    taken = at_b.take()
-    for node, other in ((a, b), (b, a)):  # the repair takes its time, and pushes come
-        node.replica.peer_up(other.name, now_ns=node.now_ns)
-        node.flush()
-        node.pushes.clear()
-    a.advance(1)
-    finish(at_a, first.number)
-    assert (2, 1) == (len(taken), len(at_a.take()))
-    for push in a.pushes:
-        b.replica.receive(push.payload, "a", now_ns=b.now_ns, wall_ms=b.wall_ms)
-    b.flush()
-    at_b.take()
-    assert ({turn.number for turn in taken}, "a") == (set(at_b.cancelled), job(b, "j2").keeper)
+def test_job_whose_action_was_removed_becomes_a_dead_letter_after_a_day():
+    node, host = node_with_host(limits=(("echo", 1),))
+    submit(node)
+    submit(node, "j2")
+    node.lose(host)
+    node.connect(definition(ECHO, actions=frozenset({"renamed"})))
+    node.advance(23 * 3_600_000)
+    assert JobPhase.WAITING is job(node, "j2").phase
+    node.advance(2 * 3_600_000)
+    assert "has the action 'echo' any more" in job(node, "j2").failure.message
 
 
-def test_a_job_goes_on_elsewhere_when_the_disk_of_its_node_has_failed() -> None:
-    a, at_a, b, at_b = two_nodes()
-    submit(a)
-    deliver(a, b)
-    (turn,) = at_a.take()
-    a.replica.persist_failed(0, "no space left")
-    b.runtime.at(b.now_ns, b.wall_ms).remote_offers_changed({}, {}, ("a",))
-    for _ in range(3):
-        a.advance(AGAIN_MS)
-        b.advance(AGAIN_MS)
-        deliver(a, b)
-    assert 1 == len(at_b.take())
-    assert ([], [turn.number]) == (at_a.take(), at_a.cancelled)
-
-
-def test_a_node_that_ends_hands_its_jobs_on() -> None:
-    a, _, b, at_b = two_nodes()
-    submit(a)
-    submit(a, "j2")
-    a.runtime.at(a.now_ns, a.wall_ms).drain()
-    deliver(a, b)
-    both(a, b, AGAIN_MS)
-    assert 2 == len(at_b.take())
-    assert a.runtime.is_drained
-
-
-def test_a_job_for_a_host_that_is_not_there_yet_waits_for_it() -> None:
-    a, at_a, b, at_b = two_nodes()
-    a.lose(at_a)
-    b.lose(at_b)
-    link(a, b)
-    submit(a)
-    both(a, b, 4 * AGAIN_MS)
-    at_b = b.connect(definition(ECHO))
-    link(a, b)
-    both(a, b, AGAIN_MS)
-    assert 1 == len(at_b.take())
+def test_delayed_job_of_a_turn_exists_at_once_and_starts_at_its_time():
+    node, host = node_with_host()
+    effect = Invocation(ECHO, "echo", TYPE_URL, b"film", True, None, {JOB_METADATA: "j1"}, node.wall_ms + 60_000, ())
+    node.call(STOCK, "increment")
+    did = TurnEffects((Operation("increment", (1,)),), workflow=Workflow((effect,), None, None))
+    host.answer([(host.take()[0].number, TYPE_URL, b"", did)], [])
+    node.advance(1)
+    node.advance(59_000)
+    assert (JobPhase.WAITING, []) == (job(node).phase, host.take())
+    node.advance(1_000)
+    assert 1 == len(host.take())
 
 
 def test_calls_of_a_task_actor_go_on_beside_each_other() -> None:
@@ -402,24 +364,16 @@ def test_a_task_nobody_waits_for_has_no_deadline() -> None:
     assert (0, []) == (turn.timeout_ms, host.cancelled)
 
 
-def test_a_job_that_an_operator_drops_ends() -> None:
+def test_legacy_job_that_an_older_node_drops_ends() -> None:
     node, host = node_with_host()
+    node.runtime.record_owners(is_enabled=False)
     submit(node)
     (turn,) = host.take()
     node.replica.update(job(node).call_key, [Operation("clear")], ticket=None, wall_ms=node.wall_ms)
     node.flush()
     host.take()
     assert [turn.number] == host.cancelled
-    assert "an operator has dropped the job" in str(job(node).failure)
-
-
-def test_a_job_does_not_wait_for_a_clock_that_is_behind() -> None:
-    a, at_a, b, at_b = two_nodes()
-    a.wall_ms += 3_600_000
-    submit(a)
-    submit(a, "j2")
-    deliver(a, b)
-    assert (1, 1) == (len(at_a.take()), len(at_b.take()))
+    assert "an operator has dropped the job" in node.value(key_of("j1"))["end"][2]
 
 
 def test_answers_take_no_more_than_their_room(monkeypatch: pytest.MonkeyPatch) -> None:

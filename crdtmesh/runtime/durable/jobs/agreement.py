@@ -1,0 +1,233 @@
+"""Agreement on a job's owner and outcome. Each record is a linearizable register, as in CASPaxos.
+
+The owner writes an outcome under the ballot that it has, and makes it final when a majority has confirmed it. A claim,
+a takeover and a cancellation by another node are compare-and-sets: a majority promises a higher ballot, and the new
+version adopts any outcome that is found. Voters then refuse the old ballot, so a job has one outcome.
+
+No round is needed if the owner's disk decides (`_decides_alone`). The survivor of two voters cannot get a ballot. Its
+outcome is final at once, and yields only to an outcome of the owner.
+"""
+
+from collections import OrderedDict
+from collections.abc import Callable, Hashable
+from typing import Final, NamedTuple
+
+from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
+from crdtmesh.replication.levels import MAJORITY
+from crdtmesh.replication.outputs import Committed, ReadAt, TicketEvent
+from crdtmesh.replication.quorum.lease import LeaseState
+from crdtmesh.runtime.durable.jobs import records
+from crdtmesh.runtime.durable.jobs.failover import Failover
+from crdtmesh.runtime.durable.jobs.records import FAILOVER, Job, Run
+from crdtmesh.runtime.durable.jobs.store import JobStore, Record
+from crdtmesh.runtime.messages import CallFailure
+from crdtmesh.runtime.registry.kernel import Kernel
+
+ROUND_TIMEOUT_NS: Final = 5_000_000_000
+
+RETRY_NS: Final = 200_000_000
+"""Pause after a round that failed or changed nothing. It is long enough for a competing node to finish its round."""
+
+CANCEL_NS: Final = 15_000_000_000
+"""How long a cancellation is pursued. It outlasts the grace period, after which the survivor of two voters decides."""
+
+ROUNDS_MAX: Final = 128
+"""Ballots that one node requests at once. They share commits, and stay far below a voter's limit on open requests."""
+
+
+class _Round(NamedTuple):
+    """A request to the voters: for a ballot, or else to confirm the version `written`."""
+
+    job: str
+    written: Job | None = None
+
+
+class _Cancellation(NamedTuple):
+    ending: CallFailure
+    generation: int
+    until_ns: int
+
+
+class JobAgreement:
+    """The rounds of one node.
+
+    Args:
+        review_after: has a job reviewed again after so many nanoseconds.
+    """
+
+    def __init__(
+        self, kernel: Kernel, store: JobStore, failover: Failover, review_after: Callable[[str, int], None]
+    ) -> None:
+        self._kernel = kernel
+        self._replica = kernel.replica
+        self._lease = kernel.lease
+        self._here = kernel.placement.node
+        self._store = store
+        self._failover = failover
+        self._review_after = review_after
+        self._rounds: dict[Hashable, _Round] = {}
+        self._last_ticket = 0
+        # The latest round of each job, and the jobs that wait to request a ballot.
+        self._latest: dict[str, Hashable] = {}
+        self._queued: OrderedDict[str, None] = OrderedDict()
+        self._cancellations: dict[str, _Cancellation] = {}
+
+    @property
+    def outcomes_in_flight(self) -> int:
+        """How many outcomes await confirmation."""
+        return sum(each.written is not None and each.written.ending is not None for each in self._rounds.values())
+
+    # --- outcomes
+
+    def cancel(self, job: Job, ending: CallFailure) -> None:
+        """Records that a job is to end with this failure, unless it has an outcome; `settle` pursues that."""
+        self._cancellations[job.id] = _Cancellation(ending, job.generation, self._kernel.now_ns + CANCEL_NS)
+
+    def cancellation(self, job: Job) -> CallFailure | None:
+        """Returns the failure with which this node is trying to end a job, or None."""
+        found = self._cancellations.get(job.id)
+        if found is not None and found.generation == job.generation and self._kernel.now_ns < found.until_ns:
+            return found.ending
+        self._cancellations.pop(job.id, None)
+        return None
+
+    def forget(self, job: str) -> None:
+        """Drops what is pending for a job that has ended."""
+        self._cancellations.pop(job, None)
+        self._queued.pop(job, None)
+
+    def propose(self, record: Record, job: Job) -> None:
+        """Records the outcome of an attempt at this node; `job` is the attempt's version with its `ending`."""
+        if job.label.startswith(FAILOVER) or self._decides_alone(job):
+            self._store.finish(record, job)
+        elif self._lease.is_survivor:
+            self._store.finish(record, job._replace(label=FAILOVER + self._here))
+        elif job.ballot is None:
+            self._store.write(record, job)
+            self.request_ballot(job.id)
+        else:
+            self._write_and_confirm(record, job)
+
+    def settle(self, record: Record) -> None:
+        """Takes the next step to end a job that has a proposed outcome, or that this node is cancelling."""
+        job = record.job
+        ended = job if job.ending is not None else job._replace(ending=self.cancellation(job))
+        if self._decides_alone(job):
+            self._store.finish(record, ended)
+        elif self._lease.is_survivor:
+            self._store.finish(record, ended._replace(label=FAILOVER + self._here))
+        elif job.ending is None and job.node == self._here and job.ballot is not None:
+            self._write_and_confirm(record, ended)
+        elif not self._failover.is_protected(job):
+            self.request_ballot(job.id)
+
+    def _decides_alone(self, job: Job) -> bool:
+        """Whether no other node can give the job another outcome."""
+        if self._store.is_legacy(job):
+            return True
+        if job.node != self._here:
+            return False
+        ballot = job.ballot
+        if ballot is None:  # the id may exist elsewhere, so the node first waits for a majority
+            return job.is_local and self._lease.state in (LeaseState.ISOLATED, LeaseState.SURVIVOR)
+        return job.is_local or (
+            self._lease.is_indispensable and self._replica.promised(records.key_of(job.id)) <= ballot
+        )
+
+    # --- rounds
+
+    def is_in_flight(self, job: str) -> bool:
+        """Whether a round for a job awaits the voters. When it ends, the job is reviewed again."""
+        return job in self._latest
+
+    def request_ballot(self, job: str) -> None:
+        """Queues a compare-and-set, unless a round is in flight. `_next_version` decides what it writes."""
+        if job not in self._latest:
+            self._queued[job] = None
+
+    def start_rounds(self) -> None:
+        """Requests ballots for queued jobs while this node is current."""
+        while self._queued and len(self._rounds) < ROUNDS_MAX and self._lease.is_current:
+            name = self._queued.popitem(last=False)[0]
+            record = self._store.find(name)
+            if record is None or name in self._latest or self._next_version(record) is None:
+                continue
+            self._replica.prepare(
+                records.key_of(name),
+                above=_highest_ballot(record),
+                ticket=self._begin(_Round(name)),
+                timeout_ns=ROUND_TIMEOUT_NS,
+                now_ns=self._kernel.now_ns,
+            )
+
+    def _next_version(self, record: Record) -> Job | None:
+        """Returns the version to write under a new ballot; None if this node has no reason or right to write one."""
+        job = record.job
+        if job.is_final or self._failover.is_protected(job):
+            return None
+        ending = job.ending or self.cancellation(job)
+        if ending is not None:
+            return job._replace(ending=ending, is_local=False)
+        if job.node == self._here:
+            return None if job.is_claimed else job._replace(is_local=False)
+        if not self._failover.is_orphan(job):
+            return None
+        run = Run(lost_count=job.run.lost_count)  # a takeover is not the job's fault
+        return job._replace(node=self._here, run=run, is_claimed=False, is_local=False, is_placed=False)
+
+    def answered(self, event: TicketEvent) -> None:
+        """Takes the result of a round; the tickets of others are ignored."""
+        done = self._rounds.pop(event.ticket, None)
+        if done is None:
+            return
+        if self._latest.get(done.job) == event.ticket:
+            del self._latest[done.job]
+        record = self._store.find(done.job)
+        if record is None or record.job.is_final:
+            return
+        if isinstance(event, ReadAt) and event.ballot is not None:
+            job = self._next_version(record)
+            if job is not None and event.ballot > _highest_ballot(record):
+                self._write_and_confirm(record, job._replace(label=records.label_of(event.ballot)))
+                return
+        elif isinstance(event, Committed) and done.written is not None and self._confirmed(record, done.written):
+            return
+        self._review_after(done.job, RETRY_NS)
+
+    def _confirmed(self, record: Record, written: Job) -> bool:
+        """Acts on a version that a majority has confirmed. Returns False if the version no longer matters."""
+        job = record.job
+        if written.generation != job.generation:
+            return False
+        if written.ending is not None:
+            self._store.finish(record, written)
+            return True
+        if job.label != written.label or job.ending is not None:
+            return False
+        self._store.write(record, job._replace(is_claimed=True))
+        return True
+
+    def _write_and_confirm(self, record: Record, job: Job) -> None:
+        event, key = self._store.write(record, job), records.key_of(job.id)
+        if event is None:
+            return
+        self._replica.acknowledge(
+            self._begin(_Round(job.id, job)),
+            key,
+            event,
+            level=MAJORITY,
+            timeout_ns=ROUND_TIMEOUT_NS,
+            now_ns=self._kernel.now_ns,
+            ballots={key: job.ballot or NO_BALLOT},
+        )
+
+    def _begin(self, request: _Round) -> Hashable:
+        self._last_ticket += 1
+        ticket = ("job", self._last_ticket)
+        self._rounds[ticket] = request
+        self._latest[request.job] = ticket
+        return ticket
+
+
+def _highest_ballot(record: Record) -> Ballot:
+    return max(each.ballot or NO_BALLOT for each in record.versions)

@@ -1,0 +1,308 @@
+"""The attempts that this node's hosts are running: their start, progress and end, and the isolation of poison jobs.
+
+A job that crashes its host takes the other jobs of that host with it. As with other tasks (`durable.attempts`), a job
+that has seen two crashes is a *suspect*, and a crash counts against a job only if it was the only job or the only
+suspect of its host. A host runs one suspect at a time.
+"""
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final
+
+from crdtmesh.common.call_metadata import ATTEMPT_METADATA
+from crdtmesh.common.retry_policy import RetryPolicy
+from crdtmesh.runtime.durable.attempts import SUSPECT_LOSSES, culprit_among
+from crdtmesh.runtime.durable.jobs import records
+from crdtmesh.runtime.durable.jobs.agreement import JobAgreement
+from crdtmesh.runtime.durable.jobs.records import FAILOVER, Ending, Job, Kind, Run
+from crdtmesh.runtime.durable.jobs.store import JobStore, Record
+from crdtmesh.runtime.durable.retry import JOB_DEFAULTS, decide, reason_of
+from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.messages import CallExtra, CallFailure, HostId
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.phases import TimedTask, TurnPhase
+from crdtmesh.runtime.registry.records import Caller, Host, Turn
+from crdtmesh.runtime.routing.router import Router
+from crdtmesh.runtime.turns.dispatch import Turns
+from gossip.timers import NEVER_NS
+
+MS_NS: Final = 1_000_000
+
+HOST_LOSSES_MAX: Final = JOB_DEFAULTS.policy.attempts
+"""Crashes after which a job becomes a dead letter, whatever its retry policy. An orderly shutdown does not count."""
+
+ANSWER_BYTES_MAX: Final = 1024 * 1024
+"""The largest result. Every node holds the results of all jobs in memory."""
+
+PROGRESS_INTERVAL_NS: Final = 1_000_000_000
+"""How often a job's progress is stored. Each write is an event on every node, and people read no faster."""
+
+TEXT_CHARS_MAX: Final = 256
+TRACEBACK_CHARS_MAX: Final = 8_000
+
+_HOST_LOST: Final = CallFailure(0, ErrorCode.HOST_LOST, Outcome.UNKNOWN, "its host went away during the attempt")
+_POISON: Final = _HOST_LOST._replace(
+    message=f"{HOST_LOSSES_MAX} hosts went away while they ran it, so it is not started again; their logs may say why"
+)
+
+
+class Attempt:
+    """A job that a host is running.
+
+    Attributes:
+        job: the version with which the attempt began.
+        run: the progress that the handler last reported.
+        write_ns: the earliest time for the next write of the progress.
+    """
+
+    __slots__ = ("host", "job", "policy", "run", "traceback", "turn", "write_ns")
+
+    def __init__(self, job: Job, host: HostId, turn: Turn, policy: RetryPolicy | None) -> None:
+        self.job = job
+        self.host = host
+        self.turn = turn
+        self.policy = policy
+        self.run = job.run
+        self.traceback = ""
+        self.write_ns = 0
+
+
+class Attempts:
+    """Hands jobs to hosts, and turns the end of each attempt into an outcome or a retry.
+
+    Args:
+        retry_after: makes a job due after so many nanoseconds, even if the wall clock is set back meanwhile.
+    """
+
+    def __init__(
+        self,
+        kernel: Kernel,
+        store: JobStore,
+        agreement: JobAgreement,
+        *,
+        router: Router,
+        turns: Turns,
+        retry_after: Callable[[Job, int], None],
+    ) -> None:
+        self._kernel = kernel
+        self._here = kernel.placement.node
+        self._store = store
+        self._agreement = agreement
+        self._router = router
+        self._turns = turns
+        self._retry_after = retry_after
+        self._caller = Caller(None, None)
+        self._last_call = 0
+        self._by_job: dict[str, Attempt] = {}
+        self._by_call: dict[int, Attempt] = {}
+        self._unwritten: dict[str, Attempt] = {}
+        self._suspects: dict[str, HostId] = {}
+        # Attempts that were cancelled or timed out, and whose handlers still occupy a slot.
+        self._stopping: list[Attempt] = []
+
+    def __len__(self) -> int:
+        """The number of running attempts."""
+        return len(self._by_job)
+
+    def __contains__(self, job: str) -> bool:
+        """Whether a host of this node is running a job."""
+        return job in self._by_job
+
+    def hosts_with_suspect(self) -> list[HostId]:
+        """Returns the hosts that are running a suspect."""
+        return list(self._suspects.values())
+
+    def begin(self, record: Record, host: Host, *, is_failover: bool) -> bool:
+        """Hands a job to a host. Returns False if this node has too many calls in flight."""
+        job, now_ns = record.job, self._kernel.now_ns
+        call = self._store.call_of(job)
+        if call is None:
+            return False
+        run = Run(is_running=True, lost_count=job.run.lost_count)
+        job = job._replace(run=run, attempt=job.attempt + 1, due_ms=0, is_placed=True, reason="")
+        if is_failover:
+            job = job._replace(label=FAILOVER + self._here, node=self._here)
+        metadata = call.metadata if job.attempt == 1 else {**call.metadata, ATTEMPT_METADATA: str(job.attempt)}
+        self._last_call += 1
+        extra = CallExtra(metadata, call.caller)
+        request = (self._last_call, call.actor, call.action, call.type_url, call.payload, 0, extra)
+        turn = self._router.admit(self._caller, request, now_ns=now_ns)
+        if turn is None:
+            return False
+        self._store.write(record, job)
+        definition = host.definition(call.actor)
+        attempt = Attempt(job, host.id, turn, definition.retry_policy(call.action))
+        self._by_job[job.id] = self._by_call[self._last_call] = attempt
+        if job.is_suspect:
+            self._suspects[job.id] = host.id
+        timeout_ms = records.number_in(call.about.notes, "timeout_ms")
+        turn.deadline_ns = now_ns + timeout_ms * MS_NS if timeout_ms else NEVER_NS
+        self._turns.hand_apart(definition, host, turn, now_ns=now_ns)
+        return True
+
+    def _version_of(self, attempt: Attempt, record: Record | None) -> Job | None:
+        """Returns the version that an attempt may write; None if the job has ended or has another owner."""
+        if record is None or record.job.ending is not None or record.job.generation != attempt.job.generation:
+            return None
+        job = record.job._replace(run=attempt.run)
+        if attempt.job.label.startswith(FAILOVER):
+            return job._replace(label=attempt.job.label, node=self._here)
+        return job if job.node == self._here else None
+
+    # --- progress
+
+    def report(self, host: HostId, steps: Iterable[tuple[int, float, str]]) -> None:
+        """Takes the progress that a host's handlers have reported: turn number, fraction and text."""
+        for number, fraction, text in steps:
+            attempt = self._attempt_at(host, number)
+            if attempt is not None and 0 <= fraction <= 1:
+                attempt.run = attempt.run._replace(fraction=float(fraction), text=text[:TEXT_CHARS_MAX])
+                self._unwritten[attempt.job.id] = attempt
+                self._kernel.timers.arm_by(TimedTask.JOBS, max(self._kernel.now_ns, attempt.write_ns))
+
+    def trace(self, host: HostId, tracebacks: Iterable[tuple[int, str]]) -> None:
+        """Takes the tracebacks of failed turns, just before the failures themselves."""
+        for number, text in tracebacks:
+            if (attempt := self._attempt_at(host, number)) is not None:
+                attempt.traceback = text[-TRACEBACK_CHARS_MAX:]
+
+    def _attempt_at(self, host: HostId, number: int) -> Attempt | None:
+        turn = self._kernel.live.get(number)
+        attempt = None if turn is None else self._by_call.get(turn.id)
+        return attempt if attempt is not None and attempt.turn is turn and attempt.host == host else None
+
+    def write_progress(self) -> None:
+        """Stores the progress of the attempts whose interval has passed."""
+        now_ns = self._kernel.now_ns
+        for attempt in [each for each in self._unwritten.values() if each.write_ns <= now_ns]:
+            del self._unwritten[attempt.job.id]
+            attempt.write_ns = now_ns + PROGRESS_INTERVAL_NS
+            record = self._store.find(attempt.job.id)
+            if record is not None and (job := self._version_of(attempt, record)) is not None:
+                self._store.write(record, job)
+
+    def next_ns(self) -> int:
+        """When `write_progress` has work; NEVER_NS for never."""
+        return min((attempt.write_ns for attempt in self._unwritten.values()), default=NEVER_NS)
+
+    # --- stopping
+
+    def stop_if_outdated(self, name: str, record: Record | None) -> None:
+        """Cancels the handler of a job that has ended or has another owner."""
+        attempt = self._by_job.get(name)
+        if attempt is not None and self._version_of(attempt, record) is None:
+            self._stop(attempt)
+
+    def interrupt(self, host: HostId | None) -> list[str]:
+        """Cancels the handlers of one host, or of all hosts, without counting a crash. Returns the jobs' ids."""
+        attempts = [each for each in self._by_job.values() if host is None or each.host == host]
+        for attempt in attempts:
+            self._stop(attempt)
+            record = self._store.find(attempt.job.id)
+            if record is not None and (job := self._version_of(attempt, record)) is not None:
+                self._store.write(record, job._replace(run=Run(lost_count=job.run.lost_count), is_placed=False))
+        return [attempt.job.id for attempt in attempts]
+
+    def _stop(self, attempt: Attempt) -> None:
+        self._router.cancel(self._caller, (attempt.turn.id,))
+        self._remove(attempt)
+
+    def _remove(self, attempt: Attempt) -> None:
+        del self._by_job[attempt.job.id], self._by_call[attempt.turn.id]
+        self._unwritten.pop(attempt.job.id, None)
+        self._suspects.pop(attempt.job.id, None)
+        attempt.turn.deadline_ns = NEVER_NS  # the turn is never abandoned, because that would free its slot
+        self._stopping.append(attempt)
+
+    def take_freed(self) -> list[Kind]:
+        """Returns the kinds for which a handler has really ended since the last call."""
+        if not self._stopping:
+            return []
+        freed = [each.job.kind for each in self._stopping if each.turn.phase is TurnPhase.DONE]
+        if freed:
+            self._stopping = [each for each in self._stopping if each.turn.phase is not TurnPhase.DONE]
+        return freed
+
+    # --- ends
+
+    def collect(self) -> None:
+        """Takes the results and failures of attempts."""
+        out, self._caller.out = self._caller.out, None
+        if out is None:
+            return
+        endings: list[tuple[int, Ending]] = [(failure.id, failure) for failure in out.failures]
+        endings += zip(out.ids, zip(out.type_urls, out.payloads, strict=True), strict=True)
+        lost: dict[HostId, list[tuple[Record, Job]]] = {}
+        for number, ending in endings:
+            if (attempt := self._by_call.get(number)) is None:
+                continue
+            self._remove(attempt)
+            record = self._store.find(attempt.job.id)
+            if record is None or (job := self._version_of(attempt, record)) is None:
+                continue
+            if not isinstance(ending, CallFailure):
+                self._agreement.propose(record, job._replace(ending=_within_limit(ending)))
+            elif ending.code is ErrorCode.HOST_LOST:
+                lost.setdefault(attempt.host, []).append((record, job))
+            else:
+                self._failed(record, job, ending._replace(id=0), attempt)
+        for jobs in lost.values():
+            self._crashed(jobs)
+
+    def _failed(self, record: Record, job: Job, failure: CallFailure, attempt: Attempt) -> None:
+        if failure.code is ErrorCode.TIMEOUT:  # the job's own time limit, so it is never transient
+            failure = failure._replace(outcome=Outcome.UNKNOWN)
+        age_ms = self._kernel.agreed_ms - job.asked_ms
+        retry = decide(JOB_DEFAULTS, attempt.policy, failure, attempts=job.failures, age_ms=age_ms, name=job.id)
+        if retry is None:
+            self._agreement.propose(record, job._replace(ending=failure, traceback=attempt.traceback))
+            return
+        has_run = retry.attempts > job.failures
+        job = job._replace(
+            run=Run(lost_count=job.run.lost_count),
+            failures=retry.attempts,
+            attempt=job.attempt if has_run else job.attempt - 1,
+            crashes=0 if has_run else job.crashes,
+        )
+        self._wait(record, job, failure, retry.delay_ns)
+
+    def recover(self) -> None:
+        """Counts this node's own crash against the jobs that its previous process was running."""
+        jobs: list[tuple[Record, Job]] = []
+        for name in list(self._store.marked_running):
+            record = self._store.find(name)
+            if record is None or name in self._by_job:
+                continue
+            for job in (*record.failovers, record.job):
+                if job.node == self._here and job.run.is_running:
+                    jobs.append((record, job))
+                    break
+        self._crashed(jobs)
+
+    def _crashed(self, jobs: Sequence[tuple[Record, Job]]) -> None:
+        """Handles the jobs that one host was running when it went away."""
+        culprit = culprit_among([job.is_suspect for _, job in jobs])
+        for position, (record, before) in enumerate(jobs):
+            lost_count = before.run.lost_count
+            job = before._replace(run=Run(lost_count=lost_count), crashes=min(before.crashes + 1, SUSPECT_LOSSES))
+            if position != culprit:
+                self._wait(record, job, _HOST_LOST, 0)
+            elif retry := decide(JOB_DEFAULTS, None, _HOST_LOST, attempts=lost_count, age_ms=0, name=job.id):
+                self._wait(record, job._replace(run=Run(lost_count=retry.attempts)), _HOST_LOST, retry.delay_ns)
+            else:
+                self._agreement.propose(record, before._replace(ending=_POISON))
+
+    def _wait(self, record: Record, job: Job, failure: CallFailure, delay_ns: int) -> None:
+        due_ms = self._kernel.agreed_ms + delay_ns // MS_NS if delay_ns else 0
+        job = job._replace(due_ms=due_ms, is_placed=False, reason=reason_of(failure)[:TEXT_CHARS_MAX])
+        self._store.write(record, job)
+        if delay_ns:
+            self._retry_after(job, delay_ns)
+
+
+def _within_limit(result: tuple[str, bytes]) -> Ending:
+    if len(result[1]) <= ANSWER_BYTES_MAX:
+        return result
+    message = f"it ran, and its answer of {len(result[1])} bytes exceeds {ANSWER_BYTES_MAX}, the most that is kept"
+    return CallFailure(
+        0, ErrorCode.LIMIT_REACHED, Outcome.UNKNOWN, f"{message}; store it elsewhere and return its name"
+    )

@@ -1,0 +1,91 @@
+"""Decides which owners are missing, and which node takes over each of their jobs.
+
+A node acts only on failures that it has observed while it had a majority. Otherwise a node that returns from a
+partition, and still considers everybody dead, would take over healthy jobs.
+"""
+
+from typing import Final
+
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.definition import MESH_SYSTEM
+from crdtmesh.runtime.durable.jobs.records import Job
+from crdtmesh.runtime.durable.jobs.store import JobStore
+from crdtmesh.runtime.registry.instances import Instances
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.routing.peers import PeerCalls
+
+MISSING_NS: Final = 5_000_000_000
+"""How long an owner must be both unlinked and absent from the members. A plain restart takes less."""
+
+
+class Failover:
+    """This node's view of the other owners.
+
+    Attributes:
+        failed: owners whose jobs this node may take over or, as the survivor of two voters, run.
+    """
+
+    def __init__(self, kernel: Kernel, store: JobStore, instances: Instances, routes: PeerCalls) -> None:
+        self._kernel = kernel
+        self._lease = kernel.lease
+        self._here = kernel.placement.node
+        self._store = store
+        self._hosts = instances.hosts
+        self._offers = instances.remote_offers
+        self._routes = routes
+        self._missing_since: dict[str, int] = {}
+        self.failed: frozenset[str] = frozenset()
+
+    def is_missing(self, node: str) -> bool:
+        """Whether another node is gone, or has a failed disk and therefore cannot store an outcome."""
+        if self._lease.is_survivor and node in self._lease.voters:
+            return True
+        is_linked = node in self._routes.reachable and node not in self._offers.read_only
+        return not is_linked and not self._offers.is_live(node)
+
+    def update(self) -> frozenset[str]:
+        """Re-evaluates `failed`, and returns the owners that were added. Complexity: O(nodes)."""
+        now_ns, before = self._kernel.now_ns, self.failed
+        missing = [node for node in self._store.index.owners if node != self._here and self.is_missing(node)]
+        self._missing_since = {node: self._missing_since.get(node, now_ns) for node in missing}
+        self.failed = frozenset(node for node in missing if self._has_failed(node))
+        return self.failed - before
+
+    def _has_failed(self, node: str) -> bool:
+        since_ns = self._missing_since.get(node)
+        if since_ns is None or not self.is_missing(node):
+            return False
+        if self._lease.is_survivor:
+            return True
+        return self._lease.may_take_over and since_ns + MISSING_NS <= self._kernel.now_ns
+
+    def is_orphan(self, job: Job) -> bool:
+        """Whether the owner of a job has failed."""
+        return job.node in self.failed and self._has_failed(job.node)
+
+    def is_protected(self, job: Job) -> bool:
+        """Whether another node has accepted the job without a majority, and may therefore have decided it alone.
+
+        The protection ends when that node has failed and is not a voter, for example after `members remove`.
+        """
+        if not job.is_local or job.node == self._here:
+            return False
+        return job.node in self._lease.voters or not self.is_orphan(job)
+
+    def is_successor(self, job: Job) -> bool:
+        """Whether this node is the one to take over a job. The hash only spreads the work; the ballot decides."""
+        address = ActorAddress(MESH_SYSTEM, job.id)
+        has_host, offering = self._hosts.has_host(job.actor), self._offers.nodes(job.actor)
+        if self._store.is_legacy(job):
+            return has_host and self._kernel.placement.owns(address, offering)
+        voters = self._lease.voters
+        if self._here not in voters or self.is_protected(job):
+            return False
+        offers = self._offers.by_node(job.actor)
+        able = [node for node, offer in offers.items() if node in voters and offer.job_hosts is not None]
+        if has_host or able:
+            return has_host and self._kernel.placement.owns(address, able)
+        # No voter has a host. A voter takes the job in order to transfer it, or to complete its proposed outcome.
+        is_useful = bool(offering) or job.ending is not None
+        linked = sorted(node for node in voters.intersection(self._routes.reachable) if not self.is_missing(node))
+        return is_useful and self._kernel.placement.owns(address, linked)

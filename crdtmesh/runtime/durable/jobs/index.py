@@ -1,0 +1,184 @@
+"""The in-memory index of all open jobs of the mesh: by owner, by due time, and counted for placement and monitoring.
+
+It is updated when a job changes, so a node does no periodic work for the jobs of other nodes.
+"""
+
+import enum
+from collections import Counter
+from collections.abc import Collection, Iterator
+from heapq import heapify, heappop, heappush
+
+from crdtmesh.runtime.address import declared_as
+from crdtmesh.runtime.durable.jobs.records import Job, Kind
+from crdtmesh.runtime.state.durable_calls import CallKind
+from crdtmesh.runtime.work_counts import WorkCount
+
+
+class _Stage(enum.Enum):
+    DELAYED = enum.auto()
+    WAITING = enum.auto()
+    RUNNING = enum.auto()
+
+
+class _Group:
+    """The open jobs of one kind.
+
+    Attributes:
+        waiting: since when each due job has waited, in Unix milliseconds, in the order in which they became due.
+        loads: by owner, the jobs that occupy a slot or are about to.
+    """
+
+    __slots__ = ("kind", "loads", "stages", "waiting")
+
+    def __init__(self, kind: Kind) -> None:
+        self.kind = kind
+        self.stages: Counter[_Stage] = Counter()
+        self.waiting: dict[str, int] = {}
+        self.loads: Counter[str] = Counter()
+
+
+class _Entry:
+    """One open job. `needs_slot` is False if the job cannot start even when it is due."""
+
+    __slots__ = ("due_ms", "group", "needs_slot", "owner", "stage")
+
+    def __init__(self, group: _Group, owner: str, stage: _Stage, due_ms: int, *, needs_slot: bool) -> None:
+        self.group = group
+        self.owner = owner
+        self.stage = stage
+        self.due_ms = due_ms
+        self.needs_slot = needs_slot
+
+
+class JobIndex:
+    """All open jobs that this node knows. Every operation on one job is O(log n) at most."""
+
+    def __init__(self) -> None:
+        self._entries: dict[str, _Entry] = {}
+        self._groups: dict[Kind, _Group] = {}
+        self._owned: dict[str, dict[str, None]] = {}
+        self._delayed: list[tuple[int, str]] = []
+
+    def __len__(self) -> int:
+        """The number of open jobs."""
+        return len(self._entries)
+
+    @property
+    def owners(self) -> Collection[str]:
+        """The nodes that own open jobs."""
+        return self._owned.keys()
+
+    def owned_by(self, node: str) -> Collection[str]:
+        """Returns the ids of a node's open jobs."""
+        return self._owned.get(node, {}).keys()
+
+    def owner(self, job: str) -> str:
+        """Returns the owner of an open job; empty for other ids."""
+        entry = self._entries.get(job)
+        return "" if entry is None else entry.owner
+
+    def is_delayed(self, job: str) -> bool:
+        """Whether a job waits for its due time or for a retry."""
+        entry = self._entries.get(job)
+        return entry is not None and entry.stage is _Stage.DELAYED
+
+    def load(self, kind: Kind, node: str) -> int:
+        """Returns how many slots a node's running and due jobs of one kind need."""
+        group = self._groups.get(kind)
+        return 0 if group is None else group.loads[node]
+
+    def put(self, job: Job, *, has_call: bool, now_ms: int) -> None:
+        """Adds an open job, or updates it."""
+        before = self._entries.get(job.id)
+        is_same_time = before is not None and before.due_ms == job.due_ms
+        was_delayed = before is not None and before.stage is _Stage.DELAYED
+        if job.run.is_running:
+            stage = _Stage.RUNNING
+        elif job.due_ms > now_ms and (was_delayed or not is_same_time):
+            stage = _Stage.DELAYED
+        else:
+            stage = _Stage.WAITING
+        group = self._groups.get(job.kind) or self._groups.setdefault(job.kind, _Group(job.kind))
+        # A waiting suspect may not use a free slot, so it must not keep other jobs away from its node.
+        needs_slot = has_call and job.ending is None and (job.run.is_running or not job.is_suspect)
+        owner = before.owner if before is not None and before.owner == job.node else job.node
+        entry = self._entries[job.id] = _Entry(group, owner, stage, job.due_ms, needs_slot=needs_slot)
+        self._count(entry, 1)
+        self._owned.setdefault(owner, {})[job.id] = None
+        if stage is _Stage.WAITING:
+            group.waiting.setdefault(job.id, max(job.asked_ms, job.due_ms) or now_ms)
+        elif stage is _Stage.DELAYED and not (was_delayed and is_same_time):
+            heappush(self._delayed, (job.due_ms, job.id))
+        if before is not None:
+            self._release(job.id, before, entry)
+
+    def remove(self, job: str) -> None:
+        """Removes a job that has ended or expired; unknown ids are ignored."""
+        before = self._entries.pop(job, None)
+        if before is None:
+            return
+        self._release(job, before, None)
+        if len(self._delayed) > 2 * len(self._entries) + 64:
+            self._delayed = [item for item in self._delayed if self.is_delayed(item[1])]
+            heapify(self._delayed)
+
+    def _release(self, job: str, before: _Entry, after: _Entry | None) -> None:
+        """Removes what an outdated entry contributed and its successor does not."""
+        group = before.group
+        self._count(before, -1)
+        if after is None or after.group is not group or after.stage is not _Stage.WAITING:
+            group.waiting.pop(job, None)
+        if after is None or after.owner != before.owner:
+            del self._owned[before.owner][job]
+            if not self._owned[before.owner]:
+                del self._owned[before.owner]
+        if not group.stages.total():
+            del self._groups[group.kind]
+
+    def _count(self, entry: _Entry, step: int) -> None:
+        entry.group.stages[entry.stage] += step
+        if entry.needs_slot and entry.stage is not _Stage.DELAYED:
+            entry.group.loads[entry.owner] += step
+
+    @property
+    def next_due_ms(self) -> int | None:
+        """When the next delayed job is due; may be early."""
+        return self._delayed[0][0] if self._delayed else None
+
+    def take_due(self, now_ms: int, most: int) -> list[str]:
+        """Marks delayed jobs whose time has come as waiting, and returns their ids."""
+        due: list[str] = []
+        while self._delayed and self._delayed[0][0] <= now_ms and len(due) < most:
+            due_ms, job = heappop(self._delayed)
+            if self.make_due(job, due_ms):
+                due.append(job)
+        return due
+
+    def make_due(self, job: str, due_ms: int) -> bool:
+        """Marks a job as waiting if it is delayed until `due_ms`. Returns whether it was."""
+        entry = self._entries.get(job)
+        if entry is None or entry.stage is not _Stage.DELAYED or entry.due_ms != due_ms:
+            return False
+        self._count(entry, -1)
+        entry.stage = _Stage.WAITING
+        self._count(entry, 1)
+        entry.group.waiting[job] = due_ms
+        return True
+
+    def sort_by_age(self) -> None:
+        """Restores the order of the waiting jobs after they were loaded from disk. Complexity: O(n log n)."""
+        for group in self._groups.values():
+            group.waiting = dict(sorted(group.waiting.items(), key=lambda item: item[1]))
+
+    def counts(self) -> Iterator[WorkCount]:
+        """Yields one row for each kind of open jobs. Complexity: O(kinds)."""
+        for (actor, action), group in self._groups.items():
+            yield WorkCount(
+                CallKind.JOB.value,
+                declared_as(actor),
+                action,
+                waiting=group.stages[_Stage.WAITING],
+                delayed=group.stages[_Stage.DELAYED],
+                running=group.stages[_Stage.RUNNING],
+                oldest_due_ms=next(iter(group.waiting.values()), 0),
+            )

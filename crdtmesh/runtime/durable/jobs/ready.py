@@ -1,0 +1,97 @@
+"""The jobs that this node may start, by kind: the highest priority first, and the oldest among equals."""
+
+import enum
+from collections.abc import Iterable
+from heapq import heapify, heappop, heappush
+from typing import TypeAlias
+
+from crdtmesh.runtime.durable.jobs.records import Job, Kind
+
+_Item: TypeAlias = tuple[int, int, int, str]
+"""The negated priority, the time since which the job is due, a sequence number, and the id."""
+
+
+class Lane(enum.Enum):
+    """Jobs that start under different conditions are queued apart, so that one group never blocks another."""
+
+    NORMAL = enum.auto()
+    SUSPECT = enum.auto()
+    """A host runs only one of these at a time."""
+    IMMEDIATE = enum.auto()
+    """New jobs that may start before this node has a majority."""
+
+
+class _Heap:
+    """One lane of one kind. Removed items stay in `items` until they reach the top or outnumber the others."""
+
+    __slots__ = ("count", "items", "kind", "lane")
+
+    def __init__(self, kind: Kind, lane: Lane) -> None:
+        self.kind = kind
+        self.lane = lane
+        self.items: list[_Item] = []
+        self.count = 0
+
+
+class ReadyJobs:
+    """Priority queues with O(log n) insertion and amortised O(log n) removal."""
+
+    def __init__(self) -> None:
+        self._heaps: dict[Kind, dict[Lane, _Heap]] = {}
+        self._members: dict[str, tuple[_Heap, _Item]] = {}
+        self._sequence = 0
+
+    @property
+    def kinds(self) -> Iterable[Kind]:
+        """The kinds that have queued jobs."""
+        return self._heaps.keys()
+
+    def has(self, kind: Kind) -> bool:
+        """Whether jobs of a kind are queued."""
+        return kind in self._heaps
+
+    def put(self, job: Job, lane: Lane) -> None:
+        """Queues a job. If it is in this lane already, it keeps its position."""
+        member = self._members.get(job.id)
+        if member is not None and member[0].lane is lane and member[0].kind == job.kind:
+            return
+        self.remove(job.id)
+        lanes = self._heaps.setdefault(job.kind, {})
+        heap = lanes.get(lane) or lanes.setdefault(lane, _Heap(job.kind, lane))
+        self._sequence += 1
+        item = (-job.priority, job.asked_ms, self._sequence, job.id)
+        heappush(heap.items, item)
+        heap.count += 1
+        self._members[job.id] = heap, item
+
+    def remove(self, job: str) -> None:
+        """Removes a job; unknown ids are ignored."""
+        member = self._members.pop(job, None)
+        if member is None:
+            return
+        heap = member[0]
+        heap.count -= 1
+        if not heap.count:
+            del self._heaps[heap.kind][heap.lane]
+            if not self._heaps[heap.kind]:
+                del self._heaps[heap.kind]
+        elif len(heap.items) > 2 * heap.count + 64:
+            heap.items = [item for item in heap.items if self._is_queued(item)]
+            heapify(heap.items)
+
+    def first(self, kind: Kind, lanes: Iterable[Lane]) -> tuple[str, Lane] | None:
+        """Returns the id and the lane of the next job of a kind in these lanes, or None."""
+        best: tuple[_Item, Lane] | None = None
+        for lane in lanes:
+            heap = self._heaps.get(kind, {}).get(lane)
+            if heap is None:
+                continue
+            while not self._is_queued(heap.items[0]):
+                heappop(heap.items)
+            if best is None or heap.items[0] < best[0]:
+                best = heap.items[0], lane
+        return None if best is None else (best[0][3], best[1])
+
+    def _is_queued(self, item: _Item) -> bool:
+        member = self._members.get(item[3])
+        return member is not None and member[1][2] == item[2]

@@ -1,0 +1,110 @@
+"""Chooses where a due job runs: at a host of this node, or at another node that has a free slot.
+
+A host has `limit` slots for each action. A slot is occupied until the host reports that the handler has ended, even if
+the job was cancelled long before. Other nodes announce their slots with their offers, and their load is known from the
+replicated records.
+"""
+
+from collections.abc import Collection
+from typing import Final
+
+from crdtmesh.runtime.definition import JOB_CONCURRENCY_DEFAULT
+from crdtmesh.runtime.durable.jobs.records import Job, Kind
+from crdtmesh.runtime.durable.jobs.store import JobStore
+from crdtmesh.runtime.messages import HostId
+from crdtmesh.runtime.registry.instances import Instances
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.records import Host
+from crdtmesh.runtime.routing.peers import PeerCalls
+from crdtmesh.runtime.routing.router import Router
+
+HOLD_NS: Final = 1_000_000_000
+"""How long a node holds jobs after it has received one. Views of free slots lag, so without this pause two nodes could
+transfer a job back and forth as fast as their link allows."""
+
+
+class Slots:
+    """The slots of this node's hosts, and its view of the other nodes."""
+
+    def __init__(
+        self, kernel: Kernel, store: JobStore, *, instances: Instances, routes: PeerCalls, router: Router
+    ) -> None:
+        self._kernel = kernel
+        self._store = store
+        self._hosts = instances.hosts
+        self._offers = instances.remote_offers
+        self._routes = routes
+        self._router = router
+        self._held_until: dict[Kind, int] = {}
+
+    def received(self, kind: Kind) -> None:
+        """Records that another node has transferred a job here."""
+        self._held_until.setdefault(kind, self._kernel.now_ns + HOLD_NS)
+
+    def release_holds(self) -> list[Kind]:
+        """Ends the holds that have expired, or all if the node is draining. Returns their kinds."""
+        now_ns, is_draining = self._kernel.now_ns, self._router.is_draining
+        kinds = [kind for kind, until_ns in self._held_until.items() if is_draining or until_ns <= now_ns]
+        for kind in kinds:
+            del self._held_until[kind]
+        return kinds
+
+    def choose(self, job: Job, with_suspect: Collection[HostId], *, may_transfer: bool) -> Host | str | None:
+        """Returns a host of this node, the name of another node, or None if the job has to wait.
+
+        Args:
+            with_suspect: hosts that are running a suspect. They get no second one, so that a crash has one culprit.
+            may_transfer: another node may become the owner.
+        """
+        kind, hosts = job.kind, self._usable_hosts(job)
+        may_transfer = may_transfer and not (job.is_placed and kind in self._held_until)
+        if not hosts:
+            node = self._least_loaded(job, JOB_CONCURRENCY_DEFAULT)[1] if may_transfer else ""
+            return node or None
+        limit = hosts[0].definition(job.actor).beside_max(job.action)
+        free = [
+            host for host in hosts if _busy(host, kind) < limit and not (job.is_suspect and host.id in with_suspect)
+        ]
+        host = min(free, key=lambda each: _busy(each, kind), default=None)
+        if not may_transfer or job.is_suspect or (host is not None and job.is_placed):
+            return host
+        if not self._kernel.lease.is_current:  # a link may look alive for some time after a partition has begun
+            return host
+        utilisation, node = self._least_loaded(job, limit)
+        own = 1.0 if host is None else sum(_busy(each, kind) for each in hosts) / (limit * len(hosts))
+        return node if node and utilisation < min(own, 1.0) else host
+
+    def lacks_action(self, job: Job) -> bool:
+        """Whether the job's actor has hosts, and none of them in the whole mesh has the job's action."""
+        actions = [host.definition(job.actor).actions for host in self._hosts.equals(job.actor)]
+        offers = self._offers.by_node(job.actor).values()
+        if any(job.action in each for each in actions) or any(job.action in offer.actions for offer in offers):
+            return False
+        return bool(actions or offers)
+
+    def _usable_hosts(self, job: Job) -> list[Host]:
+        if self._router.is_draining:
+            return []
+        hosts = self._hosts.equals(job.actor)
+        return [host for host in hosts if not host.is_finishing and job.action in host.definition(job.actor).actions]
+
+    def _least_loaded(self, job: Job, limit: int) -> tuple[float, str]:
+        """Returns the lowest ratio of load to slots among the other nodes, and that node; an empty name if none.
+
+        An older node announces no slots. It is assumed to have `limit` of them, and gets legacy jobs only.
+        """
+        found: list[tuple[float, str]] = []
+        for node, offer in self._offers.by_node(job.actor).items():
+            if job.action not in offer.actions:
+                continue
+            if offer.job_hosts is None:
+                slots = limit if self._store.is_legacy(job) else 0
+            else:
+                slots = offer.job_hosts * dict(offer.limits).get(job.action, JOB_CONCURRENCY_DEFAULT)
+            if slots and node in self._routes.reachable:
+                found.append((self._store.index.load(job.kind, node) / slots, node))
+        return min(found, default=(0.0, ""))
+
+
+def _busy(host: Host, kind: Kind) -> int:
+    return len(host.apart.get(kind, ()))

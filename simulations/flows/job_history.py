@@ -1,0 +1,88 @@
+"""The history of a run's jobs: what clients did, which handlers ran, and which outcomes were reported."""
+
+from dataclasses import dataclass, field
+from typing import Final
+
+from crdtmesh.runtime.address import ActorAddress
+from simulations.clients.workload import SYSTEM
+
+OVEN: Final = ActorAddress(SYSTEM, "oven")
+BAKE: Final = "bake"
+ATTEMPTS: Final = 1
+"""Of the action's retry policy."""
+
+CANCELLED: Final = "cancelled"
+
+
+@dataclass(slots=True, kw_only=True)
+class Execution:
+    """One run of a job's handler. Its result is its `serial`, so no two runs return the same result.
+
+    Attributes:
+        linked: the nodes that its node had a working link to, from the start and for long enough to tell them.
+        was_isolated: its node had been without a majority for the grace period, or had no voter list.
+        ended_ns: when it returned, raised or was cancelled; 0 while it runs, or if it was lost with its host.
+        was_suspected: a current node missed its node around that time, so a takeover was justified.
+        is_interrupted: the handler was cancelled.
+        has_returned: it ran to its end without an error.
+    """
+
+    serial: int
+    node: str
+    began_ns: int
+    linked: set[str]
+    was_isolated: bool
+    ended_ns: int = 0
+    was_suspected: bool = False
+    is_interrupted: bool = False
+    has_returned: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Report:
+    """An outcome that a node has given a client.
+
+    Attributes:
+        outcome: the serial of an execution, `CANCELLED`, or the name of an error code.
+        generation: how often an operator had retried the job.
+        is_provisional: the manual allows this outcome to be replaced; see `JobWork._is_provisional`.
+    """
+
+    node: str
+    at_ns: int
+    outcome: int | str
+    generation: int
+    is_provisional: bool
+
+
+@dataclass(slots=True, kw_only=True)
+class Order:
+    """One job.
+
+    Attributes:
+        is_named: its id was chosen by the client, so it is claimed before it starts.
+        failures: how many of its first executions raise an error.
+        is_poison: its handler crashes the host.
+        submitted_at: the nodes that may have received a submission, with the time of the first.
+        accepted_at: those that acknowledged a submission.
+        is_cancelled, is_retried: a client has asked for that.
+    """
+
+    number: int
+    is_named: bool
+    priority: int = 0
+    delay_ms: int = 0
+    timeout_ms: int = 0
+    failures: int = 0
+    is_poison: bool = False
+    submitted_at: dict[str, int] = field(default_factory=dict)
+    accepted_at: set[str] = field(default_factory=set)
+    is_cancelled: bool = False
+    is_retried: bool = False
+    executions: list[Execution] = field(default_factory=list)
+    reports: list[Report] = field(default_factory=list)
+
+    @property
+    def id(self) -> str:
+        """The id of the job."""
+        return f"job-{self.number}"

@@ -1,0 +1,139 @@
+"""A mesh of hand-driven nodes with a voter list, links that can be partitioned, and one host per node."""
+
+from itertools import combinations
+
+from crdtmesh.common.call_metadata import JOB_METADATA, JOB_NEW_METADATA
+from crdtmesh.runtime.events import OffersChanged
+from crdtmesh.runtime.messages import CallExtra
+from tests.unit.crdtmesh.runtime.mesh import ECHO, TYPE_URL, Node, definition
+
+STEP_MS = 250
+
+
+class Cluster:
+    """Nodes `a`, `b`, ... that all vote. `turns` has the numbers of the turns that each node's hosts have received."""
+
+    def __init__(self, names="abc", *, records_owners=True, **changes):
+        self.nodes = {name: Node(name) for name in names}
+        self.definition = definition(ECHO, **changes)
+        self.links = set()
+        self.hosts = {name: [] for name in names}
+        self.turns = {name: [] for name in names}
+        self.nodes[names[0]].enlist(*names)
+        for name, node in self.nodes.items():
+            node.runtime.keep_calls(are_kept=True, is_work_kept=True)
+            node.runtime.record_owners(is_enabled=records_owners)
+            self.add_host(name)
+        self.heal()
+        self.run(1_000)
+
+    def __getitem__(self, name):
+        return self.nodes[name]
+
+    def add_host(self, name):
+        host = self[name].connect(self.definition)
+        self.hosts[name].append(host)
+        return host
+
+    def lose_hosts(self, name):
+        for host in self.hosts[name]:
+            self[name].lose(host)
+        self.hosts[name] = []
+
+    def isolate(self, name):
+        for pair in [pair for pair in sorted(self.links) if name in pair]:
+            self.links.remove(pair)
+            for node, other in (pair, pair[::-1]):
+                self[node].replica.peer_down(other, now_ns=self[node].now_ns)
+                self.runtime(node).peer_down(other)
+        self.announce()
+        self.deliver()
+
+    def heal(self):
+        for pair in combinations(self.nodes, 2):
+            if pair not in self.links:
+                self.links.add(pair)
+                for node, other in (pair, pair[::-1]):
+                    self[node].replica.peer_up(other, now_ns=self[node].now_ns)
+                    self.runtime(node).peer_up(other)
+        self.announce()
+        self.deliver()
+
+    def is_linked(self, name, other):
+        return (name, other) in self.links or (other, name) in self.links
+
+    def runtime(self, name):
+        return self[name].runtime.at(self[name].now_ns, self[name].wall_ms)
+
+    def announce(self):
+        for name in self.nodes:
+            peers = [node for node in self.nodes.values() if self.is_linked(name, node.name)]
+            offers = {node.name: node.runtime.offers() for node in peers if not node.replica.is_read_only}
+            read_only = [node.name for node in peers if node.replica.is_read_only]
+            self.runtime(name).remote_offers_changed(offers, {}, read_only)
+
+    def deliver(self):
+        """Carries messages until none is left."""
+        while True:
+            for node in self.nodes.values():
+                node.flush()
+            if any(isinstance(event, OffersChanged) for node in self.nodes.values() for event in node.events):
+                for node in self.nodes.values():
+                    node.events.clear()
+                self.announce()
+                continue
+            if not any(node.pushes for node in self.nodes.values()):
+                break
+            for node in self.nodes.values():
+                pushes, node.pushes = node.pushes, []
+                for push in pushes:
+                    if self.is_linked(node.name, push.peer):
+                        peer = self[push.peer]
+                        peer.replica.receive(push.payload, node.name, now_ns=peer.now_ns, wall_ms=peer.wall_ms)
+        for name, hosts in self.hosts.items():
+            self.turns[name] += [(host, turn.number) for host in hosts for turn in host.take()]
+
+    def run(self, ms):
+        for _ in range(max(1, ms // STEP_MS)):
+            for node in self.nodes.values():
+                node.advance(STEP_MS)
+            self.deliver()
+
+    def submit(self, name, job="j1", *, is_new=True, delay_ms=0, **options):
+        """Submits a job at a node; nothing is delivered to the other nodes yet."""
+        node = self[name]
+        metadata = {JOB_METADATA: job, **{f"crdtmesh.job-{key}": text for key, text in options.items()}}
+        if is_new:
+            metadata[JOB_NEW_METADATA] = job
+        extra = CallExtra(metadata, None, scheduled_ms=node.wall_ms + delay_ms)
+        node.reply(node.call(ECHO, "echo", job.encode(), extra=extra))
+
+    def finish(self, name, result=b"done", index=-1):
+        """Answers a turn at a node; nothing is delivered to the other nodes yet."""
+        host, number = self.turns[name][index]
+        host.answer([(number, TYPE_URL, result, ())], [])
+
+    def cancel(self, name, job="j1"):
+        self.runtime(name).jobs.cancel(job)
+        self[name].flush()
+
+    def job(self, name, job="j1"):
+        return self[name].runtime.jobs.find(job)
+
+    def outcome(self, name, job="j1"):
+        """Returns what a node would report: the result, "cancelled", "failed", or None while the job is open."""
+        found = self.job(name, job)
+        if found.failure is not None:
+            return "cancelled" if "cancelled" in found.failure.message else "failed"
+        return found.answer and found.answer[1]
+
+    def outcomes(self, job="j1"):
+        return {self.outcome(name, job) for name in self.nodes}
+
+    def started(self):
+        """Returns how many attempts each node has started."""
+        return [len(turns) for turns in self.turns.values()]
+
+    def is_stopped(self, name, index=-1):
+        host, number = self.turns[name][index]
+        return number in host.cancelled

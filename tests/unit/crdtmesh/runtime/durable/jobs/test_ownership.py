@@ -1,0 +1,324 @@
+"""Jobs on several nodes: one owner, one outcome, failover, and the use of free slots."""
+
+import pytest
+
+from crdtmesh.runtime.durable.jobs import records
+from crdtmesh.runtime.durable.jobs.records import JobPhase
+from crdtmesh.runtime.errors import ErrorCode
+from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster
+
+GRACE_MS = 13_000
+"""Until a lease has expired and the grace period is over."""
+
+ONE_SLOT = (("echo", 1),)
+
+
+def running_at_a(names="abc", **options):
+    cluster = Cluster(names, **options)
+    cluster.submit("a")
+    cluster.deliver()
+    assert [1] + [0] * (len(names) - 1) == cluster.started()
+    return cluster
+
+
+def successor(cluster):
+    (name,) = [name for name in "bc" if cluster.turns[name]]
+    return name
+
+
+def test_outcome_is_reported_only_after_a_majority_has_confirmed_it():
+    cluster = running_at_a()
+    cluster.finish("a")
+    assert (None, 1) == (cluster.outcome("a"), cluster["a"].runtime.jobs.running_count)
+    cluster.run(0)
+    assert ({b"done"}, 0) == (cluster.outcomes(), cluster["a"].runtime.jobs.running_count)
+    assert [6, 6, 6] == [node.format for node in cluster.nodes.values()]
+
+
+@pytest.mark.parametrize("is_result_first", [True, False])
+def test_cancellation_that_races_with_the_result_leaves_one_outcome(is_result_first):
+    cluster = running_at_a()
+    cluster.cancel("b")
+    if not is_result_first:
+        cluster.deliver()
+    cluster.finish("a")
+    assert None is cluster.outcome("a") or not is_result_first
+    cluster.run(2_000)
+    assert {b"done" if is_result_first else "cancelled"} == cluster.outcomes()
+
+
+def test_isolated_owner_neither_reports_its_result_nor_replaces_that_of_the_majority():
+    cluster = running_at_a()
+    cluster.isolate("a")
+    cluster.run(GRACE_MS)
+    cluster.finish("a", b"isolated")
+    cluster.finish(successor(cluster), b"majority")
+    cluster.run(GRACE_MS)
+    assert [None, b"majority", b"majority"] == [cluster.outcome(name) for name in "abc"]
+    cluster.heal()
+    cluster.run(5_000)
+    assert {b"majority"} == cluster.outcomes()
+
+
+def test_former_owner_cancels_its_handler_and_the_takeover_counts_no_crash():
+    cluster = running_at_a()
+    cluster.isolate("a")
+    cluster.run(GRACE_MS)
+    cluster.heal()
+    cluster.run(5_000)
+    assert (True, False) == (cluster.is_stopped("a"), cluster.is_stopped(successor(cluster)))
+    job = cluster.job("a")
+    assert (JobPhase.RUNNING, 0, 2) == (job.phase, job.run.lost_count, job.attempt)
+
+
+def test_isolated_node_does_not_take_over_a_healthy_job():
+    cluster = running_at_a()
+    cluster.isolate("c")
+    cluster.run(2 * GRACE_MS)
+    cluster.heal()
+    cluster.run(GRACE_MS)
+    assert ([1, 0, 0], False) == (cluster.started(), cluster.is_stopped("a"))
+
+
+def test_id_that_two_nodes_accept_at_once_runs_once():
+    cluster = Cluster()
+    cluster.submit("a", is_new=False)
+    cluster.submit("b", is_new=False)
+    cluster.run(3_000)
+    assert 1 == sum(cluster.started())
+
+
+@pytest.mark.parametrize("delay_ms", [0, 2_000])
+def test_id_of_a_finished_job_does_not_run_again_at_a_node_that_is_behind(delay_ms):
+    cluster = Cluster()
+    cluster.isolate("c")
+    cluster.submit("a", is_new=False)
+    cluster.run(3_000)
+    cluster.finish("a")
+    cluster.submit("c", is_new=False, delay_ms=delay_ms)
+    key = cluster.job("c").call_key
+    cluster.run(3_000)
+    cluster.heal()
+    cluster.run(5_000)
+    assert ([1, 0, 0], {b"done"}) == (cluster.started(), cluster.outcomes())
+    assert None is cluster["a"].value(key)
+
+
+def test_isolated_node_runs_and_reports_the_jobs_that_it_accepts():
+    cluster = Cluster()
+    cluster.isolate("a")
+    cluster.run(3_000)
+    cluster.submit("a", "generated")
+    cluster.submit("a", "chosen", is_new=False)
+    cluster.deliver()
+    assert [1, 0, 0] == cluster.started()
+    cluster.run(GRACE_MS)
+    cluster.finish("a", b"first", 0)
+    cluster.finish("a", b"second", 1)
+    assert (b"first", b"second") == (cluster.outcome("a", "generated"), cluster.outcome("a", "chosen"))
+    cluster.heal()
+    cluster.run(5_000)
+    assert ({b"first"}, {b"second"}) == (cluster.outcomes("generated"), cluster.outcomes("chosen"))
+
+
+def test_job_accepted_without_a_majority_can_be_taken_over_once_its_owner_was_current():
+    cluster = Cluster()
+    cluster.isolate("a")
+    cluster.run(3_000)
+    cluster.submit("a")
+    cluster.heal()
+    cluster.run(3_000)
+    cluster.isolate("a")
+    cluster.run(GRACE_MS)
+    assert 2 == sum(cluster.started())
+
+
+def test_retried_dead_letter_gets_a_new_outcome_on_every_node():
+    cluster = running_at_a()
+    host, number = cluster.turns["a"][0]
+    cluster["a"].runtime.jobs.traced(host.id, [(number, "Traceback: line 7")])
+    host.answer([], [(number, "no such film", ErrorCode.HANDLER_ERROR)])
+    cluster.run(0)
+    assert ("failed", "a", "Traceback: line 7") == (
+        cluster.outcome("b"),
+        cluster.job("b").node,
+        cluster.job("b").traceback,
+    )
+    (dead_letter,) = cluster["b"].runtime.given_up
+    cluster["b"].runtime.given_up.retry(dead_letter, wall_ms=cluster["b"].wall_ms)
+    assert JobPhase.WAITING is cluster.job("b").phase
+    cluster.run(1_000)
+    assert [2, 0, 0] == cluster.started()
+    assert None is cluster["b"].replica.expires_ms(records.key_of("j1"))
+    cluster.finish("a")
+    cluster.run(0)
+    assert {b"done"} == cluster.outcomes()
+
+
+# --- exactly two voters
+
+
+def test_survivor_of_two_voters_finishes_the_job_and_the_owner_adopts_the_outcome():
+    cluster = running_at_a("ab")
+    cluster.isolate("a")
+    cluster.run(GRACE_MS)
+    assert ("b", 0) == (cluster.job("b").node, cluster.job("b").run.lost_count)
+    cluster.finish("b", b"survivor")
+    assert b"survivor" == cluster.outcome("b")
+    cluster.heal()
+    cluster.run(5_000)
+    assert ({b"survivor"}, True) == (cluster.outcomes(), cluster.is_stopped("a"))
+
+
+def test_outcome_of_the_owner_replaces_that_of_the_survivor():
+    cluster = running_at_a("ab")
+    cluster.isolate("a")
+    cluster.run(GRACE_MS)
+    cluster.finish("a", b"owner")
+    cluster.run(1_000)
+    cluster.finish("b", b"survivor")
+    cluster.heal()
+    cluster.run(5_000)
+    assert {b"owner"} == cluster.outcomes()
+
+
+def test_attempt_of_the_survivor_does_not_cancel_that_of_the_owner():
+    cluster = running_at_a("ab")
+    cluster.isolate("a")
+    cluster.run(GRACE_MS)
+    cluster.heal()
+    cluster.run(5_000)
+    assert ([1, 1], False) == (cluster.started(), cluster.is_stopped("a"))
+
+
+def test_returning_owner_waits_for_the_attempt_of_the_survivor():
+    cluster = Cluster("ab")
+    cluster.submit("a", delay_ms=5_000)
+    cluster.run(0)
+    cluster.lose_hosts("a")
+    cluster.isolate("a")
+    cluster.run(GRACE_MS)
+    cluster.heal()
+    cluster.run(3_000)
+    cluster.add_host("a")
+    cluster.run(5_000)
+    assert [0, 1] == cluster.started()
+
+
+def test_survivor_of_two_voters_cancels_a_job():
+    cluster = running_at_a("ab")
+    cluster.isolate("a")
+    cluster.cancel("b")
+    cluster.run(GRACE_MS)
+    assert ("cancelled", [1, 0]) == (cluster.outcome("b"), cluster.started())
+
+
+def test_job_continues_elsewhere_when_the_disk_of_its_owner_has_failed():
+    cluster = running_at_a("ab")
+    cluster["a"].replica.persist_failed(0, "no space left")
+    cluster.announce()
+    cluster.run(GRACE_MS)
+    assert ([1, 1], True) == (cluster.started(), cluster.is_stopped("a"))
+
+
+# --- meshes with older nodes
+
+
+def test_jobs_keep_the_legacy_format_until_all_nodes_record_owners():
+    cluster = running_at_a(records_owners=False)
+    cluster.isolate("a")
+    cluster.run(GRACE_MS)
+    name = successor(cluster)
+    cluster.finish(name)
+    record = cluster[name].value(records.key_of("j1"))
+    assert (name, b"done") == (record["keeper"], record["end"][1])
+    assert cluster[name].format < 6
+
+
+def test_legacy_job_completes_under_ballot_zero_after_the_upgrade():
+    cluster = running_at_a(records_owners=False)
+    for name in "abc":
+        cluster.runtime(name).record_owners(is_enabled=True)
+    cluster.finish("a")
+    assert None is cluster.outcome("a")
+    cluster.run(0)
+    assert {b"done"} == cluster.outcomes()
+
+
+# --- slots
+
+
+def test_every_host_with_a_free_slot_gets_a_job():
+    cluster = Cluster("ab", limits=ONE_SLOT)
+    for _ in range(3):
+        cluster.add_host("b")
+    cluster.deliver()
+    for number in range(8):
+        cluster.submit("a", f"j{number}")
+    cluster.run(0)
+    assert [1, 4] == cluster.started()
+    cluster.finish("b")
+    cluster.run(0)
+    assert [1, 5] == cluster.started()
+    (count,) = cluster["b"].runtime.jobs.counts()
+    assert (2, 5) == (count.waiting, count.running)
+
+
+def test_delayed_jobs_do_not_keep_work_away_from_their_node():
+    cluster = Cluster("ab", limits=ONE_SLOT)
+    cluster.submit("b", "tomorrow", delay_ms=86_400_000)
+    cluster.run(0)
+    cluster.submit("a", "j1")
+    cluster.submit("a", "j2")
+    cluster.run(0)
+    assert [1, 1] == cluster.started()
+
+
+def test_job_for_now_does_not_wait_for_a_clock_that_is_behind():
+    cluster = Cluster("ab")
+    cluster["a"].wall_ms += 3_600_000
+    cluster.submit("a", "j1")
+    cluster.submit("a", "j2")
+    cluster.run(0)
+    assert [1, 1] == cluster.started()
+
+
+def test_job_without_a_host_waits_for_a_host_at_any_node():
+    cluster = Cluster("ab")
+    cluster.lose_hosts("a")
+    cluster.lose_hosts("b")
+    cluster.deliver()
+    cluster.submit("a")
+    cluster.run(5_000)
+    cluster.add_host("b")
+    cluster.run(0)
+    assert [0, 1] == cluster.started()
+
+
+def test_finishing_node_keeps_its_running_job_and_transfers_the_waiting_ones():
+    cluster = Cluster("ab", limits=ONE_SLOT)
+    for name in ("j1", "j2", "j3", "j4"):
+        cluster.submit("a", name)
+    cluster.run(0)
+    cluster.runtime("a").finish_jobs()
+    cluster.run(3_000)
+    assert ["a", "b", "b", "b"] == [cluster.job("b", name).node for name in ("j1", "j2", "j3", "j4")]
+    assert not cluster.is_stopped("a")
+
+
+def test_draining_node_transfers_its_running_job():
+    cluster = running_at_a("ab")
+    cluster.runtime("a").drain()
+    cluster.run(0)
+    assert ([1, 1], True, 0) == (cluster.started(), cluster["a"].runtime.is_drained, cluster.job("b").run.lost_count)
+
+
+def test_idle_node_reads_no_record_of_the_waiting_jobs_of_another_node(monkeypatch):
+    cluster = Cluster(limits=ONE_SLOT)
+    for number in range(30):
+        cluster.submit("a", f"j{number}")
+    cluster.run(2_000)
+    reads = []
+    monkeypatch.setattr(records, "key_of", lambda job, key_of=records.key_of: reads.append(job) or key_of(job))
+    cluster.run(20_000)
+    assert {"j3"} == set(reads)  # only the owner, and only the head of its queue
