@@ -64,19 +64,19 @@ def action(*, name: str | None = None, limit: int | None = None, retry: Retry | 
 def action(
     function: Any = None, /, *, name: str | None = None, limit: int | None = None, retry: Retry | None = None
 ) -> Any:
-    """Marks a method `(self, ctx, ...)` as an action; plain or `async`.
+    """Marks a synchronous or `async` method `(self, ctx, ...)` as an action.
 
-    A plain one runs where the host reads its turns, so it must not block. Its result goes to the caller. One that
-    yields answers with a stream, for methods of a contract that have one: each step from `yield` to `yield` is a turn.
+    A synchronous action runs on the host's event loop, so it must not block. The result goes to the caller. An action
+    that yields produces a response stream for a contract's method, and each step between two `yield`s is a turn.
 
     Args:
         function: the method.
-        name: the name that callers ask for, if not the method's.
-        limit: how many jobs of it one host runs at once, 16 by default; see `Client.submit`. The others wait.
+        name: the action's name for callers; by default the method's name.
+        limit: how many jobs of this action one host runs at once, 16 by default; see `Client.submit`.
         retry: how it is retried when it fails as a job, a durable call or a subscriber; see `Retry`.
 
     Raises:
-        DefinitionError: the limit is none.
+        DefinitionError: the limit is invalid.
     """
     if limit is not None and (not hasattr(limit, "__index__") or not 1 <= limit <= LIMIT_MAX):
         raise DefinitionError(f"action: expected limit=1 to {LIMIT_MAX}, got {limit!r:.64}")
@@ -96,24 +96,26 @@ def timer(*, every: float) -> Callable[[F], F]: ...
 @overload
 def timer(*, cron: str, zone: str = "UTC") -> Callable[[F], F]: ...
 def timer(*, every: Any = None, cron: str | None = None, zone: str = "UTC") -> Callable[[F], F]:
-    """Makes a method an action that the node calls again and again, without argument, once the actor is active.
+    """Makes a method an action that the node calls periodically, without an argument, once the actor is active.
 
         @timer(cron="0 6 * * *", zone="Europe/Berlin")
         def report(self, ctx): ...
 
-    It goes on when the activation was put out, as the timer's next call makes a new one; a call is left out while the
-    one before it is still under way.
+    A timer keeps running while the actor is passivated, and reactivates it. A call is skipped while the previous call
+    is still running.
 
-    With `cron` each time is taken once in the whole mesh, and its call is kept: it outlives the node that makes it. Of
-    times that passed while nobody could, the latest counts. `crdtmesh calls` shows it.
+    With `cron`, each occurrence is claimed once in the cluster and runs as a durable call. Of missed occurrences, only
+    the latest runs. `crdtmesh calls` lists the schedule.
 
     Args:
         every: the period in seconds, at least 0.001.
-        cron: in its place minute, hour, day, month and weekday, or a name such as `@daily`. Several decorators add up.
-        zone: of whose clock `cron` speaks.
+        cron: instead of `every`: minute, hour, day, month and weekday, or a name such as `@daily`. A method may have
+            several decorators.
+        zone: the time zone of `cron`.
 
     Raises:
-        DefinitionError: the period is too short or too long; the expression is none or never fires; no such zone.
+        DefinitionError: the period is too short or too long, the expression is invalid or never fires, or the zone is
+            unknown.
     """
     if cron is not None:
         return _scheduled(every, cron, zone)
@@ -146,17 +148,17 @@ def _scheduled(every: Any, cron: str, zone: str) -> Callable[[F], F]:
 
 
 def listens(*topics: str, in_order: bool = False) -> Callable[[F], F]:
-    """Makes a method an action that the messages of these topics run; see `Context.broadcast`.
+    """Subscribes a method to topics: each message runs it as an action. See `Context.broadcast`.
 
-    Of several hosts of one actor one gets each message. Kept ones wait while there is none, and come again until the
-    action has ended well, eight times at most; so they may come twice. An actor with a state takes each once.
+    If an actor has several hosts, one of them gets each message. Durable messages wait while there is no host, and are
+    redelivered up to eight times until the action succeeds. A stateful actor deduplicates them.
 
     Args:
-        topics: of channels of the actor's system.
-        in_order: kept messages come one after the other, those of one node as they were published.
+        topics: topics in the actor's system.
+        in_order: deliver durable messages one at a time, in the order in which each node published them.
 
     Raises:
-        DefinitionError: there is none, or an empty one.
+        DefinitionError: no topic is given, or a topic is empty.
     """
     if not topics or not all(isinstance(topic, str) and topic for topic in topics):
         raise DefinitionError(f"listens: expected one or more topics, such as @listens('sold'), got {topics!r:.64}")
@@ -171,24 +173,24 @@ def listens(*topics: str, in_order: bool = False) -> Callable[[F], F]:
 
 
 def follows(*sources: str, from_start: bool = False, was: str | Iterable[str] = ()) -> Callable[[F], F]:
-    """Makes a method `(self, ctx, event)` an action that gets the events of other actors, those with `history=`.
+    """Makes a method `(self, ctx, event)` a projection, which receives the events of actors that have `history=`.
 
         @follows("cart")
         def sold(self, ctx: Context[Sales], event: ItemPut) -> None:
             ctx.state.items[event.item] = ctx.state.items.get(event.item, 0) + 1
 
-    Each source's events come in their order, and each counts once in the state of the actor, which is an opaque one, or
-    none. Events that the actor missed while it was away, or failed at, come again later. `ctx.caller` is the source.
-    The annotation says which classes of events are wanted; `Any` takes all.
+    The events of each source arrive in order, and each takes effect once in this actor's state, which must be opaque if
+    it has any. Events that were missed or that failed are redelivered. `ctx.caller` is the source. The annotation of
+    `event` selects the event classes, and `Any` accepts all.
 
     Args:
         sources: names of actors of the same system, or of templates, for all of their instances.
-        from_start: begins with the history that is there; else with the events from now on.
+        from_start: process the existing history first, instead of starting with new events.
         was: earlier names of the method. A renamed method keeps its offsets without this, unless several methods that
             take the same events are renamed at once.
 
     Raises:
-        DefinitionError: there is no source, or an empty one.
+        DefinitionError: no source is given, or a source is empty.
     """
     if not sources or not all(isinstance(source, str) and source for source in sources):
         raise DefinitionError(f"follows: expected names of actors, such as @follows('cart'), got {sources!r:.64}")

@@ -172,25 +172,25 @@ class System:
         """Declares a class as one actor for each name.
 
         Args:
-            names: the actors' names; 1 to 255 characters each, no slash.
-            state: the class of the replicated state (`ORSet`) or its name ("ORSet"): the actor runs on every node with
-                a host at once. Or a dataclass, a protobuf message class, `dict` or `dict[str, X]`, which makes the
-                state opaque: the actor then runs on one node at a time. None for a stateless actor.
-            initial: the opaque state that the actor begins with; without it the class is called without arguments.
-            tags: beside an opaque state when it begins; see `Context.tags`.
-            write: how far a turn's changes must have got before it is answered: "local", "to(n)", "majority", "all".
-                None: "majority" for an opaque state, "local" for others.
-            placement: "available" lets another node serve an opaque state while its own is out of reach, at the price
-                that both may write: the later write is kept, and the other one put aside.
+            names: the actors' names; 1 to 255 characters each, without a slash.
+            state: a CRDT class (`ORSet`) or its name ("ORSet"), to run the actor on all of its nodes at once. A
+                dataclass, a protobuf message class, `dict` or `dict[str, X]` gives single-writer (opaque) state, so the
+                actor runs on one node at a time. None for a stateless actor.
+            initial: the initial opaque state; by default the state class is called without arguments.
+            tags: the initial tags of an opaque state; see `Context.tags`.
+            write: the consistency level of a turn's changes: "local", "to(n)", "majority" or "all". The default is
+                "majority" for opaque state and "local" otherwise.
+            placement: "available" lets another node serve an opaque state while its own node is unreachable. Both may
+                then write: the later write wins, and the other is saved as a losing sibling.
             channels: topics whose messages run the action `receive`; see `listens`.
-            idle_timeout: after so many seconds without calls an activation is put out; None for the node's default.
-            unnamed: declares a template instead (Spawn's UNNAMED actors). Its instances are spawned by `Client.spawn`,
-                or by a call that names the template as parent; each has a name and a state of its own.
-            revisions: how many earlier opaque states are kept, at most one for every two seconds, 32 at most. An actor
-                can be started from one again (`POST .../actors/spawn?revision=N`).
-            history: for how long the actor's history is kept, such as "90d": the events that its actions emit
-                (`Context.emit`, `applies`), or without any the calls that changed its state, with their callers. For
-                opaque states.
+            idle_timeout: seconds without calls after which the actor is passivated; None for the node's default.
+            unnamed: declares a template (Spawn's UNNAMED actor). Each instance has its own name and state, and is
+                created by `Client.spawn` or by a call that names the template as parent.
+            revisions: how many earlier opaque states to keep, up to 32, at most one for every two seconds.
+                `Client.spawn` can restore a revision.
+            history: the retention period of the actor's event history, such as "90d". The history has the events that
+                its actions emit (`Context.emit`, `applies`), or else the calls that changed its state. Needs opaque
+                state.
 
         Raises:
             DefinitionError: a name is taken or malformed, the state is no known type, an option doesn't fit it, or the
