@@ -32,6 +32,7 @@ BENCHMARKS: Final = (
     "node_cores",
     "convergence",
     "durable_write",
+    "stores",
     "links",
     "peer_link",
     "repair",

@@ -18,6 +18,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, Literal, TypeVar
 
+from crdtmesh.common.database_urls import DatabaseUrl
 from crdtmesh.common.durations import durability_ms, duration_ms
 from crdtmesh.common.levels import Level, LevelInvalid, parse_level
 from crdtmesh.common.networks import AllowedNetwork
@@ -91,6 +92,13 @@ class NodeConfig:
         cluster: which cluster to belong to; in the discovery record and in every handshake. Others are ignored.
         system: the actor system that `invoke` and `state` use when none is named.
         data_dir: where state is kept. Default: `~/.local/share/crdtmesh/NAME`.
+        store: `sqlite` (the default: a file in `data_dir`), or a database: `postgresql://USER@HOST/NAME` or
+            `mariadb://USER@HOST/NAME`. A store that `data_dir` already holds stays in use.
+        store_password_file: a file with the database's password. Default: the variable `CRDTMESH_STORE_PASSWORD`.
+        store_claim: for pods with random names: take over a store that no running node holds, with its node's name.
+        store_pool: nodes claim only stores of the same pool. Default: `system`.
+        storage_key_file: keys that encrypt the store, one a line in base64; the first encrypts. Default: the variable
+            `CRDTMESH_STORAGE_KEY`, else no encryption.
         bind: address of gossip and peer links. Beyond loopback it needs certificate and gossip keys, or `insecure`.
         advertise: the address others should use; needed only when `bind` is 0.0.0.0 or ::, and then guessed if absent.
         api_bind: address of the gRPC and HTTP endpoints. Default: `bind` if it is loopback, else 127.0.0.1.
@@ -146,6 +154,11 @@ class NodeConfig:
     cluster: str = "crdtmesh"
     system: str = "default"
     data_dir: Path | None = None
+    store: str | None = field(default=None, repr=False)
+    store_password_file: Path | None = None
+    store_claim: bool = False
+    store_pool: str | None = None
+    storage_key_file: Path | None = None
     bind: str = "127.0.0.1"
     advertise: str | None = None
     api_bind: str | None = None
@@ -232,7 +245,9 @@ class NodeConfig:
                     f"origin_allow: expected the origin of a page as browsers send it, got {origin!r:.64}; for example "
                     "https://shop.example or http://localhost:5173"
                 )
-        _ = self.ttl_rules, self.durability_rules, self.type_rules, self.document_level
+        _ = self.ttl_rules, self.durability_rules, self.type_rules, self.document_level, self.database
+        if len(self.store_pool or "") > 128:
+            raise ConfigError(f"store_pool: expected at most 128 characters; set it by {how_to_set('store_pool')}")
         if self.discovery == "dns" and not 1 <= len(self.join) <= DNS_NAMES_MAX:
             raise ConfigError(
                 f"discovery: dns needs 1 to {DNS_NAMES_MAX} names in join, got {len(self.join)}; "
@@ -277,6 +292,14 @@ class NodeConfig:
         return tuple(_rule("types", rule, built_in) for rule in self.types)
 
     @property
+    def database(self) -> DatabaseUrl | None:
+        """The database that `store` names; None for SQLite."""
+        try:
+            return None if self.store is None or self.store.lower() == "sqlite" else DatabaseUrl.parse(self.store)
+        except ValueError as error:
+            raise ConfigError(f"store: {error}; set it by {how_to_set('store')}") from None
+
+    @property
     def data_path(self) -> Path:
         """The data directory in force."""
         if self.data_dir is not None:
@@ -312,6 +335,7 @@ class NodeConfig:
         values = {item.name: _plain(getattr(self, item.name)) for item in dataclasses.fields(self)}
         values.update(
             data_dir=str(self.data_path),
+            store=self.store if self.database is None else self.database.text(),
             socket=str(self.socket_path),
             http_socket=str(self.http_socket_path),
             api_bind=self.api_address,

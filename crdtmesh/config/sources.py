@@ -28,6 +28,7 @@ from crdtmesh.config.settings import (
     NodeConfig,
     nearest,
 )
+from crdtmesh.config.spawn_store import store_settings
 from crdtmesh.errors import ConfigError
 
 # Read by the client commands, not by the node.
@@ -41,6 +42,10 @@ CLIENT_VARIABLES: Final = frozenset(
         "CRDTMESH_LOCK_TOKEN",
     }
 )
+
+# Secrets are no settings: the node reads them when it opens its store.
+PASSWORD_VARIABLE: Final = "CRDTMESH_STORE_PASSWORD"  # noqa: S105 - its name
+KEY_VARIABLES: Final = ("CRDTMESH_STORAGE_KEY", "SPAWN_STATESTORE_KEY")
 
 # Spawn's variables that mean the same here. `PROXY_UDS_ADDRESS` counts only with `PROXY_UDS_ENABLED`, and the folder of
 # `.proto` files only when it has some: Spawn's operator names one for every application.
@@ -68,7 +73,7 @@ SPAWN_LOG_LEVELS: Final[Mapping[str, LogLevel]] = {
 
 _PATHS: Final = (
     *("data_dir", "socket", "http_socket", "protos", "identity_dir"),
-    *("authority", "certificate", "certificate_key", "gossip_keys"),
+    *("authority", "certificate", "certificate_key", "gossip_keys", "store_password_file", "storage_key_file"),
 )
 
 
@@ -94,8 +99,12 @@ def load(
     if file is not None:
         merged.update(_from_file(file))
     given = without_service_links(environment or {})
-    merged.update(_from_environment({variable: _meant(variable, value) for variable, value in given.items()}))
-    merged.update({key: value for key, value in (flags or {}).items() if value is not None and value != ()})
+    meant = {variable: _meant(variable, value) for variable, value in given.items()}
+    own = _from_environment(meant)
+    own.update({key: value for key, value in (flags or {}).items() if value is not None and value != ()})
+    if "store" not in own and (spawn := store_settings(meant)):
+        merged.update(spawn, store_claim=merged.get("store_claim", "name" not in own))
+    merged.update(own)
     return NodeConfig(**merged)
 
 
@@ -172,7 +181,8 @@ def _invisible(text: str) -> str:
 def _meant(variable: str, value: str) -> str:
     """The value of a variable, without the quotes of a saved file where nobody can mean them."""
     key = SPAWN_VARIABLES.get(variable, variable.removeprefix(ENVIRONMENT_PREFIX).lower())
-    if key == "gossip_label":  # any text, and the same on all nodes, those of earlier versions included
+    # Both may be any text. The label is the same on all nodes, those of earlier versions included.
+    if key == "gossip_label" or variable == "PROXY_DATABASE_SECRET":
         return value
     return saved_path(value) if key in _PATHS else saved_value(value)
 
@@ -182,6 +192,8 @@ def _from_environment(environment: Mapping[str, str]) -> dict[str, Any]:
     found = _from_spawn(environment)
     for variable, value in sorted(environment.items()):
         if not variable.startswith(ENVIRONMENT_PREFIX) or not value or variable in CLIENT_VARIABLES:
+            continue
+        if variable in (PASSWORD_VARIABLE, *KEY_VARIABLES):
             continue
         key = variable.removeprefix(ENVIRONMENT_PREFIX).lower()
         if key not in known:
@@ -222,6 +234,8 @@ def _convert(key: str, value: Any, source: str) -> Any:
     except RuntimeError as error:  # of a path that begins with ~
         raise ConfigError(f"{source}: {key} {value!r:.64}: {error}") from None
     except (ValueError, TypeError):
+        if key == "store":  # the value may contain a password
+            raise ConfigError(f"{source}: store: expected sqlite or the URL of a database, as text") from None
         raise ConfigError(f"{source}: {key} can't be {value!r:.64}; {_EXPECTED.get(key, 'expected text')}") from None
 
 
@@ -289,7 +303,7 @@ _CONVERTERS: Final[Mapping[str, Any]] = {
     **dict.fromkeys(
         (
             *("name", "cluster", "system", "bind", "advertise", "api_bind", "actors", "user_function_host"),
-            *("gossip_label", "document_write"),
+            *("gossip_label", "document_write", "store", "store_pool"),
         ),
         _text,
     ),
@@ -303,7 +317,7 @@ _CONVERTERS: Final[Mapping[str, Any]] = {
     "discovery": _choice(*get_args(Discovery)),
     "log_level": _choice(*get_args(LogLevel), warn="warning"),
     "api_auth": _choice(*get_args(ApiAuth)),
-    **dict.fromkeys(("insecure", "reload", "votes", "document_gc"), _guarded_boolean),
+    **dict.fromkeys(("insecure", "reload", "votes", "document_gc", "store_claim"), _guarded_boolean),
     "drain_timeout_s": _number,
     "api_loopback": _guarded_boolean,
 }
@@ -319,7 +333,7 @@ _EXPECTED: Final[Mapping[str, str]] = {
     "durability": "expected a list of PATTERN=MODE",
     "log_level": f"expected one of {', '.join(get_args(LogLevel))}",
     "api_auth": f"expected one of {', '.join(get_args(ApiAuth))}",
-    **dict.fromkeys(("insecure", "reload", "votes", "document_gc"), "expected true or false"),
+    **dict.fromkeys(("insecure", "reload", "votes", "document_gc", "store_claim"), "expected true or false"),
     "api_loopback": "expected true or false",
     "expected_nodes": "expected a number of nodes",
     "activations_max": "expected a number of actors",

@@ -217,7 +217,7 @@ class Attachment:
 
     def _start(self, lock: int) -> None:
         order = {
-            "settings": self._config.dump(),
+            "settings": {**self._config.dump(), "store": self._config.store},  # with the URL's password
             "brings_actors": self._brings_actors,
             "folder": _current_folder(),
             "lock": lock,

@@ -45,7 +45,8 @@ from crdtmesh.node.actors.announcer import Announcer, log_refusal
 from crdtmesh.node.actors.own_actors import OwnActors
 from crdtmesh.node.cores import make_replica, make_runtime
 from crdtmesh.node.data import document_compaction
-from crdtmesh.node.data.location import free_bytes_at, goes_with_node, missed_data, open_store, warnings_of_room
+from crdtmesh.node.data.location import missed_data
+from crdtmesh.node.data.storage import NodeStorage
 from crdtmesh.node.departure import depart, handed_over, heirs, leave, remove_member
 from crdtmesh.node.entry_changes import changes_of
 from crdtmesh.node.members.injected_partitions import InjectedPartitions
@@ -69,7 +70,6 @@ from crdtmesh.observability.descriptors import raise_limit
 from crdtmesh.observability.memory import MemoryWatch, default_bytes_max
 from crdtmesh.observability.metrics import Counts, Gauges, Metrics
 from crdtmesh.observability.stalls import StallWatch
-from crdtmesh.persistence.sqlite import SqliteStore
 from crdtmesh.replication.outputs import EntryKey, Explanation
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.definition import MESH_SYSTEM
@@ -138,6 +138,7 @@ class Node:
     def reload(self) -> None:
         """Reads certificates, keys, tokens and policies again."""
         self._security.reload()
+        self._storage.reload_keys()
 
     def request_stop(self) -> None:
         """Asks the owner of the node to call `stop`."""
@@ -161,7 +162,7 @@ class Node:
             peers, lacking = self._membership.peers(), self._membership.lacking
             if not self.config.votes:
                 await handed_over(lacking, heirs(self._voters, peers), linked=self._linked)
-            if goes_with_node(self.config.data_path.resolve()):
+            if self._storage.goes_with_node:
                 await depart(self._removals, peers, lacking=lacking)
         await self._closing.aclose()
         logs.event(_LOG, logging.INFO, "node.stopped", node=self.config.name)
@@ -215,6 +216,11 @@ class Node:
         """Whether calls are welcome."""
         return self._state() == "ready"
 
+    @property
+    def store_problem(self) -> str:
+        """Why the store takes no writes now; empty if it does."""
+        return self._storage.problem
+
     # --- ClusterView
 
     def members(self) -> Sequence[Member]:
@@ -235,6 +241,7 @@ class Node:
             start_id=self.start_id.hex(),
             uptime_s=time.monotonic() - self._started_s,
             security=self._security.view(),
+            storage=self._storage.view(),
             majority=majority,
             state=self._state(),
             hosts=engine.hosts,
@@ -246,7 +253,7 @@ class Node:
             systems=await views.system_views(self._engine.replica, digests=digests),
             warnings=[
                 *self._noted.shown(),
-                *warnings_of_room(self.config.data_path),
+                *self._storage.warnings(),
                 *(self._contracts.warnings if self._contracts else ()),
                 *views.warnings_of(
                     engine,
@@ -293,24 +300,29 @@ class Node:
     # --- start, step by step
 
     async def _start(self) -> None:
+        self.config.require_sockets()
+        self._storage = storage = NodeStorage(self.config)
+        if storage.claims:  # first, because the node takes its name from the store
+            await self._open_store()
         config = self.config
-        config.require_sockets()
         self._security = NodeSecurity(config)
         require_own(config)
         self._closing.push_async_callback(self._actors.stop)
         self._actors.start()
         self._stalls.start()
         self._closing.callback(self._stalls.stop)
-        store = self._open_store()
-        replica = self._load(store)
-        earlier_runs = begin_run(config.data_path, replica.replica_id)
-        self._closing.callback(forget_run, config.data_path, replica, has_started=self._whole.done)
+        if not storage.claims:
+            await self._open_store()
+        replica = self._load()
+        earlier_runs = begin_run(storage.files, replica.replica_id)
+        self._closing.callback(forget_run, storage.files, replica, has_started=self._whole.done)
         key = self._security.placement_key
         runtime = make_runtime(config, replica, placement_key=key, awaits_host=self._awaits_host)
         runtime.remember_runs([*map(bytes.fromhex, earlier_runs), replica.replica_id])
-        self._engine = Engine(replica, runtime, write=store.write, send=self._send)
+        self._engine = Engine(replica, runtime, write=storage.store.write, send=self._send)
         self._closing.callback(self._engine.close)
         self._closing.callback(self._engine.settle)
+        self._closing.callback(asyncio.create_task(storage.watch(self._engine, self._store_lost), name="store").cancel)
         self._memory = MemoryWatch((config.memory_mb_max << 20) or default_bytes_max(), self._engine.relieve)
         self._memory.start()
         self._closing.callback(self._memory.stop)
@@ -334,14 +346,7 @@ class Node:
         own_rights = OwnRights(earlier_runs, self._engine)
         self._closing.callback(own_rights.close)
         self._rights = RightsRequests(self._engine, own_rights, wall_ms=wall_clock_ms)
-        self._engine.hooks.changed = self._entry_changed
-        self._engine.hooks.rights_wanted = self._rights.ask
-        self._engine.hooks.caught_up = self._voters.caught_up
-        self._engine.hooks.reconciled = lambda: self._voters.caught_up(MESH_SYSTEM)
-        self._engine.hooks.offers_changed = self._offers_changed
-        self._engine.hooks.read_only = self._went_read_only
-        self._engine.hooks.identity_needed = self._renew_replica_id
-        self._engine.hooks.failed = self._engine_failed
+        self._set_hooks()
         self._closing.callback(document_compaction.start(self._engine, config.name, key))
         await self._start_links()
         await self._start_endpoint()
@@ -359,28 +364,37 @@ class Node:
         await self._founder.stated(is_stopping=self._stop_requested.is_set)
         logs.event(_LOG, logging.INFO, "node.ready", node=config.name, cluster=config.cluster)
 
-    def _open_store(self) -> SqliteStore:
-        last_error: str | None = None
+    def _set_hooks(self) -> None:
+        self._engine.hooks.changed = self._entry_changed
+        self._engine.hooks.rights_wanted = self._rights.ask
+        self._engine.hooks.caught_up = self._voters.caught_up
+        self._engine.hooks.reconciled = lambda: self._voters.caught_up(MESH_SYSTEM)
+        self._engine.hooks.offers_changed = self._offers_changed
+        self._engine.hooks.read_only = self._went_read_only
+        self._engine.hooks.identity_needed = self._renew_replica_id
+        self._engine.hooks.failed = self._engine_failed
+
+    async def _open_store(self) -> None:
+        storage = self._storage
 
         def completed(seq: int, error: str | None) -> None:
-            nonlocal last_error
-            last_error = error
             self._engine.commits.finished(seq, error)
 
         async def close() -> None:
             # In a thread: closing waits for the last commit, which reports back to this loop.
-            await asyncio.to_thread(store.close)
-            if last_error is not None and not self._phase.is_read_only:  # no call was left that could have been told
-                logs.event(_LOG, logging.ERROR, "storage.failed", reason=last_error)
-                self.failure = f"the disk refused the last write ({last_error}): updates that did not wait are lost"
+            await asyncio.to_thread(storage.close)
+            error = storage.store.failure
+            if error and not (self._phase.is_read_only or self.failure):  # no call was left that could have been told
+                logs.event(_LOG, logging.ERROR, "storage.failed", reason=str(error))
+                self.failure = f"the disk refused the last write ({error}): updates that did not wait are lost"
 
-        store = open_store(self.config, completed)
+        await storage.open(completed)
         self._closing.push_async_callback(close)
-        return store
+        self.config, self.name = storage.config, storage.config.name
 
-    def _load(self, store: SqliteStore) -> Replica:
+    def _load(self) -> Replica:
         replica = make_replica(self.config)
-        replica.load(store.load(), disk_id=store.disk_id)
+        self._storage.load(replica)
         if elsewhere := missed_data(self.config, replica):
             self._noted.note(Condition.EMPTY, elsewhere=elsewhere)
         return replica
@@ -452,6 +466,7 @@ class Node:
             on_change=self._members_changed,
             replica=self._engine.replica,
             cuts=self._cuts,
+            files=self._storage.files,
         )
         self._closing.push_async_callback(self._membership.aclose)
         await self._membership.start()
@@ -466,7 +481,7 @@ class Node:
         hosts = HttpHosts(
             self._engine,
             CallbackPolicy(map(AllowedNetwork.parse, config.callback_allow), lambda: views.own_ports(self)),
-            Registrations(config.data_path),
+            Registrations(self._storage.files),
             host=config.user_function_host,
             port=config.user_function_port,
             on_callback=self.metrics.observe_callback,
@@ -535,6 +550,10 @@ class Node:
         self.failure = "the node met a fault of its own; its log has the details, its data are as of the last commit"
         self.request_stop()
 
+    def _store_lost(self, reason: str) -> None:
+        self.failure = reason
+        self.request_stop()
+
     def _host_refused(self) -> None:
         self.failure = self._actors.refusal
         self.request_stop()
@@ -542,7 +561,7 @@ class Node:
     def _renew_replica_id(self) -> None:
         self._noted.note(Condition.COPIED)
         self._engine.replica.renew_replica_id(secrets.token_bytes(16))
-        begin_run(self.config.data_path, self._engine.replica.replica_id)
+        begin_run(self._storage.files, self._engine.replica.replica_id)
         self._engine.wake()
 
     # --- views
@@ -550,6 +569,8 @@ class Node:
     def _state(self) -> str:
         if self._phase.is_read_only or self.is_draining or self._engine.shutdown_begun.is_set():
             return "read_only" if self._phase.is_read_only else "draining"
+        if self._storage.outage:
+            return "store_unreachable"
         return "starting" if self._actors.are_awaited or self._founder.awaits_state else "ready"
 
     def _counters(self) -> dict[str, int]:
@@ -575,6 +596,6 @@ class Node:
             stall_worst_s=self._stalls.worst_s,
             certificate_ends_s=self._security.expires_s,
             voters=views.voter_gauges(engine.replica, views.reached(engine, self.name), self._membership.unable()),
-            room_bytes=free_bytes_at(self.config.data_path),
+            room_bytes=self._storage.free_bytes(),
             nodes=self._membership.states(),
         )

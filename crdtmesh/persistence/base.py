@@ -104,6 +104,8 @@ class StoreMeta:
         format_version: layout on disk.
         is_fresh: the store was made by this `open` and holds nothing.
         disk_id: random name of this store; a copy gets another one. Empty for stores that have none.
+        encryption: the list of keys that its rows may have, see `row_codec`; empty if it is not encrypted.
+        is_set_back: the database has lost commits of this store, as after a restore or a failover.
     """
 
     node: str
@@ -111,6 +113,8 @@ class StoreMeta:
     format_version: int = FORMAT_FIRST
     is_fresh: bool = False
     disk_id: str = ""
+    encryption: str = ""
+    is_set_back: bool = False
 
 
 Completion = Callable[[int, str | None], None]

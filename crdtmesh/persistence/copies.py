@@ -1,25 +1,23 @@
-"""Copies of stores, row by row, with every checksum compared: backups, and the stores that are restored from them.
+"""Copies of stores, row by row and with every row verified: backups, and the stores that are restored from them.
 
-A copy is taken within one read transaction, so it holds the state after one commit. The node may go on writing
-meanwhile: with SQLite's write-ahead log, readers and the writer don't wait for each other.
+A copy is read within one transaction, so it holds the state after one commit while the node goes on writing. Rows are
+decoded and encoded again, so a copy is encrypted with the current key alone, whatever its source has.
 """
 
+import contextlib
 import sqlite3
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
+from crdtmesh.persistence.backend import TABLES, Rewritten, Row, Snapshot, Table
 from crdtmesh.persistence.base import StoreMeta
-from crdtmesh.persistence.errors import CorruptRecord, StoreExists, StoreInUse, shown
+from crdtmesh.persistence.errors import CorruptRecord, StoreExists, StoreInUse
 from crdtmesh.persistence.memory import check_format
-from crdtmesh.persistence.sqlite import check_pages, check_row, checksum_of
-from crdtmesh.persistence.store_files import COPY, drafted, log_of, read_meta
-
-_STATE = "SELECT key, checksum, data FROM state ORDER BY key"
-_LOG = "SELECT id, checksum, data FROM log ORDER BY id"
-
-Rewritten = Mapping[bytes, Callable[[bytes, str], bytes]]
-"""By key of a state row: what a copy for a node has in its place; nothing leaves it out."""
+from crdtmesh.persistence.row_codec import FORMAT_ENCRYPTED, RowCodec, StorageKeys
+from crdtmesh.persistence.sqlite import SqliteSnapshot
+from crdtmesh.persistence.store_files import COPY, FILES_SCHEMA, drafted, log_of, read_meta
 
 
 class Copied(NamedTuple):
@@ -37,76 +35,152 @@ class Copied(NamedTuple):
     size_bytes: int
 
 
-def copy_store(
-    source: Path,
-    target: Path,
-    *,
-    rewritten: Rewritten,
-    node: str | None = None,
-    cluster: str | None = None,
-    suffix: str = COPY,
-) -> Copied:
-    """Copies a store into a file that does not exist yet.
+class Source(NamedTuple):
+    """A store that is open for copying.
+
+    Attributes:
+        where: its file or URL, for messages.
+    """
+
+    meta: StoreMeta
+    snapshot: Snapshot
+    where: str
+
+
+class Copy:
+    """The rows of a copy, which are read as they are asked for.
 
     Args:
-        source: a store, in use or not, or a copy of one.
-        target: its folder exists; the file appears whole or not at all.
         rewritten: state rows that belong to one disk alone.
-        node: who the copy is for; None for the same.
-        cluster: likewise.
+        node: who the copy is for; None for the node of the source.
+        keys: decrypt the source; the first key encrypts the copy.
+        files: the node's small files, to replace those of the source; None copies those of the source.
+
+    Attributes:
+        meta: of the copy.
+
+    Raises:
+        StoreTooNew, StoreTooOld, StoreKeyMissing: the source can't be read.
+    """
+
+    def __init__(
+        self,
+        source: Source,
+        *,
+        rewritten: Rewritten,
+        node: str | None = None,
+        keys: StorageKeys | None = None,
+        files: dict[str, bytes] | None = None,
+    ) -> None:
+        check_format(source.meta, where=source.where)
+        self._source = source
+        self._rewritten = rewritten
+        self._files = files
+        self._codec = RowCodec(keys or {})
+        self._codec.admit(source.meta.encryption, source.where)
+        self._counts = dict.fromkeys(TABLES, 0)
+        self.meta = StoreMeta(
+            node=node or source.meta.node,
+            cluster=source.meta.cluster,
+            format_version=max(source.meta.format_version, FORMAT_ENCRYPTED if keys else 0),
+            encryption=self._codec.encryption(),
+        )
+
+    def pages(self, table: Table) -> Iterator[Sequence[Row]]:
+        """Yields the copy's rows of a table. Complexity: O(rows), with a bounded number of them in memory.
+
+        Raises:
+            CorruptRecord: a row of the source is not what was written.
+        """
+        if table == "files" and self._files is not None:
+            if self._files:
+                yield self._codec.encode(table, [name.encode() for name in self._files], [*self._files.values()])
+            return
+        for stored in self._source.snapshot.pages(table):
+            rows = dict(zip(*self._codec.decode(table, stored), strict=True))
+            for key in self._rewritten.keys() & rows.keys() if table == "state" else ():
+                rows[key] = self._rewritten[key](rows[key], self.meta.node)
+                if not rows[key]:
+                    del rows[key]
+            self._counts[table] += len(rows)
+            if rows:
+                yield self._codec.encode(table, list(rows), list(rows.values()))
+
+    def result(self, size_bytes: int) -> Copied:
+        """Returns what was copied, once all pages have been read."""
+        return Copied(self.meta, self._counts["state"], self._counts["log"], size_bytes)
+
+
+class _FileSnapshot(SqliteSnapshot):
+    """Reads a store without locking it, and notices if a node opens a store that was at rest."""
+
+    def __init__(self, connection: sqlite3.Connection, path: Path, *, was_at_rest: bool) -> None:
+        super().__init__(connection, path)
+        self._was_at_rest = was_at_rest
+
+    def pages(self, table: Table) -> Iterator[Sequence[Row]]:
+        yield from super().pages(table)
+        if self._was_at_rest and log_of(self._path).exists():
+            raise StoreInUse(f"{self._path} was opened by its node meanwhile; try again")
+
+
+@contextlib.contextmanager
+def file_source(path: Path) -> Iterator[Source]:
+    """Opens a SQLite store, in use or not, or a backup.
+
+    Raises:
+        CorruptRecord: the file is no store, or a damaged one.
+        StoreTooNew, StoreTooOld: it has another format.
+    """
+    meta = read_meta(path)
+    check_format(meta, where=str(path))
+    # Without a log nobody has the store open, and it is read without the files that SQLite would put beside it.
+    is_at_rest = not log_of(path).exists()
+    mode = "mode=ro&immutable=1" if is_at_rest else "mode=ro"
+    reader = sqlite3.connect(f"{path.absolute().as_uri()}?{mode}", uri=True, isolation_level=None)
+    try:
+        reader.execute("BEGIN")
+        # A running node may have raised the format or changed the keys since `read_meta`.
+        values = dict(reader.execute("SELECT name, value FROM meta"))
+        meta = replace(meta, format_version=int(values["format_version"]), encryption=values.get("encryption", ""))
+        yield Source(meta, _FileSnapshot(reader, path, was_at_rest=is_at_rest), str(path))
+    except sqlite3.DatabaseError as error:
+        raise CorruptRecord(f"{path} can't be copied: {error}") from error
+    finally:
+        reader.close()
+
+
+def write_file_copy(copy: Copy, target: Path, *, suffix: str = COPY) -> Copied:
+    """Writes a copy into a file that does not exist yet. The file appears whole or not at all.
+
+    Args:
         suffix: of the target's name until the copy is whole. Nobody else may use that name meanwhile.
 
     Raises:
         StoreExists: there is a file of the target's name.
         StoreInUse: a node began to use the source meanwhile.
-        StoreTooNew, StoreTooOld: the source is of another format.
-        CorruptRecord: the source is no store, or a row of it is not what was written.
+        CorruptRecord: a row of the source is not what was written.
         OSError: the target can't be written.
-
-    Complexity: O(rows), with a bounded number of them in memory.
     """
     if target.exists():
         raise StoreExists(f"{target} exists; name another file, or move it away")
-    meta = read_meta(source)
-    check_format(meta, where=str(source))
-    made = StoreMeta(node=node or meta.node, cluster=cluster or meta.cluster, format_version=meta.format_version)
-    # Without a log nobody has the store open, and it is read without the files that SQLite would put beside it.
-    log = log_of(source)
-    mode = "mode=ro" if log.exists() else "mode=ro&immutable=1"
-    reader = sqlite3.connect(f"{source.absolute().as_uri()}?{mode}", uri=True, isolation_level=None)
     try:
-        reader.execute("BEGIN")
-        check_pages(reader, source)
-        with drafted(target, made, suffix=suffix) as writer:
-            state_rows = _copied(reader, writer, "state", _STATE, rewritten, made.node)
-            log_rows = _copied(reader, writer, "log", _LOG, {}, made.node)
-            if mode != "mode=ro" and log.exists():
-                raise StoreInUse(f"{source} was opened by its node meanwhile; try again")
+        with drafted(target, copy.meta, suffix=suffix) as writer:
+            for table in TABLES:
+                for rows in copy.pages(table):
+                    if table == "files":
+                        writer.execute(FILES_SCHEMA)
+                    writer.executemany(f"INSERT INTO {table} VALUES (?, ?, ?)", rows)
             if target.exists():
                 raise StoreExists(f"{target} was made by somebody else meanwhile; name another file")
     except sqlite3.DatabaseError as error:
-        raise CorruptRecord(f"{source} can't be copied to {target}: {error}") from error
-    finally:
-        reader.close()
-    return Copied(made, state_rows, log_rows, target.stat().st_size)
+        raise CorruptRecord(f"the store can't be copied to {target}: {error}") from error
+    return copy.result(target.stat().st_size)
 
 
-def _copied(
-    reader: sqlite3.Connection, writer: sqlite3.Connection, table: str, select: str, rewritten: Rewritten, node: str
-) -> int:
-    count = 0
-
-    def checked() -> Iterator[tuple[object, object, object]]:
-        nonlocal count
-        for key, checksum, data in reader.execute(select):
-            check_row(checksum, key if table == "state" else b"", data, where=f"{table} row {shown(key)}")
-            if key in rewritten:
-                data = rewritten[key](data, node)  # noqa: PLW2901
-                if not data:
-                    continue
-                checksum = checksum_of(key, data)  # noqa: PLW2901
-            count += 1
-            yield key, checksum, data
-
-    writer.executemany(f"INSERT INTO {table} VALUES (?, ?, ?)", checked())  # noqa: S608 - one of two names, ours
-    return count
+def copy_store(
+    source: Path, target: Path, *, rewritten: Rewritten, node: str | None = None, keys: StorageKeys | None = None
+) -> Copied:
+    """Copies a SQLite store or a backup into a new file; see `Copy` and `write_file_copy`."""
+    with file_source(source) as opened:
+        return write_file_copy(Copy(opened, rewritten=rewritten, node=node, keys=keys), target)

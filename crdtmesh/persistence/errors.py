@@ -2,15 +2,18 @@
 
 MeshError
 └── StorageError           carries `outcome`
-    ├── StoreRefused       the directory can't be used by this node; nothing in it was touched
-    │   ├── StoreInUse         another process holds its lock
+    ├── StoreRefused       this node can't use the store; nothing in it was touched
+    │   ├── StoreInUse         another process holds its lock or its lease
     │   ├── StoreForeign       it belongs to another node or another cluster
     │   ├── StoreTooNew        a newer version wrote it
-    │   ├── StoreTooOld        it is of before the first release
-    │   ├── StoreUnusable      the disk did not let it be opened: full, read-only, broken, or not ours
-    │   └── StoreExists        there is something where a new one was to be made
-    ├── CorruptRecord      a record's checksum is wrong, or the file is no store at all
+    │   ├── StoreTooOld        it predates the first release
+    │   ├── StoreUnusable      the disk or the database did not let it be opened
+    │   ├── StoreKeyMissing    it is encrypted with a key that was not given
+    │   └── StoreExists        something exists where a new store was to be made
+    ├── CorruptRecord      a row is not what was written, or the file is no store at all
+    ├── StoreUnreachable   the database does not answer; the store retries
     └── StoreFailed        a commit failed (disk full, I/O error); nothing is written any more
+        └── StoreLost          another process took the store, or the database lost commits
 """
 
 from typing import Final, Literal
@@ -50,6 +53,10 @@ class StoreUnusable(StoreRefused):
     """The disk refused what opening takes: it is full, read-only or broken, or the files are somebody else's."""
 
 
+class StoreKeyMissing(StoreRefused):
+    """The store is encrypted with a key that was not given."""
+
+
 class StoreExists(StoreRefused):
     """There is something already where a store was to be made; it was left as it is."""
 
@@ -60,6 +67,16 @@ class CorruptRecord(StorageError):
 
 class StoreFailed(StorageError):
     """A commit failed. Whether its records survive is unknown; nothing after it is written."""
+
+    outcome: Outcome = "unknown"
+
+
+class StoreLost(StoreFailed):
+    """Another process has taken the store, or the database has lost commits that it had confirmed."""
+
+
+class StoreUnreachable(StorageError):
+    """The database does not answer, or reports a transient error. The last commit may have happened."""
 
     outcome: Outcome = "unknown"
 

@@ -53,6 +53,11 @@ SCHEMA: Final = (
     "CREATE TABLE state (key BLOB PRIMARY KEY, checksum INTEGER NOT NULL, data BLOB NOT NULL) WITHOUT ROWID",
 )
 
+FILES_SCHEMA: Final = (
+    "CREATE TABLE IF NOT EXISTS files (key BLOB PRIMARY KEY, checksum INTEGER NOT NULL, data BLOB NOT NULL)"
+)
+"""Created with its first row. Earlier versions ignore this table."""
+
 
 def log_of(path: Path) -> Path:
     """The write-ahead log of a store."""
@@ -88,7 +93,8 @@ def create(path: Path, *, node: str, cluster: str) -> None:
         pass
 
 
-def _new_disk_id() -> str:
+def new_disk_id() -> str:
+    """Returns a random `StoreMeta.disk_id`."""
     return secrets.token_hex(_DISK_ID_BYTES)
 
 
@@ -97,7 +103,7 @@ def disk_id_of(connection: sqlite3.Connection) -> str:
     found = connection.execute("SELECT value FROM meta WHERE name = ?", (_DISK_ID,)).fetchone()
     if found is not None:
         return str(found[0])
-    disk_id = _new_disk_id()
+    disk_id = new_disk_id()
     try:
         connection.execute(_INSERT_META, (_DISK_ID, disk_id))
     except sqlite3.OperationalError:
@@ -130,7 +136,8 @@ def drafted(path: Path, meta: StoreMeta, *, suffix: str) -> Iterator[sqlite3.Con
         for statement in SCHEMA:
             connection.execute(statement)
         rows = [("format_version", str(meta.format_version)), ("node", meta.node), ("cluster", meta.cluster)]
-        connection.executemany(_INSERT_META, [*rows, (_DISK_ID, _new_disk_id())])
+        rows += [("encryption", meta.encryption)] if meta.encryption else []
+        connection.executemany(_INSERT_META, [*rows, (_DISK_ID, new_disk_id())])
         yield connection
         connection.execute("COMMIT")
     except BaseException:
@@ -143,7 +150,7 @@ def drafted(path: Path, meta: StoreMeta, *, suffix: str) -> Iterator[sqlite3.Con
     for file in (log_of(path), _index_of(path)):
         file.unlink(missing_ok=True)
     draft.rename(path)
-    _sync_names(path.parent)
+    sync_names(path.parent)
 
 
 def read_meta(path: Path, *, is_locked: bool = False) -> StoreMeta:
@@ -171,7 +178,12 @@ def read_meta(path: Path, *, is_locked: bool = False) -> StoreMeta:
             connection.close()
             if before is None and index.exists():  # a disk that is read-only refuses to delete even what is not there
                 index.unlink()
-        return StoreMeta(node=values["node"], cluster=values["cluster"], format_version=int(values["format_version"]))
+        return StoreMeta(
+            node=values["node"],
+            cluster=values["cluster"],
+            format_version=int(values["format_version"]),
+            encryption=str(values.get("encryption", "")),
+        )
     except (sqlite3.Error, KeyError, ValueError) as error:
         raise not_opened(path, error) from error
     except CorruptRecord:
@@ -206,14 +218,15 @@ def secure_log(path: Path) -> None:
             while piece := os.pread(file.fileno(), _PIECE_BYTES, at):
                 at += os.pwrite(file.fileno(), piece, at)
             os.fsync(file.fileno())
-        _sync_names(path.parent)
+        sync_names(path.parent)
     except OSError as error:
         raise StoreUnusable(
             f"{log} can't be synced: {error.strerror}; see whether the disk is full, read-only or broken"
         ) from error
 
 
-def _sync_names(folder: Path) -> None:
+def sync_names(folder: Path) -> None:
+    """Makes the renames in a folder durable."""
     descriptor = os.open(folder, os.O_RDONLY)
     try:
         os.fsync(descriptor)

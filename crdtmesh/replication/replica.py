@@ -19,7 +19,7 @@ from crdtmesh.crdts.core.dots import Dot, replica_of
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.counters.counter_bounded import BOUNDED_COUNTER
 from crdtmesh.crdts.errors import InsufficientRights
-from crdtmesh.persistence.base import Loaded, StateRecord
+from crdtmesh.persistence.base import FORMAT_FIRST, Loaded, RequireFormat, StateRecord
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
 from crdtmesh.replication.anti_entropy.repair import Repairer
 from crdtmesh.replication.event_writer import EventWriter
@@ -265,6 +265,11 @@ class Replica:
     def require_format(self, version: int) -> None:
         """Raises the store's format with the open commit group; for data that `log.formats` has no rule for."""
         self._outlet.formats.require(version)
+
+    def await_store(self) -> None:
+        """Holds all later replies and messages until the store has confirmed a commit, also if nothing is written."""
+        if self._kernel.read_only_reason is None:
+            self._kernel.keep(RequireFormat(FORMAT_FIRST))
 
     def note_kept_calls(self) -> None:
         """States have calls that are kept in them: an earlier version, which would drop them, refuses this store."""

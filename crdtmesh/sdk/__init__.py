@@ -31,6 +31,7 @@ if TYPE_CHECKING:
         PeerLag,
         PeerStatus,
         SecurityStatus,
+        StorageStatus,
         SystemStatus,
     )
     from crdtmesh.sdk.client.jobs import Job, JobStatus, JobStep
@@ -199,6 +200,7 @@ __all__ = [
     "StateEntry",
     "StatusError",
     "StorageFailed",
+    "StorageStatus",
     "SwapOptions",
     "Swapped",
     "System",
@@ -249,6 +251,7 @@ _MODULES: Final = {
     "PeerLag": "client.cluster",
     "PeerStatus": "client.cluster",
     "SecurityStatus": "client.cluster",
+    "StorageStatus": "client.cluster",
     "SystemStatus": "client.cluster",
     "Job": "client.jobs",
     "JobStatus": "client.jobs",

@@ -218,7 +218,8 @@ def test_a_container_is_reached_at_the_address_that_it_has(folder: Path, address
 def test_spawns_operator_can_start_it_in_place_of_its_proxy(folder: Path) -> None:
     shared = folder / "shared"  # by the containers of a pod
     shared.mkdir()
-    given = {**VARIABLES, "PROXY_GRPC_INCLUDE_PROTOS_PATH": str(shared / "protos")}
+    # This pod has no database; tests/stores has the variables that select one.
+    given = {**VARIABLES, "PROXY_DATABASE_TYPE": "native", "PROXY_GRPC_INCLUDE_PROTOS_PATH": str(shared / "protos")}
     with container(folder / "data", *UP, variables=given, target="spawn", address=IPV4) as pod:
         ready, _ = pod.ready()
         assert "[::]:9001" == ready["http"]

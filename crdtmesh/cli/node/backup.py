@@ -1,11 +1,12 @@
-"""`crdtmesh backup` and `crdtmesh restore`: a copy of a node's data directory in one file."""
+"""`crdtmesh backup` and `crdtmesh restore`: a copy of a node's store in one file."""
 
 from __future__ import annotations
 
+import dataclasses
 import json
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
@@ -15,6 +16,8 @@ from crdtmesh.errors import ConfigError
 if TYPE_CHECKING:
     from crdtmesh.persistence.copies import Copied
 
+T = TypeVar("T")
+
 _FILE = click.argument("backup", metavar="FILE", type=click.Path(path_type=Path, dir_okay=False))
 
 
@@ -23,35 +26,55 @@ _FILE = click.argument("backup", metavar="FILE", type=click.Path(path_type=Path,
 @directory_options
 @format_option
 def command(backup: Path, output: str, **options: object) -> None:
-    """Write all that a node's disk holds into FILE, while the node runs or not.
+    """Write a node's store into FILE, whether the node runs or not.
 
-    The node is that of --data-dir, or of --name. The file holds what was committed at one moment: updates of keys that
-    need not wait for the disk may be missing. Every row is compared with its checksum.
+    The node is that of --data-dir or --name. The file holds what was committed at one moment, and every row is
+    verified. With a storage key the backup is encrypted; an encrypted store needs its key.
     """
-    from crdtmesh.node.data.backups import back_up
+    from crdtmesh.node.data.backups import back_up, back_up_database
+    from crdtmesh.node.data.store_access import DatabaseNote, database_in_force, sql_options, storage_keys
 
-    directory = load_config(options).data_path
-    _print(_done(lambda: back_up(directory, backup)), {"file": str(backup)}, output)
+    config = load_config(options)
+    url, keys = database_in_force(config), storage_keys(config)
+    if url is None:
+        copied = _done(lambda: back_up(config.data_path, backup, keys=keys))
+    else:
+        source = sql_options(config, url, keys)
+        if config.store_claim and (note := DatabaseNote.read(config.data_path)) is not None:
+            source = dataclasses.replace(source, node=note.node)  # the node took the name of the store that it claimed
+        copied = _done(lambda: back_up_database(source, backup))
+    _print(copied, {"file": str(backup)}, output)
 
 
 @click.command()
 @_FILE
 @directory_options
+@click.option("--replace", is_flag=True, help="Overwrite the node's store in the database of --store.")
 @format_option
-def restore_command(backup: Path, output: str, **options: object) -> None:
-    """Make the data directory of a node that does not run from a backup.
+def restore_command(backup: Path, output: str, replace: bool, **options: object) -> None:
+    """Make the store of a stopped node from a backup.
 
-    The directory, that of --data-dir or --name, must not exist or be empty. The node may be another one than that of
-    the backup; its cluster must be the same.
+    The store is made in the database of --store, or else in the data directory, which must be empty. The node may
+    differ from that of the backup; its cluster must be the same.
     """
-    from crdtmesh.node.data.backups import restore
+    from crdtmesh.node.data.backups import restore, restore_database
+    from crdtmesh.node.data.store_access import sql_options, storage_keys
 
     config = load_config(options)
-    copied = _done(lambda: restore(backup, config.data_path, node=config.name, cluster=config.cluster))
-    _print(copied, {"data_dir": str(config.data_path)}, output)
+    url, keys, directory = config.database, storage_keys(config), config.data_path
+    where = {"data_dir": str(directory)}
+    if url is None:
+        if replace:
+            raise ConfigError("--replace needs a database in --store; move a data directory away instead")
+        copied = _done(lambda: restore(backup, directory, node=config.name, cluster=config.cluster, keys=keys))
+    else:
+        target = sql_options(config, url, keys)
+        copied, moved = _done(lambda: restore_database(backup, target, directory, replaces=replace))
+        where |= {"store": str(url), **({} if moved is None else {"previous_store": str(moved)})}
+    _print(copied, where, output)
 
 
-def _done(work: Callable[[], Copied]) -> Copied:
+def _done(work: Callable[[], T]) -> T:
     try:
         return work()
     except OSError as error:
@@ -65,6 +88,7 @@ def _print(copied: Copied, where: dict[str, Any], output: str) -> None:
         "node": meta.node,
         "cluster": meta.cluster,
         "format_version": meta.format_version,
+        **({"key": meta.encryption.partition(":")[0]} if meta.encryption else {}),
         "state_rows": copied.state_rows,
         "log_rows": copied.log_rows,
         "bytes": copied.size_bytes,

@@ -14,7 +14,7 @@ from crdtmesh.cli.support.tables import echo, echo_table
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client
-    from crdtmesh.sdk.client.cluster import MajorityStatus, NodeStatus, SecurityStatus
+    from crdtmesh.sdk.client.cluster import MajorityStatus, NodeStatus, SecurityStatus, StorageStatus
 
 
 @click.command()
@@ -38,6 +38,8 @@ def _show(status: NodeStatus) -> None:
     for listener in status.listeners:
         echo(f"  {listener}")
     echo(_security(status.security))
+    if status.storage.store:
+        echo(_storage(status.storage))
     if status.majority.voters:
         echo(_majority(status.majority))
     echo(f"hosts {status.hosts}, calls {status.calls}, of which failed {status.calls_failed}")
@@ -82,6 +84,14 @@ def _security(security: SecurityStatus) -> str:
         return line
     ends = dt.datetime.fromtimestamp(security.certificate_ends_s, dt.UTC)
     return f"{line}, certificate {security.certificate} until {ends:%Y-%m-%d %H:%M} UTC"
+
+
+def _storage(storage: StorageStatus) -> str:
+    line = f"store {storage.store}, "
+    if len(storage.keys) > 1:
+        progress = f"{storage.rows_encrypted:,} of {storage.rows_to_encrypt:,} rows done"
+        return f"{line}encrypting with key {storage.keys[0]} in place of {', '.join(storage.keys[1:])}: {progress}"
+    return line + (f"encrypted with key {storage.keys[0]}" if storage.keys else "not encrypted")
 
 
 def _yes(claim: bool) -> str:

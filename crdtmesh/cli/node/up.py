@@ -170,7 +170,7 @@ async def _run(config: NodeConfig, *, as_json: bool, cuts: InjectedPartitions | 
             # A script that waited for the node, such as `grep -m1 ready`, has ended; or the disk of the log is
             # full, or the terminal is gone. None of them is a reason not to serve.
             discard_output()
-        supervisor.ready(f"node {config.name} of cluster {config.cluster}")
+        supervisor.ready(f"node {node.name} of cluster {config.cluster}")
         await node.stopped()
         supervisor.stopping()
     finally:
@@ -183,8 +183,9 @@ async def _run(config: NodeConfig, *, as_json: bool, cuts: InjectedPartitions | 
 def _end_now(config: NodeConfig) -> NoReturn:
     """Ends the process as a kill does, from which a node comes back with all that it has acknowledged."""
     from crdtmesh.node.data.location import goes_with_node
+    from crdtmesh.node.data.store_access import database_in_force
 
-    is_lost = goes_with_node(config.data_path.resolve())
+    is_lost = database_in_force(config) is None and goes_with_node(config.data_path.resolve())
     data = "what no other node has is lost" if is_lost else "what was acknowledged is on disk"
     _say(f"ended at once: {data}; calls under way get no answer, and the others take this node for dead")
     os._exit(INTERRUPTED)
@@ -198,6 +199,7 @@ def _say(text: str) -> None:
 
 def _announce(node: Node, *, as_json: bool) -> None:
     from crdtmesh.links.security import is_loopback
+    from crdtmesh.node.data.store_access import database_in_force
 
     config = node.config
     if as_json:
@@ -224,3 +226,5 @@ def _announce(node: Node, *, as_json: bool) -> None:
     click.echo(f"  gossip  {node.gossip_address}   (others: crdtmesh up --join {node.gossip_address})")
     click.echo(f"  links   {node.link_address}")
     click.echo(f"  data    {config.data_path}")
+    if (database := database_in_force(config)) is not None:
+        click.echo(f"  store   {database}")

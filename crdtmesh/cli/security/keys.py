@@ -1,9 +1,10 @@
-"""`crdtmesh keys`: the keys that seal gossip."""
+"""`crdtmesh keys`: the keys that encrypt gossip, and the keys that encrypt a node's store."""
 
 from __future__ import annotations
 
 import secrets
 from pathlib import Path
+from typing import Final
 
 import click
 
@@ -13,58 +14,93 @@ from crdtmesh.identity.errors import IdentityError
 from crdtmesh.identity.files import locked, write_secret
 from crdtmesh.identity.keys import KEY_SIZE_BYTES, encode_keys, key_id, read_keys, rotated
 
-_STEPS = ("add", "use", "remove")
+_STEPS: Final = ("add", "use", "remove")
+
+_STORAGE_HEAD: Final = b"# Storage keys: the first one encrypts, all of them decrypt. See docs/operations/storage.md.\n"
+
+_storage_option: Final = click.option(
+    "--storage",
+    metavar="FILE",
+    type=click.Path(path_type=Path, dir_okay=False),
+    help="A file of storage keys, for --storage-key-file, in place of the gossip keys.",
+)
 
 
 @click.group(name="keys")
 def command() -> None:
-    """Make and rotate the keys that seal gossip."""
+    """Make and rotate the keys that encrypt gossip and stores."""
 
 
 @command.command()
+@_storage_option
 @identity_options
-def generate(output: str, **options: object) -> None:
-    """Make the cluster's gossip key. Copy the file to the other nodes, or let them join by an invitation."""
-    path = load_config(options).identity.gossip_keys
-    key = secrets.token_bytes(KEY_SIZE_BYTES)
-    write_secret(path, encode_keys([key]))
-    _show(output, path, [key])
+def generate(storage: Path | None, output: str, **options: object) -> None:
+    """Make the cluster's gossip key, or a storage key.
+
+    Copy the gossip key to the other nodes, or let them join by an invitation. Keep a copy of a storage key in a safe
+    place: without it, neither the store nor its backups can be read.
+    """
+    path = storage or load_config(options).identity.gossip_keys
+    keys = [secrets.token_bytes(KEY_SIZE_BYTES)]
+    write_secret(path, _encoded(keys, storage))
+    _show(output, path, keys, storage)
 
 
 @command.command()
-@click.argument("step", type=click.Choice(_STEPS))
+@click.argument("step", type=click.Choice(_STEPS), required=False)
 @click.option(
     "--from", "source", type=click.Path(path_type=Path), help="With add: take the last key of another node's file."
 )
+@_storage_option
+@click.option("--force", is_flag=True, help="With remove and --storage: drop the old storage keys.")
 @identity_options
-def rotate(step: str, source: Path | None, output: str, **options: object) -> None:
-    """Do one step of a rotation: add a key, use it for sealing, remove the old ones.
+def rotate(
+    step: str | None, source: Path | None, storage: Path | None, force: bool, output: str, **options: object
+) -> None:
+    """Rotate a key. Running nodes read the file again by themselves.
 
-    Each step on every node before the next one; nodes that run read the file again by themselves. `add` makes a key on
-    the first node; on the others it takes that key from a copy of the first one's file: `--from FILE`.
+    A gossip key takes three steps, each on every node before the next: `add` a key, `use` it, `remove` the old keys.
+    `add` makes a key on the first node. On the others it takes that key from a copy of the file: `--from FILE`.
+
+    A storage key needs no step: a new key is put first, and the node re-encrypts its store. The old keys stay in the
+    file for old backups, until `remove --force`.
     """
-    path = load_config(options).identity.gossip_keys
-    if source is not None and step != "add":
+    path = storage or load_config(options).identity.gossip_keys
+    if step is None and storage is None:
+        raise click.UsageError(f"Missing argument: choose from {', '.join(_STEPS)}.")
+    if source is not None and step not in ("add", None):
         raise IdentityError("--from goes with add only")
-    new_key = secrets.token_bytes(KEY_SIZE_BYTES) if source is None else read_keys(source)[-1]
+    if storage is not None and step == "remove" and not force:
+        raise IdentityError(
+            "backups from before the rotation need the old keys, and so does a store until `crdtmesh status` shows "
+            f"the new key alone; keep a copy of {path}, then add --force"
+        )
+    new_key = secrets.token_bytes(KEY_SIZE_BYTES) if source is None else read_keys(source)[-1 if step else 0]
     with locked(path):
-        before = read_keys(path)
-        if new_key in before:
+        keys = read_keys(path)
+        if new_key in keys:
             raise IdentityError(f"key {key_id(new_key)} is in {path} already")
-        keys = rotated(before, step, new_key=new_key)
-        write_secret(path, encode_keys(keys), replaces=True)
-    _show(output, path, keys)
+        for each in ("add", "use") if step is None else (step,):
+            keys = rotated(keys, each, new_key=new_key)
+        write_secret(path, _encoded(keys, storage), replaces=True)
+    _show(output, path, keys, storage)
 
 
 @command.command(name="list")
+@_storage_option
 @identity_options
-def list_keys(output: str, **options: object) -> None:
-    """Show which keys this machine has, by digits that give nothing away; the first one seals."""
-    path = load_config(options).identity.gossip_keys
-    _show(output, path, read_keys(path))
+def list_keys(storage: Path | None, output: str, **options: object) -> None:
+    """Show the ids of this machine's keys, which do not reveal the keys. The first key encrypts."""
+    path = storage or load_config(options).identity.gossip_keys
+    _show(output, path, read_keys(path), storage)
 
 
-def _show(output: str, path: Path, keys: list[bytes]) -> None:
+def _encoded(keys: list[bytes], storage: Path | None) -> bytes:
+    return encode_keys(keys) if storage is None else _STORAGE_HEAD + encode_keys(keys).partition(b"\n")[2]
+
+
+def _show(output: str, path: Path, keys: list[bytes], storage: Path | None) -> None:
     ids = [key_id(key) for key in keys]
-    lines = [f"{path}", *(f"  {mark}  {'seals and opens' if not at else 'opens'}" for at, mark in enumerate(ids))]
-    show(output, lines, {"gossip_keys": str(path), "keys": ids})
+    first, others = ("seals and opens", "opens") if storage is None else ("encrypts and decrypts", "decrypts")
+    lines = [f"{path}", *(f"  {mark}  {others if at else first}" for at, mark in enumerate(ids))]
+    show(output, lines, {"gossip_keys" if storage is None else "storage_keys": str(path), "keys": ids})

@@ -33,6 +33,11 @@ _SETTINGS: Final[Mapping[str, str]] = {
     "name": "This node's name, unique in the cluster. Default: the host's name.",
     "cluster": "The cluster to belong to; others are ignored.",
     "data_dir": "Where state is kept. Default: ~/.local/share/crdtmesh/NAME.",
+    "store": "A database in place of SQLite: postgresql://USER@HOST/NAME or mariadb://USER@HOST/NAME. Default: sqlite.",
+    "store_password_file": "A file with the database's password. Default: the variable CRDTMESH_STORE_PASSWORD.",
+    "store_claim": "For pods with random names: take over a store that no running node holds, with its node's name.",
+    "store_pool": "Claim only stores of this pool. Default: --system.",
+    "storage_key_file": "Encrypt the store with the first key of this file; see crdtmesh keys generate --storage.",
     "system": "The actor system used when none is named.",
     "bind": "Address of gossip and peer links.",
     "advertise": "Address for others, when --bind is 0.0.0.0 or ::. Default: guessed.",
@@ -88,6 +93,8 @@ _SETTINGS: Final[Mapping[str, str]] = {
 _METAVARS: Final[Mapping[str, str]] = {
     **dict.fromkeys(("bind", "advertise", "api_bind"), "IP"),
     **dict.fromkeys(("api_rate_max", "expected_nodes", "activations_max"), "N"),
+    "store": "URL",
+    "store_pool": "NAME",
     "user_function_host": "HOST",
     "callback_allow": "NETWORK:PORT",
     "origin_allow": "ORIGIN",
@@ -161,8 +168,9 @@ def config_options(function: F) -> F:
 
 
 def directory_options(function: F) -> F:
-    """Adds the options that select a node's data directory."""
-    return _with_options(function, "name", "cluster", "data_dir")
+    """Adds the options that select a node's store."""
+    store = ("store", "store_password_file", "store_claim", "store_pool", "storage_key_file")
+    return _with_options(function, "name", "cluster", "data_dir", *store)
 
 
 def _with_options(function: F, *settings: str) -> F:

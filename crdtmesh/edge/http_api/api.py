@@ -7,6 +7,7 @@ SDKs escape them in paths differently. Each error has a body that SDKs decode, s
 from __future__ import annotations
 
 import gzip
+import json
 import time
 from collections.abc import Mapping
 from typing import Final, Protocol, TypeVar
@@ -60,6 +61,10 @@ class HttpView(Protocol):
     @property
     def is_ready(self) -> bool:
         """Whether calls are welcome."""
+
+    @property
+    def store_problem(self) -> str:
+        """Why the store takes no writes now; empty if it does."""
 
     @property
     def is_draining(self) -> bool:
@@ -257,6 +262,8 @@ class HttpApi:
     async def _serve_ready(self, _: Request) -> Reply:
         if self._view.is_ready:
             return Reply(200, _JSON, b'{"status":"up"}')
+        if reason := self._view.store_problem:
+            return Reply(503, _JSON, json.dumps({"status": "down", "reason": reason}).encode())
         return Reply(503, _JSON, b'{"status":"down"}')
 
     async def _serve_metrics(self, request: Request) -> Reply:

@@ -10,18 +10,16 @@ import base64
 import binascii
 import json
 import logging
-from pathlib import Path
 from typing import Final
 
 from google.protobuf.message import DecodeError
 
-from crdtmesh.identity.files import replace_file
 from crdtmesh.observability import logs
+from crdtmesh.persistence.node_files import HTTP_HOSTS, NodeFiles
 from crdtmesh.wire.gen.spawn.actors import protocol_pb2
 
 _LOG: Final = logging.getLogger(__name__)
 
-FILE_NAME: Final = "http_hosts.json"
 # Systems of one user function that are remembered, the latest ones: a user function has one system, or a few.
 SYSTEMS_MAX: Final = 16
 
@@ -36,8 +34,8 @@ class Registrations:
         remote: the `HOST:PORT` of those that came from another machine, which may not lead to this one.
     """
 
-    def __init__(self, folder: Path) -> None:
-        self._path = folder / FILE_NAME
+    def __init__(self, files: NodeFiles) -> None:
+        self._files = files
         self._by_authority: dict[str, Requests] = {}
         self.remote: set[str] = set()
         # `HOST:PORT` and system of those of earlier runs: the program may have other actors now.
@@ -45,9 +43,8 @@ class Registrations:
 
     def load(self) -> dict[str, list[protocol_pb2.RegistrationRequest]]:
         """The registrations in the file; none without a file."""
-        try:
-            data = self._path.read_bytes()
-        except FileNotFoundError:
+        data = self._files.read(HTTP_HOSTS)
+        if data is None:
             return {}
         try:
             document = json.loads(data)
@@ -60,8 +57,10 @@ class Registrations:
             self.remote = set(document["remote"])
             self._restored = {(where, system) for where, systems in self._by_authority.items() for system in systems}
         except (ValueError, KeyError, AttributeError, TypeError, binascii.Error, DecodeError) as error:
-            logs.event(_LOG, logging.ERROR, "registrations.unreadable", path=str(self._path), reason=str(error))
-            self._path.replace(self._path.with_suffix(".unreadable"))
+            path = self._files.where(HTTP_HOSTS)
+            logs.event(_LOG, logging.ERROR, "registrations.unreadable", path=path, reason=str(error))
+            self._files.write("http_hosts.unreadable", data, wait=False)
+            self._files.write(HTTP_HOSTS, None, wait=False)
             return {}
         return {authority: list(systems.values()) for authority, systems in self._by_authority.items()}
 
@@ -98,7 +97,7 @@ class Registrations:
             }
             for authority, systems in self._by_authority.items()
         }
-        replace_file(self._path, json.dumps({"hosts": hosts, "remote": sorted(self.remote)}).encode())
+        self._files.write(HTTP_HOSTS, json.dumps({"hosts": hosts, "remote": sorted(self.remote)}).encode())
 
 
 def _decode(encoded: str) -> protocol_pb2.RegistrationRequest:

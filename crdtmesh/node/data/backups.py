@@ -1,22 +1,33 @@
-"""Backups: a consistent copy of a node's store in one file, and a data directory made from such a copy.
+"""Backups: a consistent copy of a node's store in one SQLite file, and a store made from such a copy.
 
-A backup omits the row that lets its disk count in majorities. A node that starts on a restored copy lacks all writes
-that were confirmed after the backup, so it catches up with enough other nodes first, as a node with an empty disk does.
-A replica id is on no disk: each start draws a new one.
+A backup omits the row that lets its disk count toward quorum. A node that starts on a restored copy lacks all writes
+that were confirmed after the backup, so it first catches up with enough other nodes, as a node with an empty disk does.
 
-The names of peers stay, though these are on no voter list yet. Without them the node would take itself for alone until
-its links are up, and remove entries that have expired in its old copy, though the others have prolonged their life.
+The names of peers stay, although they are on no voter list yet. Without them the node would take itself for alone until
+its links are up, and remove entries that have expired in its old copy, although the others have extended their life.
+
+The node's small files are included only if the node is stopped, and restored only for the same node. That moves a node
+between stores with the rights of its earlier runs, and never hands out the rights of a run that is still alive.
 """
 
+import contextlib
 import secrets
 import shutil
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from crdtmesh.persistence.copies import Copied, Rewritten, copy_store
+from crdtmesh.node.data.store_access import DATABASE_NOTE, DatabaseNote
+from crdtmesh.persistence.backend import Rewritten
+from crdtmesh.persistence.copies import Copied, Copy, Source, file_source, write_file_copy
 from crdtmesh.persistence.directory_lock import LOCK_NAME, lock
 from crdtmesh.persistence.errors import StoreExists, StoreForeign, StoreInUse, shown
-from crdtmesh.persistence.store_files import COPY, DATABASE_NAME, EMPTY, drafts_of, read_meta
+from crdtmesh.persistence.memory import check_meta
+from crdtmesh.persistence.node_files import NodeFiles
+from crdtmesh.persistence.row_codec import StorageKeys
+from crdtmesh.persistence.sql.copies import database_source, write_database_copy
+from crdtmesh.persistence.sql.store import SqlOptions
+from crdtmesh.persistence.store_files import COPY, DATABASE_NAME, EMPTY, drafts_of, log_of, read_meta
 from crdtmesh.replication.log.checkpoint import PEERS_KEY, PeersRow
 
 
@@ -30,72 +41,129 @@ OWN_ROWS: Final[Rewritten] = {PEERS_KEY: _peers_alone}
 """The rows that belong to one disk alone, and how a copy gets them."""
 
 
-def back_up(directory: Path, file: Path) -> Copied:
+MOVED_NAME: Final = f"{DATABASE_NAME}.moved"
+"""What a directory's store is renamed to when its node is restored into a database."""
+
+
+def back_up(directory: Path, file: Path, *, keys: StorageKeys | None = None) -> Copied:
     """Writes a backup of a data directory, whether its node runs or not.
 
     Raises:
         StoreExists: there is a file of this name.
-        CorruptRecord: the directory holds no store, or lacks written records: no backup was made.
+        StoreKeyMissing: the store is encrypted with another key.
+        CorruptRecord: the directory holds no store, or lacks written records; no backup was made.
         OSError: the file can't be written.
     """
-    source = directory / DATABASE_NAME
-    if not source.exists():
+    path = directory / DATABASE_NAME
+    if not path.exists():
         raise StoreForeign(f"{directory} holds no state of a node; name one by --data-dir")
-    _check_at_rest(source)
-    # Of two backups into one file at once each needs a draft of its own: the one that ends first would else give the
-    # half of the other its name.
-    return copy_store(source, file, rewritten=OWN_ROWS, suffix=f".{secrets.token_hex(4)}{COPY}")
+    files = _files_at_rest(path)
+    with file_source(path) as source:
+        # An encrypted store has the files as rows, and its directory has none.
+        return _write_backup(source, file, keys, {} if files is None else files or None)
 
 
-def _check_at_rest(source: Path) -> None:
-    """Looks for missing commits, as a start does; it comes first, since any other read makes SQLite forget them.
+def back_up_database(options: SqlOptions, file: Path) -> Copied:
+    """Writes a backup of a node's store in a database, whether the node runs or not; raises as `back_up` does."""
+    with database_source(options) as (source, is_released):
+        return _write_backup(source, file, options.keys, None if is_released else {})
+
+
+def _write_backup(source: Source, file: Path, keys: StorageKeys | None, files: dict[str, bytes] | None) -> Copied:
+    # Two concurrent backups into one file need a draft each. Otherwise the first to finish would rename the other's.
+    copy = Copy(source, rewritten=OWN_ROWS, keys=keys, files=files)
+    return write_file_copy(copy, file, suffix=f".{secrets.token_hex(4)}{COPY}")
+
+
+def _files_at_rest(path: Path) -> dict[str, bytes] | None:
+    """Returns the small files of a stopped node; None if the node runs, or its disk is read-only.
+
+    It also looks for missing commits, as a start does. That comes first, because other reads make SQLite forget them.
 
     Raises:
-        CorruptRecord: some are.
+        CorruptRecord: commits are missing.
     """
     try:
-        held = lock(source.parent)
+        held = lock(path.parent)
     except (StoreInUse, OSError):
-        return  # its node runs and has looked; or the disk is read-only, and nothing on it is forgotten
+        return None
     try:
-        read_meta(source, is_locked=True)
+        read_meta(path, is_locked=True)
+        return NodeFiles(path.parent).read_all()
     finally:
         held.release()
 
 
-def restore(file: Path, directory: Path, *, node: str, cluster: str) -> Copied:
+def restore(file: Path, directory: Path, *, node: str, cluster: str, keys: StorageKeys | None = None) -> Copied:
     """Makes a data directory for a node from a backup.
 
     Args:
         file: the backup.
-        directory: does not exist, or is empty but for files of a restore or a first start that was killed.
-        node: name of the node that will use the directory; it may be another than that of the backup.
+        directory: holds no state. It may have the files of a node that used a database, or of a killed restore.
+        node: name of the node that will use the directory; it may differ from that of the backup.
 
     Raises:
         StoreExists: the directory is not empty.
-        StoreInUse: a node began to use it, or it is being restored.
+        StoreInUse: a node uses the directory, or it is being restored.
         StoreForeign: the backup is of another cluster.
-        StoreTooNew: a newer version has written it.
+        StoreTooNew, StoreKeyMissing: the backup can't be read by this version, or with these keys.
         CorruptRecord: the file is no backup, or a damaged one. In all cases nothing was changed.
         OSError: the file can't be read, or the directory can't be written.
     """
     path = directory / DATABASE_NAME
     left = {directory / LOCK_NAME, *drafts_of(path, COPY), *drafts_of(path, EMPTY)}
-    if directory.exists() and {*directory.iterdir()} - left:
+    is_new, had_database = not directory.exists(), DatabaseNote.read(directory) is not None
+    if not is_new and (path.exists() if had_database else {*directory.iterdir()} - left):
         raise StoreExists(f"data directory {directory} is not empty; name another by --data-dir, or move it away")
+    with _copy_of(file, node, cluster, keys) as copy:
+        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        held = lock(directory)  # a node that its supervisor starts meanwhile would begin with an empty store
+        try:
+            copied = write_file_copy(copy, path)
+            (directory / DATABASE_NOTE).unlink(missing_ok=True)
+        except BaseException:
+            if is_new:
+                shutil.rmtree(directory, ignore_errors=True)
+            raise
+        finally:
+            held.release()
+    return copied
+
+
+def restore_database(
+    file: Path, options: SqlOptions, directory: Path, *, replaces: bool = False
+) -> tuple[Copied, Path | None]:
+    """Makes a node's store in a database from a backup; raises as `restore` and `write_database_copy` do.
+
+    A store in the node's directory is renamed afterwards, because the node would go on using it.
+
+    Returns:
+        What was copied, and the new name of the directory's store, if it had one.
+    """
+    path, moved = directory / DATABASE_NAME, directory / MOVED_NAME
+    with contextlib.ExitStack() as stack:
+        copy = stack.enter_context(_copy_of(file, options.node, options.cluster, options.keys))
+        if has_store := path.exists():
+            stack.callback(lock(directory).release)
+            check_meta(read_meta(path), node=options.node, cluster=options.cluster, where=str(directory))
+            if moved.exists():
+                raise StoreExists(f"{moved} is left from an earlier move; delete it, or move it away")
+        copied = write_database_copy(copy, options, replaces=replaces)
+        if not has_store:
+            return copied, None
+        DatabaseNote(str(options.url), options.node, 0, 0).write(directory)
+        path.rename(moved)
+        with contextlib.suppress(FileNotFoundError):
+            log_of(path).rename(log_of(moved))
+        return copied, moved
+
+
+@contextlib.contextmanager
+def _copy_of(file: Path, node: str, cluster: str, keys: StorageKeys | None) -> Iterator[Copy]:
     if not file.exists():
         raise StoreForeign(f"there is no backup {file}; name another file")
-    meta = read_meta(file)
-    if meta.cluster != cluster:
-        raise StoreForeign(f"{file} is of cluster {shown(meta.cluster)}, not of {shown(cluster)}; use --cluster")
-    is_new = not directory.exists()
-    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    held = lock(directory)  # a node that is started meanwhile, as by its supervisor, would begin with an empty store
-    try:
-        return copy_store(file, path, rewritten=OWN_ROWS, node=node)
-    except BaseException:
-        if is_new:
-            shutil.rmtree(directory, ignore_errors=True)
-        raise
-    finally:
-        held.release()
+    with file_source(file) as source:
+        meta = source.meta
+        if meta.cluster != cluster:
+            raise StoreForeign(f"{file} is of cluster {shown(meta.cluster)}, not of {shown(cluster)}; use --cluster")
+        yield Copy(source, rewritten=OWN_ROWS, node=node, keys=keys, files=None if node == meta.node else {})

@@ -13,13 +13,10 @@ from pathlib import Path, PurePosixPath
 from typing import Final
 
 from crdtmesh.common.entry_keys import MESH_SYSTEM
-from crdtmesh.config.settings import NodeConfig, how_to_set
-from crdtmesh.errors import StartError
+from crdtmesh.config.settings import NodeConfig
 from crdtmesh.node.warnings.table import Condition
-from crdtmesh.persistence.base import Completion
 from crdtmesh.persistence.directory_lock import lock
 from crdtmesh.persistence.errors import StorageError
-from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore
 from crdtmesh.persistence.store_files import DATABASE_NAME, read_meta
 from crdtmesh.replication.replica import Replica
 
@@ -34,24 +31,6 @@ _LAYER_ROOT: Final = re.compile(r"/(docker|containers|containerd)/")
 _EMPTY_DIR: Final = "/kubernetes.io~empty-dir/"
 
 _ESCAPE: Final = re.compile(r"\\([0-7]{3})")
-
-
-def open_store(config: NodeConfig, completed: Completion) -> SqliteStore:
-    """The store of a node, opened.
-
-    Raises:
-        StartError: the directory can't be used.
-        StorageError: the directory is another node's, in use, or damaged.
-    """
-    store = SqliteStore(SqliteOptions(directory=config.data_path, node=config.name, cluster=config.cluster), completed)
-    try:
-        store.open()
-    except OSError as error:
-        raise StartError(
-            f"data directory {config.data_path} can't be used: {error.strerror}; "
-            f"set another by {how_to_set('data_dir')}"
-        ) from None
-    return store
 
 
 def missed_data(config: NodeConfig, replica: Replica) -> str:

@@ -29,6 +29,7 @@ from crdtmesh.node.security.security import NodeSecurity
 from crdtmesh.node.warnings.member_warnings import MemberWarnings
 from crdtmesh.node.warnings.table import Condition
 from crdtmesh.observability import logs
+from crdtmesh.persistence.node_files import NodeFiles
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.abilities import Ability
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import Member, PeerLag
@@ -61,13 +62,14 @@ class Membership:
         on_change: Callable[[], None],
         replica: Replica | None = None,
         cuts: InjectedPartitions | None = None,
+        files: NodeFiles | None = None,
     ) -> None:
         self._config = config
         self._security = security
         self._tag = tag
         self._on_change = on_change
         # A node without discovery does not look for the peers of its last run either.
-        self._remembered = None if config.discovery == "none" else RememberedPeers(config.data_path)
+        self._remembered = None if config.discovery == "none" else RememberedPeers(files or NodeFiles(config.data_path))
         # A trial cluster is on one machine, and its users wait for it to notice their faults.
         timing = gossip.LAN if cuts is None else gossip.LOCAL
         agent_config = _agent_config(config, tag, security.keyring, self._remembered, timing=timing)

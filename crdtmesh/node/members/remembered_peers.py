@@ -1,6 +1,6 @@
 """Peer cache: addresses of the last run's peers, contacted after a restart when no node of the join list answers.
 
-The cache is one small file in the data directory, rewritten whole a second after the members changed. Its addresses are
+The cache is one of the node's small files, rewritten whole a second after the members changed. Its addresses are
 candidates like those of discovery: a stale one costs ever fewer attempts, and none is trusted. `leave` deletes it.
 """
 
@@ -13,23 +13,19 @@ import json
 import logging
 import threading
 from collections.abc import Callable, Iterable
-from pathlib import Path
 from typing import Final
 
 import gossip
 from crdtmesh.config.settings import split_address
 from crdtmesh.errors import ConfigError
-from crdtmesh.identity.files import replace_file
 from crdtmesh.observability import logs
+from crdtmesh.persistence.node_files import PEERS, NodeFiles
 
 _LOG: Final = logging.getLogger(__name__)
-
-FILE_NAME: Final = "peers.json"
 
 # One peer that answers is enough, and of so many one will; the first of a larger mesh by name, so that changes among
 # the others need no write. An address and its name take some 100 bytes.
 PEERS_MAX: Final = 64
-_FILE_BYTES_MAX: Final = 64 * 1024
 
 # Members that come together are written together.
 WRITE_DELAY_S: Final = 1.0
@@ -38,8 +34,8 @@ WRITE_DELAY_S: Final = 1.0
 class RememberedPeers:
     """A `gossip.Discovery` that offers the peers of the last run, and remembers those of this one."""
 
-    def __init__(self, folder: Path) -> None:
-        self._path = folder / FILE_NAME
+    def __init__(self, files: NodeFiles) -> None:
+        self._files = files
         self._written: dict[str, str] = {}
         self._wanted: dict[str, str] = {}
         self._task: asyncio.Task[None] | None = None
@@ -93,19 +89,17 @@ class RememberedPeers:
     def _write(self, peers: dict[str, str]) -> None:
         with self._lock:
             if not self._is_forgotten:
-                replace_file(self._path, json.dumps({"peers": peers}).encode())
+                self._files.write(PEERS, json.dumps({"peers": peers}).encode())
 
     def _remove(self) -> None:
-        with self._lock:
-            self._path.unlink(missing_ok=True)
+        with self._lock, contextlib.suppress(OSError):
+            self._files.write(PEERS, None)
 
     def _read(self) -> dict[str, str]:
         try:
-            with self._path.open(encoding="utf-8") as file:
-                peers = json.loads(file.read(_FILE_BYTES_MAX))["peers"].items()
-        except FileNotFoundError:
-            return {}
+            data = self._files.read(PEERS)
+            peers = ({} if data is None else json.loads(data)["peers"]).items()
         except (OSError, ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
-            logs.event(_LOG, logging.WARNING, "peers.unreadable", path=str(self._path), reason=str(error))
+            logs.event(_LOG, logging.WARNING, "peers.unreadable", path=self._files.where(PEERS), reason=str(error))
             return {}
         return {name: address for name, address in list(peers)[:PEERS_MAX] if isinstance(address, str)}

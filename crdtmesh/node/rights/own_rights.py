@@ -18,17 +18,15 @@ import asyncio
 import json
 import logging
 from collections.abc import Callable, Iterable, Sequence
-from pathlib import Path
 from typing import Final
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.edge.unary_calls import PendingCalls, Reply
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import CommitLost
-from crdtmesh.identity.errors import IdentityError
-from crdtmesh.identity.files import write_secret
 from crdtmesh.node.rights.counter_rights import held
 from crdtmesh.observability import logs
+from crdtmesh.persistence.node_files import RUNS, NodeFiles
 from crdtmesh.replication.agreement.registers import VERSION_BYTES
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
@@ -40,8 +38,6 @@ from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import values_pb2
 
 _LOG: Final = logging.getLogger(__name__)
-
-FILE_NAME: Final = "runs.json"
 
 # Each start without a majority adds one; claims go back run by run.
 RUNS_MAX: Final = 64
@@ -62,41 +58,40 @@ class NotAgreed(Exception):
     """The decision of the voters is not known here; trying again does no harm."""
 
 
-def begin_run(folder: Path, replica_id: bytes) -> list[str]:
+def begin_run(files: NodeFiles, replica_id: bytes) -> list[str]:
     """Notes the replica id of this run; those of earlier ones in hexadecimal, oldest first.
 
     It comes before the first client: rights of an id that was not noted are lost with it when the node is killed.
     """
-    path = folder / FILE_NAME
-    earlier = _read(path)
-    _write(path, [*earlier, replica_id.hex()])
+    earlier = _read(files)
+    _write(files, [*earlier, replica_id.hex()])
     return earlier[-RUNS_MAX:]
 
 
-def forget_run(folder: Path, replica: Replica, *, has_started: Callable[[], bool]) -> None:
+def forget_run(files: NodeFiles, replica: Replica, *, has_started: Callable[[], bool]) -> None:
     """Takes this run off the list if it ends before it has started, unless it has rights by then, or a claim to some.
 
     A node that is started again and again, as while its port is taken, would else push out those that have some.
     """
-    path, own = folder / FILE_NAME, replica.replica_id.hex()
+    own = replica.replica_id.hex()
     if not (has_started() or held(replica, {own}) or _has_claimed(replica, own)):
-        _write(path, [each for each in _read(path) if each != own])
+        _write(files, [each for each in _read(files) if each != own])
 
 
-def _read(path: Path) -> list[str]:
+def _read(files: NodeFiles) -> list[str]:
     try:
-        return [bytes.fromhex(each).hex() for each in json.loads(path.read_bytes())["replica_ids"]]
-    except FileNotFoundError:
-        return []
+        data = files.read(RUNS)
+        return [] if data is None else [bytes.fromhex(each).hex() for each in json.loads(data)["replica_ids"]]
     except (OSError, ValueError, KeyError, TypeError) as error:
-        logs.event(_LOG, logging.WARNING, "runs.unreadable", path=str(path), reason=str(error))
+        logs.event(_LOG, logging.WARNING, "runs.unreadable", path=files.where(RUNS), reason=str(error))
         return []
 
 
-def _write(path: Path, replica_ids: Sequence[str]) -> None:
+def _write(files: NodeFiles, replica_ids: Sequence[str]) -> None:
     try:
-        write_secret(path, json.dumps({"replica_ids": replica_ids[-RUNS_MAX:]}).encode(), replaces=True)
-    except IdentityError as error:  # the rights of this run can still be reclaimed by hand
+        # A store writes in order, so the id is stored before any right that this run acquires.
+        files.write(RUNS, json.dumps({"replica_ids": replica_ids[-RUNS_MAX:]}).encode(), wait=False)
+    except OSError as error:  # the rights of this run can still be reclaimed by hand
         logs.event(_LOG, logging.WARNING, "runs.not_written", reason=str(error))
 
 

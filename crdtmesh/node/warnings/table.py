@@ -71,6 +71,28 @@ class Condition(Enum):
         "crdtmesh actors delete {actor:.128}",
     )
 
+    # --- its store
+
+    STORE_UNREACHABLE = _Row("the database {url} has not answered for {seconds} s ({reason}); calls wait until it does")
+    STORE_NOT_MOVED = _Row(
+        "{directory} already holds a store, so {url} is not used. To move the store, stop the node and run with the "
+        "same settings: crdtmesh backup move.backup {node} && crdtmesh restore move.backup --store {url} {node}",
+        event="store.not_moved",
+    )
+    STORE_SET_BACK = _Row(
+        "{url} was set back and had lost commits of this node, which started as from a backup. Acknowledged writes "
+        "that no other node has are lost; a failover needs synchronous replication",
+        event="store.set_back",
+    )
+    STORE_UNSAFE = _Row(
+        "{url} runs with {setting}, so a crash of that server can lose acknowledged writes", event="store.unsafe"
+    )
+    STORAGE_KEYS_UNREADABLE = _Row("the node goes on with the storage keys that it has, but can't restart: {reason}")
+    STORAGE_KEY_DROPPED = _Row(
+        "key {keys} is gone from the key file, but rows still use it; do not restart the node until this warning ends"
+    )
+    OLD_ROWS_REMAIN = _Row("all rows have the new key, but their old bytes could not be erased yet: {reason}")
+
     # --- its security
 
     OPEN_ENDPOINTS = _Row(

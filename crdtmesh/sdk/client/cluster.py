@@ -183,13 +183,31 @@ class MajorityStatus:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class StorageStatus:
+    """Where a node keeps its state, and how far its encryption has come.
+
+    Attributes:
+        store: the SQLite file, or the URL of the database without a password; empty for older nodes.
+        keys: ids of the keys that rows are encrypted with, the current key first; "plain" stands for rows that are not
+            encrypted yet. Empty without encryption, and a single id once all rows have the current key.
+        rows_to_encrypt, rows_encrypted: progress of the re-encryption that is running; both are 0 otherwise.
+    """
+
+    store: str = ""
+    keys: tuple[str, ...] = ()
+    rows_to_encrypt: int = 0
+    rows_encrypted: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class NodeStatus:
     """A node's own state.
 
     Attributes:
         name, cluster, version, start_id: the node's identity.
         uptime_s: since its start, in seconds.
-        state: "ready", "draining" or "read_only" (the disk refused a write).
+        state: "starting", "ready", "draining", "read_only" (the disk refused a write) or "store_unreachable" (calls
+            wait for the database).
         listeners: its addresses.
         peers, systems: one entry for each.
         hosts: connected actor hosts.
@@ -200,6 +218,7 @@ class NodeStatus:
         lags: how far other nodes are behind it, of those that say so.
         majority: the nodes that count in majorities.
         is_compiled: whether its cores are, as those of a released wheel; plain ones take 1.5 to 1.8 times as long.
+        storage: its store and its encryption.
     """
 
     name: str
@@ -220,6 +239,7 @@ class NodeStatus:
     lags: tuple[PeerLag, ...] = ()
     majority: MajorityStatus = MajorityStatus()
     is_compiled: bool = False
+    storage: StorageStatus = StorageStatus()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -269,7 +269,8 @@ type StatusResponse struct {
 	Version string                 `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
 	StartId string                 `protobuf:"bytes,4,opt,name=start_id,json=startId,proto3" json:"start_id,omitempty"`
 	UptimeS float64                `protobuf:"fixed64,5,opt,name=uptime_s,json=uptimeS,proto3" json:"uptime_s,omitempty"`
-	// "ready", "draining" or "read_only" (the disk refused a write).
+	// "starting", "ready", "draining", "read_only" (the disk refused a write) or "store_unreachable" (calls wait for
+	// the database).
 	State       string          `protobuf:"bytes,6,opt,name=state,proto3" json:"state,omitempty"`
 	Listeners   []string        `protobuf:"bytes,7,rep,name=listeners,proto3" json:"listeners,omitempty"`
 	Peers       []*PeerStatus   `protobuf:"bytes,8,rep,name=peers,proto3" json:"peers,omitempty"`
@@ -285,7 +286,8 @@ type StatusResponse struct {
 	Lags     []*PeerLag      `protobuf:"bytes,16,rep,name=lags,proto3" json:"lags,omitempty"`
 	Majority *MajorityStatus `protobuf:"bytes,17,opt,name=majority,proto3" json:"majority,omitempty"`
 	// Its cores are compiled, as those of a released wheel are; plain ones take 1.5 to 1.8 times as long.
-	Compiled      bool `protobuf:"varint,18,opt,name=compiled,proto3" json:"compiled,omitempty"`
+	Compiled      bool           `protobuf:"varint,18,opt,name=compiled,proto3" json:"compiled,omitempty"`
+	Storage       *StorageStatus `protobuf:"bytes,24,opt,name=storage,proto3" json:"storage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -446,6 +448,86 @@ func (x *StatusResponse) GetCompiled() bool {
 	return false
 }
 
+func (x *StatusResponse) GetStorage() *StorageStatus {
+	if x != nil {
+		return x.Storage
+	}
+	return nil
+}
+
+// Where a node keeps its state, and how far its encryption has come.
+type StorageStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The SQLite file, or the URL of the database without a password.
+	Store string `protobuf:"bytes,1,opt,name=store,proto3" json:"store,omitempty"`
+	// Ids of the keys that rows are encrypted with, the current key first; "plain" stands for rows that are not encrypted
+	// yet. Empty without encryption, and a single id once all rows have the current key.
+	Keys []string `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
+	// Progress of the re-encryption that is running; both are 0 otherwise.
+	RowsToEncrypt uint64 `protobuf:"varint,3,opt,name=rows_to_encrypt,json=rowsToEncrypt,proto3" json:"rows_to_encrypt,omitempty"`
+	RowsEncrypted uint64 `protobuf:"varint,4,opt,name=rows_encrypted,json=rowsEncrypted,proto3" json:"rows_encrypted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StorageStatus) Reset() {
+	*x = StorageStatus{}
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StorageStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StorageStatus) ProtoMessage() {}
+
+func (x *StorageStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StorageStatus.ProtoReflect.Descriptor instead.
+func (*StorageStatus) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *StorageStatus) GetStore() string {
+	if x != nil {
+		return x.Store
+	}
+	return ""
+}
+
+func (x *StorageStatus) GetKeys() []string {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *StorageStatus) GetRowsToEncrypt() uint64 {
+	if x != nil {
+		return x.RowsToEncrypt
+	}
+	return 0
+}
+
+func (x *StorageStatus) GetRowsEncrypted() uint64 {
+	if x != nil {
+		return x.RowsEncrypted
+	}
+	return 0
+}
+
 // What a node lacks of the events that this one has applied. Of one that can't be reached it is the least.
 type PeerLag struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -459,7 +541,7 @@ type PeerLag struct {
 
 func (x *PeerLag) Reset() {
 	*x = PeerLag{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[5]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -471,7 +553,7 @@ func (x *PeerLag) String() string {
 func (*PeerLag) ProtoMessage() {}
 
 func (x *PeerLag) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[5]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -484,7 +566,7 @@ func (x *PeerLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerLag.ProtoReflect.Descriptor instead.
 func (*PeerLag) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *PeerLag) GetName() string {
@@ -527,7 +609,7 @@ type MajorityStatus struct {
 
 func (x *MajorityStatus) Reset() {
 	*x = MajorityStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[6]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -539,7 +621,7 @@ func (x *MajorityStatus) String() string {
 func (*MajorityStatus) ProtoMessage() {}
 
 func (x *MajorityStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[6]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -552,7 +634,7 @@ func (x *MajorityStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MajorityStatus.ProtoReflect.Descriptor instead.
 func (*MajorityStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *MajorityStatus) GetList() string {
@@ -612,7 +694,7 @@ type SecurityStatus struct {
 
 func (x *SecurityStatus) Reset() {
 	*x = SecurityStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[7]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -624,7 +706,7 @@ func (x *SecurityStatus) String() string {
 func (*SecurityStatus) ProtoMessage() {}
 
 func (x *SecurityStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[7]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -637,7 +719,7 @@ func (x *SecurityStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecurityStatus.ProtoReflect.Descriptor instead.
 func (*SecurityStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SecurityStatus) GetLinksEncrypted() bool {
@@ -681,7 +763,7 @@ type PeerStatus struct {
 
 func (x *PeerStatus) Reset() {
 	*x = PeerStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[8]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -693,7 +775,7 @@ func (x *PeerStatus) String() string {
 func (*PeerStatus) ProtoMessage() {}
 
 func (x *PeerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[8]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -706,7 +788,7 @@ func (x *PeerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerStatus.ProtoReflect.Descriptor instead.
 func (*PeerStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PeerStatus) GetName() string {
@@ -753,7 +835,7 @@ type SystemStatus struct {
 
 func (x *SystemStatus) Reset() {
 	*x = SystemStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[9]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -765,7 +847,7 @@ func (x *SystemStatus) String() string {
 func (*SystemStatus) ProtoMessage() {}
 
 func (x *SystemStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[9]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -778,7 +860,7 @@ func (x *SystemStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SystemStatus.ProtoReflect.Descriptor instead.
 func (*SystemStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SystemStatus) GetSystem() string {
@@ -827,7 +909,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[10]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -839,7 +921,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[10]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -852,7 +934,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -879,7 +961,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[11]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -891,7 +973,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[11]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -904,7 +986,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RemoveMemberResponse) GetSystems() []string {
@@ -922,7 +1004,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[12]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -934,7 +1016,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[12]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -947,7 +1029,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 type LeaveResponse struct {
@@ -958,7 +1040,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[13]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -970,7 +1052,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[13]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -983,7 +1065,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 type ExplainRequest struct {
@@ -998,7 +1080,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[14]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1010,7 +1092,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[14]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1023,7 +1105,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ExplainRequest) GetKey() *StateKey {
@@ -1065,7 +1147,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[15]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1077,7 +1159,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[15]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1090,7 +1172,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ExplainResponse) GetKey() *StateKey {
@@ -1187,7 +1269,7 @@ type EntryWriter struct {
 
 func (x *EntryWriter) Reset() {
 	*x = EntryWriter{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[16]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1199,7 +1281,7 @@ func (x *EntryWriter) String() string {
 func (*EntryWriter) ProtoMessage() {}
 
 func (x *EntryWriter) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[16]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1212,7 +1294,7 @@ func (x *EntryWriter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntryWriter.ProtoReflect.Descriptor instead.
 func (*EntryWriter) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *EntryWriter) GetReplicaId() string {
@@ -1281,7 +1363,7 @@ type DotInterval struct {
 
 func (x *DotInterval) Reset() {
 	*x = DotInterval{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[17]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1293,7 +1375,7 @@ func (x *DotInterval) String() string {
 func (*DotInterval) ProtoMessage() {}
 
 func (x *DotInterval) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[17]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1306,7 +1388,7 @@ func (x *DotInterval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DotInterval.ProtoReflect.Descriptor instead.
 func (*DotInterval) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DotInterval) GetFirst() uint64 {
@@ -1335,7 +1417,7 @@ type ChangesRequest struct {
 
 func (x *ChangesRequest) Reset() {
 	*x = ChangesRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1347,7 +1429,7 @@ func (x *ChangesRequest) String() string {
 func (*ChangesRequest) ProtoMessage() {}
 
 func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1360,7 +1442,7 @@ func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesRequest.ProtoReflect.Descriptor instead.
 func (*ChangesRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ChangesRequest) GetKey() *StateKey {
@@ -1390,7 +1472,7 @@ type ChangesResponse struct {
 
 func (x *ChangesResponse) Reset() {
 	*x = ChangesResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1402,7 +1484,7 @@ func (x *ChangesResponse) String() string {
 func (*ChangesResponse) ProtoMessage() {}
 
 func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1415,7 +1497,7 @@ func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesResponse.ProtoReflect.Descriptor instead.
 func (*ChangesResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ChangesResponse) GetKey() *StateKey {
@@ -1461,7 +1543,7 @@ type EntryChange struct {
 
 func (x *EntryChange) Reset() {
 	*x = EntryChange{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1473,7 +1555,7 @@ func (x *EntryChange) String() string {
 func (*EntryChange) ProtoMessage() {}
 
 func (x *EntryChange) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1486,7 +1568,7 @@ func (x *EntryChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntryChange.ProtoReflect.Descriptor instead.
 func (*EntryChange) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *EntryChange) GetAtMs() int64 {
@@ -1548,7 +1630,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1560,7 +1642,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1573,7 +1655,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Revision) GetNumber() uint64 {
@@ -1612,7 +1694,7 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\")\n" +
 	"\rStatusRequest\x12\x18\n" +
-	"\adigests\x18\x01 \x01(\bR\adigests\"\xcd\x05\n" +
+	"\adigests\x18\x01 \x01(\bR\adigests\"\x83\x06\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\tR\acluster\x12\x18\n" +
@@ -1632,10 +1714,16 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\bsecurity\x18\x0f \x01(\v2\x1b.crdtmesh.v1.SecurityStatusR\bsecurity\x12(\n" +
 	"\x04lags\x18\x10 \x03(\v2\x14.crdtmesh.v1.PeerLagR\x04lags\x127\n" +
 	"\bmajority\x18\x11 \x01(\v2\x1b.crdtmesh.v1.MajorityStatusR\bmajority\x12\x1a\n" +
-	"\bcompiled\x18\x12 \x01(\bR\bcompiled\x1a;\n" +
+	"\bcompiled\x18\x12 \x01(\bR\bcompiled\x124\n" +
+	"\astorage\x18\x18 \x01(\v2\x1a.crdtmesh.v1.StorageStatusR\astorage\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"E\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x88\x01\n" +
+	"\rStorageStatus\x12\x14\n" +
+	"\x05store\x18\x01 \x01(\tR\x05store\x12\x12\n" +
+	"\x04keys\x18\x02 \x03(\tR\x04keys\x12&\n" +
+	"\x0frows_to_encrypt\x18\x03 \x01(\x04R\rrowsToEncrypt\x12%\n" +
+	"\x0erows_encrypted\x18\x04 \x01(\x04R\rrowsEncrypted\"E\n" +
 	"\aPeerLag\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06events\x18\x02 \x01(\x04R\x06events\x12\x0e\n" +
@@ -1740,76 +1828,78 @@ func file_crdtmesh_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_crdtmesh_v1_cluster_proto_rawDescData
 }
 
-var file_crdtmesh_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_crdtmesh_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_crdtmesh_v1_cluster_proto_goTypes = []any{
 	(*MembersRequest)(nil),       // 0: crdtmesh.v1.MembersRequest
 	(*MembersResponse)(nil),      // 1: crdtmesh.v1.MembersResponse
 	(*Member)(nil),               // 2: crdtmesh.v1.Member
 	(*StatusRequest)(nil),        // 3: crdtmesh.v1.StatusRequest
 	(*StatusResponse)(nil),       // 4: crdtmesh.v1.StatusResponse
-	(*PeerLag)(nil),              // 5: crdtmesh.v1.PeerLag
-	(*MajorityStatus)(nil),       // 6: crdtmesh.v1.MajorityStatus
-	(*SecurityStatus)(nil),       // 7: crdtmesh.v1.SecurityStatus
-	(*PeerStatus)(nil),           // 8: crdtmesh.v1.PeerStatus
-	(*SystemStatus)(nil),         // 9: crdtmesh.v1.SystemStatus
-	(*RemoveMemberRequest)(nil),  // 10: crdtmesh.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil), // 11: crdtmesh.v1.RemoveMemberResponse
-	(*LeaveRequest)(nil),         // 12: crdtmesh.v1.LeaveRequest
-	(*LeaveResponse)(nil),        // 13: crdtmesh.v1.LeaveResponse
-	(*ExplainRequest)(nil),       // 14: crdtmesh.v1.ExplainRequest
-	(*ExplainResponse)(nil),      // 15: crdtmesh.v1.ExplainResponse
-	(*EntryWriter)(nil),          // 16: crdtmesh.v1.EntryWriter
-	(*DotInterval)(nil),          // 17: crdtmesh.v1.DotInterval
-	(*ChangesRequest)(nil),       // 18: crdtmesh.v1.ChangesRequest
-	(*ChangesResponse)(nil),      // 19: crdtmesh.v1.ChangesResponse
-	(*EntryChange)(nil),          // 20: crdtmesh.v1.EntryChange
-	(*Revision)(nil),             // 21: crdtmesh.v1.Revision
-	nil,                          // 22: crdtmesh.v1.Member.TagsEntry
-	nil,                          // 23: crdtmesh.v1.StatusResponse.CountersEntry
-	(*StateKey)(nil),             // 24: crdtmesh.v1.StateKey
-	(*Value)(nil),                // 25: crdtmesh.v1.Value
+	(*StorageStatus)(nil),        // 5: crdtmesh.v1.StorageStatus
+	(*PeerLag)(nil),              // 6: crdtmesh.v1.PeerLag
+	(*MajorityStatus)(nil),       // 7: crdtmesh.v1.MajorityStatus
+	(*SecurityStatus)(nil),       // 8: crdtmesh.v1.SecurityStatus
+	(*PeerStatus)(nil),           // 9: crdtmesh.v1.PeerStatus
+	(*SystemStatus)(nil),         // 10: crdtmesh.v1.SystemStatus
+	(*RemoveMemberRequest)(nil),  // 11: crdtmesh.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil), // 12: crdtmesh.v1.RemoveMemberResponse
+	(*LeaveRequest)(nil),         // 13: crdtmesh.v1.LeaveRequest
+	(*LeaveResponse)(nil),        // 14: crdtmesh.v1.LeaveResponse
+	(*ExplainRequest)(nil),       // 15: crdtmesh.v1.ExplainRequest
+	(*ExplainResponse)(nil),      // 16: crdtmesh.v1.ExplainResponse
+	(*EntryWriter)(nil),          // 17: crdtmesh.v1.EntryWriter
+	(*DotInterval)(nil),          // 18: crdtmesh.v1.DotInterval
+	(*ChangesRequest)(nil),       // 19: crdtmesh.v1.ChangesRequest
+	(*ChangesResponse)(nil),      // 20: crdtmesh.v1.ChangesResponse
+	(*EntryChange)(nil),          // 21: crdtmesh.v1.EntryChange
+	(*Revision)(nil),             // 22: crdtmesh.v1.Revision
+	nil,                          // 23: crdtmesh.v1.Member.TagsEntry
+	nil,                          // 24: crdtmesh.v1.StatusResponse.CountersEntry
+	(*StateKey)(nil),             // 25: crdtmesh.v1.StateKey
+	(*Value)(nil),                // 26: crdtmesh.v1.Value
 }
 var file_crdtmesh_v1_cluster_proto_depIdxs = []int32{
 	2,  // 0: crdtmesh.v1.MembersResponse.members:type_name -> crdtmesh.v1.Member
-	22, // 1: crdtmesh.v1.Member.tags:type_name -> crdtmesh.v1.Member.TagsEntry
-	8,  // 2: crdtmesh.v1.StatusResponse.peers:type_name -> crdtmesh.v1.PeerStatus
-	9,  // 3: crdtmesh.v1.StatusResponse.systems:type_name -> crdtmesh.v1.SystemStatus
-	23, // 4: crdtmesh.v1.StatusResponse.counters:type_name -> crdtmesh.v1.StatusResponse.CountersEntry
-	7,  // 5: crdtmesh.v1.StatusResponse.security:type_name -> crdtmesh.v1.SecurityStatus
-	5,  // 6: crdtmesh.v1.StatusResponse.lags:type_name -> crdtmesh.v1.PeerLag
-	6,  // 7: crdtmesh.v1.StatusResponse.majority:type_name -> crdtmesh.v1.MajorityStatus
-	24, // 8: crdtmesh.v1.ExplainRequest.key:type_name -> crdtmesh.v1.StateKey
-	24, // 9: crdtmesh.v1.ExplainResponse.key:type_name -> crdtmesh.v1.StateKey
-	25, // 10: crdtmesh.v1.ExplainResponse.value:type_name -> crdtmesh.v1.Value
-	16, // 11: crdtmesh.v1.ExplainResponse.writers:type_name -> crdtmesh.v1.EntryWriter
-	15, // 12: crdtmesh.v1.ExplainResponse.peer:type_name -> crdtmesh.v1.ExplainResponse
-	17, // 13: crdtmesh.v1.EntryWriter.live:type_name -> crdtmesh.v1.DotInterval
-	17, // 14: crdtmesh.v1.EntryWriter.applied:type_name -> crdtmesh.v1.DotInterval
-	17, // 15: crdtmesh.v1.EntryWriter.known:type_name -> crdtmesh.v1.DotInterval
-	24, // 16: crdtmesh.v1.ChangesRequest.key:type_name -> crdtmesh.v1.StateKey
-	24, // 17: crdtmesh.v1.ChangesResponse.key:type_name -> crdtmesh.v1.StateKey
-	20, // 18: crdtmesh.v1.ChangesResponse.changes:type_name -> crdtmesh.v1.EntryChange
-	21, // 19: crdtmesh.v1.ChangesResponse.revisions:type_name -> crdtmesh.v1.Revision
-	25, // 20: crdtmesh.v1.EntryChange.before:type_name -> crdtmesh.v1.Value
-	25, // 21: crdtmesh.v1.EntryChange.after:type_name -> crdtmesh.v1.Value
-	25, // 22: crdtmesh.v1.Revision.value:type_name -> crdtmesh.v1.Value
-	0,  // 23: crdtmesh.v1.Cluster.Members:input_type -> crdtmesh.v1.MembersRequest
-	3,  // 24: crdtmesh.v1.Cluster.Status:input_type -> crdtmesh.v1.StatusRequest
-	10, // 25: crdtmesh.v1.Cluster.RemoveMember:input_type -> crdtmesh.v1.RemoveMemberRequest
-	14, // 26: crdtmesh.v1.Cluster.Explain:input_type -> crdtmesh.v1.ExplainRequest
-	18, // 27: crdtmesh.v1.Cluster.Changes:input_type -> crdtmesh.v1.ChangesRequest
-	12, // 28: crdtmesh.v1.Cluster.Leave:input_type -> crdtmesh.v1.LeaveRequest
-	1,  // 29: crdtmesh.v1.Cluster.Members:output_type -> crdtmesh.v1.MembersResponse
-	4,  // 30: crdtmesh.v1.Cluster.Status:output_type -> crdtmesh.v1.StatusResponse
-	11, // 31: crdtmesh.v1.Cluster.RemoveMember:output_type -> crdtmesh.v1.RemoveMemberResponse
-	15, // 32: crdtmesh.v1.Cluster.Explain:output_type -> crdtmesh.v1.ExplainResponse
-	19, // 33: crdtmesh.v1.Cluster.Changes:output_type -> crdtmesh.v1.ChangesResponse
-	13, // 34: crdtmesh.v1.Cluster.Leave:output_type -> crdtmesh.v1.LeaveResponse
-	29, // [29:35] is the sub-list for method output_type
-	23, // [23:29] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	23, // 1: crdtmesh.v1.Member.tags:type_name -> crdtmesh.v1.Member.TagsEntry
+	9,  // 2: crdtmesh.v1.StatusResponse.peers:type_name -> crdtmesh.v1.PeerStatus
+	10, // 3: crdtmesh.v1.StatusResponse.systems:type_name -> crdtmesh.v1.SystemStatus
+	24, // 4: crdtmesh.v1.StatusResponse.counters:type_name -> crdtmesh.v1.StatusResponse.CountersEntry
+	8,  // 5: crdtmesh.v1.StatusResponse.security:type_name -> crdtmesh.v1.SecurityStatus
+	6,  // 6: crdtmesh.v1.StatusResponse.lags:type_name -> crdtmesh.v1.PeerLag
+	7,  // 7: crdtmesh.v1.StatusResponse.majority:type_name -> crdtmesh.v1.MajorityStatus
+	5,  // 8: crdtmesh.v1.StatusResponse.storage:type_name -> crdtmesh.v1.StorageStatus
+	25, // 9: crdtmesh.v1.ExplainRequest.key:type_name -> crdtmesh.v1.StateKey
+	25, // 10: crdtmesh.v1.ExplainResponse.key:type_name -> crdtmesh.v1.StateKey
+	26, // 11: crdtmesh.v1.ExplainResponse.value:type_name -> crdtmesh.v1.Value
+	17, // 12: crdtmesh.v1.ExplainResponse.writers:type_name -> crdtmesh.v1.EntryWriter
+	16, // 13: crdtmesh.v1.ExplainResponse.peer:type_name -> crdtmesh.v1.ExplainResponse
+	18, // 14: crdtmesh.v1.EntryWriter.live:type_name -> crdtmesh.v1.DotInterval
+	18, // 15: crdtmesh.v1.EntryWriter.applied:type_name -> crdtmesh.v1.DotInterval
+	18, // 16: crdtmesh.v1.EntryWriter.known:type_name -> crdtmesh.v1.DotInterval
+	25, // 17: crdtmesh.v1.ChangesRequest.key:type_name -> crdtmesh.v1.StateKey
+	25, // 18: crdtmesh.v1.ChangesResponse.key:type_name -> crdtmesh.v1.StateKey
+	21, // 19: crdtmesh.v1.ChangesResponse.changes:type_name -> crdtmesh.v1.EntryChange
+	22, // 20: crdtmesh.v1.ChangesResponse.revisions:type_name -> crdtmesh.v1.Revision
+	26, // 21: crdtmesh.v1.EntryChange.before:type_name -> crdtmesh.v1.Value
+	26, // 22: crdtmesh.v1.EntryChange.after:type_name -> crdtmesh.v1.Value
+	26, // 23: crdtmesh.v1.Revision.value:type_name -> crdtmesh.v1.Value
+	0,  // 24: crdtmesh.v1.Cluster.Members:input_type -> crdtmesh.v1.MembersRequest
+	3,  // 25: crdtmesh.v1.Cluster.Status:input_type -> crdtmesh.v1.StatusRequest
+	11, // 26: crdtmesh.v1.Cluster.RemoveMember:input_type -> crdtmesh.v1.RemoveMemberRequest
+	15, // 27: crdtmesh.v1.Cluster.Explain:input_type -> crdtmesh.v1.ExplainRequest
+	19, // 28: crdtmesh.v1.Cluster.Changes:input_type -> crdtmesh.v1.ChangesRequest
+	13, // 29: crdtmesh.v1.Cluster.Leave:input_type -> crdtmesh.v1.LeaveRequest
+	1,  // 30: crdtmesh.v1.Cluster.Members:output_type -> crdtmesh.v1.MembersResponse
+	4,  // 31: crdtmesh.v1.Cluster.Status:output_type -> crdtmesh.v1.StatusResponse
+	12, // 32: crdtmesh.v1.Cluster.RemoveMember:output_type -> crdtmesh.v1.RemoveMemberResponse
+	16, // 33: crdtmesh.v1.Cluster.Explain:output_type -> crdtmesh.v1.ExplainResponse
+	20, // 34: crdtmesh.v1.Cluster.Changes:output_type -> crdtmesh.v1.ChangesResponse
+	14, // 35: crdtmesh.v1.Cluster.Leave:output_type -> crdtmesh.v1.LeaveResponse
+	30, // [30:36] is the sub-list for method output_type
+	24, // [24:30] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_crdtmesh_v1_cluster_proto_init() }
@@ -1825,7 +1915,7 @@ func file_crdtmesh_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_crdtmesh_v1_cluster_proto_rawDesc), len(file_crdtmesh_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -14,6 +14,7 @@ from crdtmesh.edge.user_functions import hosts
 from crdtmesh.edge.user_functions.addresses import CallbackPolicy, Unresolved
 from crdtmesh.edge.user_functions.hosts import HttpHosts
 from crdtmesh.edge.user_functions.registrations import Registrations
+from crdtmesh.persistence.node_files import NodeFiles
 from tests.unit.crdtmesh.edge.user_functions.test_host import Engine, Function, until
 from tests.unit.crdtmesh.edge.user_functions.test_registrations import request
 
@@ -39,11 +40,16 @@ async def test_a_user_function_whose_name_has_no_address_at_the_start_is_called_
 
     function = Function()
     await function.start()
-    Registrations(tmp_path).add(f"app:{function.port}", request("shops", till="sell"))
+    Registrations(NodeFiles(tmp_path)).add(f"app:{function.port}", request("shops", till="sell"))
     node: Any = Node()
     policy = CallbackPolicy((), tuple, resolve=resolve)
     found = HttpHosts(
-        node, policy, Registrations(tmp_path), host="127.0.0.1", port=1, on_callback=lambda outcome, took_s: None
+        node,
+        policy,
+        Registrations(NodeFiles(tmp_path)),
+        host="127.0.0.1",
+        port=1,
+        on_callback=lambda outcome, took_s: None,
     )
     await found.restore()
     await asyncio.sleep(0.01)

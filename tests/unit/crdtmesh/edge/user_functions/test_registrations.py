@@ -3,7 +3,8 @@ from pathlib import Path
 
 import pytest
 
-from crdtmesh.edge.user_functions.registrations import FILE_NAME, SYSTEMS_MAX, Registrations
+from crdtmesh.edge.user_functions.registrations import SYSTEMS_MAX, Registrations
+from crdtmesh.persistence.node_files import HTTP_HOSTS, NodeFiles
 from crdtmesh.wire.gen.spawn.actors.protocol_pb2 import RegistrationRequest
 
 WHERE = "127.0.0.1:8090"
@@ -26,7 +27,7 @@ def read(folder: Path) -> dict[str, dict[str, dict[str, str]]]:
             }
             for each in requests
         }
-        for where, requests in Registrations(folder).load().items()
+        for where, requests in Registrations(NodeFiles(folder)).load().items()
     }
 
 
@@ -35,7 +36,7 @@ def test_nothing_was_registered_yet(tmp_path: Path) -> None:
 
 
 def test_what_was_registered_is_there_in_the_next_run(tmp_path: Path) -> None:
-    kept = Registrations(tmp_path)
+    kept = Registrations(NodeFiles(tmp_path))
     kept.add(WHERE, request("shops", till="sell"))
     kept.add("app:8091", request("banks", safe="lock"))
 
@@ -43,7 +44,7 @@ def test_what_was_registered_is_there_in_the_next_run(tmp_path: Path) -> None:
 
 
 def test_a_later_registration_replaces_its_actors_and_keeps_the_others(tmp_path: Path) -> None:
-    kept = Registrations(tmp_path)
+    kept = Registrations(NodeFiles(tmp_path))
     kept.add(WHERE, request("shops", till="sell", door="open"))
     kept.add(WHERE, request("shops", till="close"))
     kept.add(WHERE, request("banks", safe="lock"))
@@ -52,9 +53,9 @@ def test_a_later_registration_replaces_its_actors_and_keeps_the_others(tmp_path:
 
 
 def test_what_a_program_had_in_an_earlier_run_goes_with_its_next_registration(tmp_path: Path) -> None:
-    Registrations(tmp_path).add(WHERE, request("shops", till="sell"))
-    Registrations(tmp_path).load()
-    later = Registrations(tmp_path)
+    Registrations(NodeFiles(tmp_path)).add(WHERE, request("shops", till="sell"))
+    Registrations(NodeFiles(tmp_path)).load()
+    later = Registrations(NodeFiles(tmp_path))
     later.load()
     later.add(WHERE, request("shops", door="open"))
     later.add(WHERE, request("shops", bell="ring"))
@@ -63,36 +64,36 @@ def test_what_a_program_had_in_an_earlier_run_goes_with_its_next_registration(tm
 
 
 def test_who_registered_from_another_machine_is_remembered_as_that(tmp_path: Path) -> None:
-    Registrations(tmp_path).add("app:8091", request("shops", till="sell"), is_remote=True)
-    later = Registrations(tmp_path)
+    Registrations(NodeFiles(tmp_path)).add("app:8091", request("shops", till="sell"), is_remote=True)
+    later = Registrations(NodeFiles(tmp_path))
     later.load()
     assert {"app:8091"} == later.remote
 
     later.add("app:8091", request("shops", till="sell"))
-    later = Registrations(tmp_path)
+    later = Registrations(NodeFiles(tmp_path))
     later.load()
     assert not later.remote
 
 
 def test_the_file_of_earlier_builds_is_read(tmp_path: Path) -> None:
-    Registrations(tmp_path).add(WHERE, request("shops", till="sell"))
-    path = tmp_path / FILE_NAME
+    Registrations(NodeFiles(tmp_path)).add(WHERE, request("shops", till="sell"))
+    path = tmp_path / HTTP_HOSTS
     path.write_text(json.dumps(json.loads(path.read_text())["hosts"]))
 
     assert {WHERE: {"shops": {"till": "sell"}}} == read(tmp_path)
 
 
 def test_the_same_again_writes_nothing(tmp_path: Path) -> None:
-    kept = Registrations(tmp_path)
+    kept = Registrations(NodeFiles(tmp_path))
     kept.add(WHERE, request("shops", till="sell"))
-    (tmp_path / FILE_NAME).unlink()
+    (tmp_path / HTTP_HOSTS).unlink()
     kept.add(WHERE, request("shops", till="sell"))
 
-    assert not (tmp_path / FILE_NAME).exists()
+    assert not (tmp_path / HTTP_HOSTS).exists()
 
 
 def test_systems_of_one_user_function_are_bounded(tmp_path: Path) -> None:
-    kept = Registrations(tmp_path)
+    kept = Registrations(NodeFiles(tmp_path))
     for number in range(SYSTEMS_MAX + 3):
         kept.add(WHERE, request(f"system-{number}", till="sell"))
 
@@ -114,9 +115,9 @@ def test_systems_of_one_user_function_are_bounded(tmp_path: Path) -> None:
     ],
 )
 def test_a_file_that_can_not_be_read_is_put_aside(tmp_path: Path, data: bytes) -> None:
-    (tmp_path / FILE_NAME).write_bytes(data)
+    (tmp_path / HTTP_HOSTS).write_bytes(data)
 
     assert {} == read(tmp_path)
-    assert data == (tmp_path / FILE_NAME).with_suffix(".unreadable").read_bytes()
-    Registrations(tmp_path).add(WHERE, request("shops", till="sell"))
+    assert data == (tmp_path / HTTP_HOSTS).with_suffix(".unreadable").read_bytes()
+    Registrations(NodeFiles(tmp_path)).add(WHERE, request("shops", till="sell"))
     assert {WHERE: {"shops": {"till": "sell"}}} == read(tmp_path)

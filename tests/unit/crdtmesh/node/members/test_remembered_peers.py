@@ -11,7 +11,8 @@ import pytest
 
 import gossip
 from crdtmesh.node.members import remembered_peers as remembered
-from crdtmesh.node.members.remembered_peers import FILE_NAME, PEERS_MAX, RememberedPeers
+from crdtmesh.node.members.remembered_peers import PEERS_MAX, RememberedPeers
+from crdtmesh.persistence.node_files import PEERS, NodeFiles
 
 OURS = gossip.Announcement(cluster="c", node="a", endpoint=gossip.Endpoint("127.0.0.1", 7946))
 
@@ -24,7 +25,7 @@ def at_once(monkeypatch: pytest.MonkeyPatch) -> None:
 async def offered(folder: Path) -> list[str]:
     """What the next run tries."""
     found: list[str] = []
-    peers = RememberedPeers(folder)
+    peers = RememberedPeers(NodeFiles(folder))
     await peers.start(OURS, lambda endpoint: found.append(str(endpoint)))
     await peers.close()
     return found
@@ -36,7 +37,7 @@ async def written(peers: RememberedPeers) -> None:
 
 
 async def remember(folder: Path, *pairs: tuple[str, str]) -> RememberedPeers:
-    peers = RememberedPeers(folder)
+    peers = RememberedPeers(NodeFiles(folder))
     peers.note(pairs)
     await written(peers)
     return peers
@@ -58,7 +59,7 @@ async def test_the_last_ones_stay_when_everybody_has_gone(tmp_path: Path) -> Non
 
 
 async def test_what_changes_while_it_is_written_is_written_too(tmp_path: Path) -> None:
-    peers = RememberedPeers(tmp_path)
+    peers = RememberedPeers(NodeFiles(tmp_path))
     peers.note([("b", "127.0.0.1:5")])
     await asyncio.sleep(0)
     peers.note([("b", "127.0.0.1:6")])
@@ -68,11 +69,11 @@ async def test_what_changes_while_it_is_written_is_written_too(tmp_path: Path) -
 
 async def test_the_same_peers_are_not_written_again(tmp_path: Path) -> None:
     peers = await remember(tmp_path, ("b", "127.0.0.1:5"))
-    before = (tmp_path / FILE_NAME).stat().st_ino
+    before = (tmp_path / PEERS).stat().st_ino
     task = peers._task
     peers.note([("b", "127.0.0.1:5")])
     assert task is peers._task
-    assert before == (tmp_path / FILE_NAME).stat().st_ino
+    assert before == (tmp_path / PEERS).stat().st_ino
 
 
 async def test_a_large_mesh_is_remembered_in_part(tmp_path: Path) -> None:
@@ -96,7 +97,7 @@ def test_a_write_under_way_does_not_outlive_the_leave(tmp_path: Path, monkeypatc
         released.wait(10)
 
     async def leave() -> None:
-        peers = RememberedPeers(tmp_path)
+        peers = RememberedPeers(NodeFiles(tmp_path))
         peers.note([("b", "127.0.0.1:5")])
         await asyncio.to_thread(begun.wait, 10)
         asyncio.get_running_loop().call_later(0.1, released.set)
@@ -123,7 +124,7 @@ def test_a_write_under_way_does_not_outlive_the_leave(tmp_path: Path, monkeypatc
     ],
 )
 async def test_a_file_that_is_none_of_ours_is_left_aside(tmp_path: Path, text: str) -> None:
-    (tmp_path / FILE_NAME).write_text(text)
+    (tmp_path / PEERS).write_text(text)
     assert [] == await offered(tmp_path)
     await remember(tmp_path, ("b", "127.0.0.1:5"))
     assert ["127.0.0.1:5"] == await offered(tmp_path)
@@ -131,7 +132,7 @@ async def test_a_file_that_is_none_of_ours_is_left_aside(tmp_path: Path, text: s
 
 async def test_an_address_that_is_none_is_left_out(tmp_path: Path) -> None:
     names = ["", "x", "host:80", "127.0.0.1:0", "127.0.0.1:99999", "300.0.0.1:5", "127.0.0.1:5"]
-    (tmp_path / FILE_NAME).write_text(json.dumps({"peers": {str(at): name for at, name in enumerate(names)}}))
+    (tmp_path / PEERS).write_text(json.dumps({"peers": {str(at): name for at, name in enumerate(names)}}))
     assert ["127.0.0.1:5"] == await offered(tmp_path)
 
 

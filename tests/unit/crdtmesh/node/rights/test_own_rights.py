@@ -13,8 +13,9 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import InsufficientRights
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
-from crdtmesh.node.rights.own_rights import FILE_NAME, NotAgreed, OwnRights, begin_run, forget_run, take_back
+from crdtmesh.node.rights.own_rights import NotAgreed, OwnRights, begin_run, forget_run, take_back
 from crdtmesh.node.rights.rights_requests import RightsRequests
+from crdtmesh.persistence.node_files import RUNS, NodeFiles
 from crdtmesh.replication.levels import MESH_SYSTEM, voters_key
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.messages import STATE_CHANGED
@@ -158,23 +159,23 @@ async def test_a_node_without_rights_gets_some_for_its_next_try(operation_id: st
 
 
 def test_runs_are_noted_and_a_damaged_note_begins_anew(tmp_path: Path) -> None:
-    assert [] == begin_run(tmp_path, bytes(16))
-    assert ["00" * 16] == begin_run(tmp_path, b"\x01" * 16)
-    (tmp_path / FILE_NAME).write_text('{"replica_ids": [1]}')
-    assert [] == begin_run(tmp_path, bytes(16))
+    assert [] == begin_run(NodeFiles(tmp_path), bytes(16))
+    assert ["00" * 16] == begin_run(NodeFiles(tmp_path), b"\x01" * 16)
+    (tmp_path / RUNS).write_text('{"replica_ids": [1]}')
+    assert [] == begin_run(NodeFiles(tmp_path), bytes(16))
 
 
 async def test_a_run_that_never_started_pushes_no_other_one_off_the_list(tmp_path: Path) -> None:
     engine = engines("a")["a"]
-    begin_run(tmp_path, bytes.fromhex(FIRST))
+    begin_run(NodeFiles(tmp_path), bytes.fromhex(FIRST))
     own = engine.replica.replica_id
-    assert [FIRST] == begin_run(tmp_path, own)
-    forget_run(tmp_path, engine.replica, has_started=lambda: False)
-    assert [FIRST] == begin_run(tmp_path, own)
+    assert [FIRST] == begin_run(NodeFiles(tmp_path), own)
+    forget_run(NodeFiles(tmp_path), engine.replica, has_started=lambda: False)
+    assert [FIRST] == begin_run(NodeFiles(tmp_path), own)
 
     change(engine, KEY, "increment", 1)  # a client was quicker than the end of the start
-    forget_run(tmp_path, engine.replica, has_started=lambda: False)
-    assert [FIRST, own.hex()] == begin_run(tmp_path, bytes.fromhex(SECOND))
+    forget_run(NodeFiles(tmp_path), engine.replica, has_started=lambda: False)
+    assert [FIRST, own.hex()] == begin_run(NodeFiles(tmp_path), bytes.fromhex(SECOND))
 
 
 async def test_a_run_that_is_the_heir_of_an_earlier_one_stays_on_the_list(tmp_path: Path) -> None:
@@ -182,8 +183,8 @@ async def test_a_run_that_is_the_heir_of_an_earlier_one_stays_on_the_list(tmp_pa
     enlist(engine, "a")
     leave_behind(engine, FIRST, 10)
     own = engine.replica.replica_id
-    begin_run(tmp_path, own)
+    begin_run(NodeFiles(tmp_path), own)
     await take(engine, [FIRST])
     change(engine, KEY, "decrement", 10)
-    forget_run(tmp_path, engine.replica, has_started=lambda: False)
-    assert [own.hex()] == begin_run(tmp_path, bytes.fromhex(SECOND))
+    forget_run(NodeFiles(tmp_path), engine.replica, has_started=lambda: False)
+    assert [own.hex()] == begin_run(NodeFiles(tmp_path), bytes.fromhex(SECOND))

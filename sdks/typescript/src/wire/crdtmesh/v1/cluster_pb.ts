@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file crdtmesh/v1/cluster.proto.
  */
 export const file_crdtmesh_v1_cluster: GenFile = /*@__PURE__*/
-  fileDesc("ChljcmR0bWVzaC92MS9jbHVzdGVyLnByb3RvEgtjcmR0bWVzaC52MSIQCg5NZW1iZXJzUmVxdWVzdCI3Cg9NZW1iZXJzUmVzcG9uc2USJAoHbWVtYmVycxgBIAMoCzITLmNyZHRtZXNoLnYxLk1lbWJlciLuAQoGTWVtYmVyEgwKBG5hbWUYASABKAkSDQoFc3RhdGUYAiABKAkSDwoHYWRkcmVzcxgDIAEoCRITCgtpbmNhcm5hdGlvbhgEIAEoBBIrCgR0YWdzGAUgAygLMh0uY3JkdG1lc2gudjEuTWVtYmVyLlRhZ3NFbnRyeRIOCgZsaW5rZWQYBiABKAgSEAoIc3RhcnRfaWQYByABKAkSEAoIc3RhdGVfbXMYCCABKAQSEwoLaGVhcmRfYXRfbXMYCSABKAQaKwoJVGFnc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiIAoNU3RhdHVzUmVxdWVzdBIPCgdkaWdlc3RzGAEgASgIIqIECg5TdGF0dXNSZXNwb25zZRIMCgRuYW1lGAEgASgJEg8KB2NsdXN0ZXIYAiABKAkSDwoHdmVyc2lvbhgDIAEoCRIQCghzdGFydF9pZBgEIAEoCRIQCgh1cHRpbWVfcxgFIAEoARINCgVzdGF0ZRgGIAEoCRIRCglsaXN0ZW5lcnMYByADKAkSJgoFcGVlcnMYCCADKAsyFy5jcmR0bWVzaC52MS5QZWVyU3RhdHVzEioKB3N5c3RlbXMYCSADKAsyGS5jcmR0bWVzaC52MS5TeXN0ZW1TdGF0dXMSDQoFaG9zdHMYCiABKA0SDQoFY2FsbHMYCyABKAQSFAoMY2FsbHNfZmFpbGVkGAwgASgEEhAKCHdhcm5pbmdzGA0gAygJEjsKCGNvdW50ZXJzGA4gAygLMikuY3JkdG1lc2gudjEuU3RhdHVzUmVzcG9uc2UuQ291bnRlcnNFbnRyeRItCghzZWN1cml0eRgPIAEoCzIbLmNyZHRtZXNoLnYxLlNlY3VyaXR5U3RhdHVzEiIKBGxhZ3MYECADKAsyFC5jcmR0bWVzaC52MS5QZWVyTGFnEi0KCG1ham9yaXR5GBEgASgLMhsuY3JkdG1lc2gudjEuTWFqb3JpdHlTdGF0dXMSEAoIY29tcGlsZWQYEiABKAgaLwoNQ291bnRlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAQ6AjgBIjMKB1BlZXJMYWcSDAoEbmFtZRgBIAEoCRIOCgZldmVudHMYAiABKAQSCgoCbXMYAyABKAQiewoOTWFqb3JpdHlTdGF0dXMSDAoEbGlzdBgBIAEoCRIOCgZ2b3RlcnMYAiADKAkSDwoHbWlzc2luZxgDIAMoCRITCgttYXlfYmVfYXdheRgEIAEoDRINCgV2b3RlcxgFIAEoCBIWCg5leHBlY3RlZF9ub2RlcxgGIAEoDSJ0Cg5TZWN1cml0eVN0YXR1cxIXCg9saW5rc19lbmNyeXB0ZWQYASABKAgSGAoQZ29zc2lwX2VuY3J5cHRlZBgCIAEoCBITCgtjZXJ0aWZpY2F0ZRgDIAEoCRIaChJjZXJ0aWZpY2F0ZV9lbmRzX3MYBCABKAMiVwoKUGVlclN0YXR1cxIMCgRuYW1lGAEgASgJEg4KBmxpbmtlZBgCIAEoCBIVCg1hd2FpdHNfcmVwYWlyGAMgASgIEhQKDHF1ZXVlZF9ieXRlcxgEIAEoBCJfCgxTeXN0ZW1TdGF0dXMSDgoGc3lzdGVtGAEgASgJEg8KB2VudHJpZXMYAiABKAQSDgoGZXZlbnRzGAMgASgEEg4KBmRpZ2VzdBgEIAEoCRIOCgZ2b3RlcnMYBSADKAkiMgoTUmVtb3ZlTWVtYmVyUmVxdWVzdBIMCgRuYW1lGAEgASgJEg0KBWZvcmNlGAIgASgIIicKFFJlbW92ZU1lbWJlclJlc3BvbnNlEg8KB3N5c3RlbXMYASADKAkiDgoMTGVhdmVSZXF1ZXN0Ig8KDUxlYXZlUmVzcG9uc2UiQgoORXhwbGFpblJlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSDAoEcGVlchgCIAEoCSKVAgoPRXhwbGFpblJlc3BvbnNlEiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5Eg0KBXNoYXJkGAIgASgNEg0KBWZvdW5kGAMgASgIEg8KB3ZlcnNpb24YBCABKAQSIQoFdmFsdWUYBSABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRISCgpzaXplX2J5dGVzGAYgASgEEhMKC2ZpbmdlcnByaW50GAcgASgJEikKB3dyaXRlcnMYCCADKAsyGC5jcmR0bWVzaC52MS5FbnRyeVdyaXRlchIMCgRub2RlGAkgASgJEioKBHBlZXIYCiABKAsyHC5jcmR0bWVzaC52MS5FeHBsYWluUmVzcG9uc2Ui2gEKC0VudHJ5V3JpdGVyEhIKCnJlcGxpY2FfaWQYASABKAkSDAoEbm9kZRgCIAEoCRImCgRsaXZlGAMgAygLMhguY3JkdG1lc2gudjEuRG90SW50ZXJ2YWwSEgoKbGl2ZV9jb3VudBgEIAEoBBIMCgRsYXN0GAUgASgEEikKB2FwcGxpZWQYBiADKAsyGC5jcmR0bWVzaC52MS5Eb3RJbnRlcnZhbBInCgVrbm93bhgHIAMoCzIYLmNyZHRtZXNoLnYxLkRvdEludGVydmFsEgsKA2xvdxgIIAEoBCIqCgtEb3RJbnRlcnZhbBINCgVmaXJzdBgBIAEoBBIMCgRsYXN0GAIgASgEIkMKDkNoYW5nZXNSZXF1ZXN0EiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5Eg0KBWxpbWl0GAIgASgNIooBCg9DaGFuZ2VzUmVzcG9uc2USIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSKQoHY2hhbmdlcxgCIAMoCzIYLmNyZHRtZXNoLnYxLkVudHJ5Q2hhbmdlEigKCXJldmlzaW9ucxgDIAMoCzIVLmNyZHRtZXNoLnYxLlJldmlzaW9uIqYBCgtFbnRyeUNoYW5nZRINCgVhdF9tcxgBIAEoAxINCgVub2RlcxgCIAMoCRIiCgZiZWZvcmUYAyABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRIhCgVhZnRlchgEIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlEhIKCmlzX3Vua25vd24YBSABKAgSDgoGYWN0aW9uGAYgASgJEg4KBmNhbGxlchgHIAEoCSI9CghSZXZpc2lvbhIOCgZudW1iZXIYASABKAQSIQoFdmFsdWUYAiABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZTKzAwoHQ2x1c3RlchJECgdNZW1iZXJzEhsuY3JkdG1lc2gudjEuTWVtYmVyc1JlcXVlc3QaHC5jcmR0bWVzaC52MS5NZW1iZXJzUmVzcG9uc2USQQoGU3RhdHVzEhouY3JkdG1lc2gudjEuU3RhdHVzUmVxdWVzdBobLmNyZHRtZXNoLnYxLlN0YXR1c1Jlc3BvbnNlElMKDFJlbW92ZU1lbWJlchIgLmNyZHRtZXNoLnYxLlJlbW92ZU1lbWJlclJlcXVlc3QaIS5jcmR0bWVzaC52MS5SZW1vdmVNZW1iZXJSZXNwb25zZRJECgdFeHBsYWluEhsuY3JkdG1lc2gudjEuRXhwbGFpblJlcXVlc3QaHC5jcmR0bWVzaC52MS5FeHBsYWluUmVzcG9uc2USRAoHQ2hhbmdlcxIbLmNyZHRtZXNoLnYxLkNoYW5nZXNSZXF1ZXN0GhwuY3JkdG1lc2gudjEuQ2hhbmdlc1Jlc3BvbnNlEj4KBUxlYXZlEhkuY3JkdG1lc2gudjEuTGVhdmVSZXF1ZXN0GhouY3JkdG1lc2gudjEuTGVhdmVSZXNwb25zZWIGcHJvdG8z", [file_crdtmesh_v1_state, file_crdtmesh_v1_values]);
+  fileDesc("ChljcmR0bWVzaC92MS9jbHVzdGVyLnByb3RvEgtjcmR0bWVzaC52MSIQCg5NZW1iZXJzUmVxdWVzdCI3Cg9NZW1iZXJzUmVzcG9uc2USJAoHbWVtYmVycxgBIAMoCzITLmNyZHRtZXNoLnYxLk1lbWJlciLuAQoGTWVtYmVyEgwKBG5hbWUYASABKAkSDQoFc3RhdGUYAiABKAkSDwoHYWRkcmVzcxgDIAEoCRITCgtpbmNhcm5hdGlvbhgEIAEoBBIrCgR0YWdzGAUgAygLMh0uY3JkdG1lc2gudjEuTWVtYmVyLlRhZ3NFbnRyeRIOCgZsaW5rZWQYBiABKAgSEAoIc3RhcnRfaWQYByABKAkSEAoIc3RhdGVfbXMYCCABKAQSEwoLaGVhcmRfYXRfbXMYCSABKAQaKwoJVGFnc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiIAoNU3RhdHVzUmVxdWVzdBIPCgdkaWdlc3RzGAEgASgIIs8ECg5TdGF0dXNSZXNwb25zZRIMCgRuYW1lGAEgASgJEg8KB2NsdXN0ZXIYAiABKAkSDwoHdmVyc2lvbhgDIAEoCRIQCghzdGFydF9pZBgEIAEoCRIQCgh1cHRpbWVfcxgFIAEoARINCgVzdGF0ZRgGIAEoCRIRCglsaXN0ZW5lcnMYByADKAkSJgoFcGVlcnMYCCADKAsyFy5jcmR0bWVzaC52MS5QZWVyU3RhdHVzEioKB3N5c3RlbXMYCSADKAsyGS5jcmR0bWVzaC52MS5TeXN0ZW1TdGF0dXMSDQoFaG9zdHMYCiABKA0SDQoFY2FsbHMYCyABKAQSFAoMY2FsbHNfZmFpbGVkGAwgASgEEhAKCHdhcm5pbmdzGA0gAygJEjsKCGNvdW50ZXJzGA4gAygLMikuY3JkdG1lc2gudjEuU3RhdHVzUmVzcG9uc2UuQ291bnRlcnNFbnRyeRItCghzZWN1cml0eRgPIAEoCzIbLmNyZHRtZXNoLnYxLlNlY3VyaXR5U3RhdHVzEiIKBGxhZ3MYECADKAsyFC5jcmR0bWVzaC52MS5QZWVyTGFnEi0KCG1ham9yaXR5GBEgASgLMhsuY3JkdG1lc2gudjEuTWFqb3JpdHlTdGF0dXMSEAoIY29tcGlsZWQYEiABKAgSKwoHc3RvcmFnZRgYIAEoCzIaLmNyZHRtZXNoLnYxLlN0b3JhZ2VTdGF0dXMaLwoNQ291bnRlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAQ6AjgBIl0KDVN0b3JhZ2VTdGF0dXMSDQoFc3RvcmUYASABKAkSDAoEa2V5cxgCIAMoCRIXCg9yb3dzX3RvX2VuY3J5cHQYAyABKAQSFgoOcm93c19lbmNyeXB0ZWQYBCABKAQiMwoHUGVlckxhZxIMCgRuYW1lGAEgASgJEg4KBmV2ZW50cxgCIAEoBBIKCgJtcxgDIAEoBCJ7Cg5NYWpvcml0eVN0YXR1cxIMCgRsaXN0GAEgASgJEg4KBnZvdGVycxgCIAMoCRIPCgdtaXNzaW5nGAMgAygJEhMKC21heV9iZV9hd2F5GAQgASgNEg0KBXZvdGVzGAUgASgIEhYKDmV4cGVjdGVkX25vZGVzGAYgASgNInQKDlNlY3VyaXR5U3RhdHVzEhcKD2xpbmtzX2VuY3J5cHRlZBgBIAEoCBIYChBnb3NzaXBfZW5jcnlwdGVkGAIgASgIEhMKC2NlcnRpZmljYXRlGAMgASgJEhoKEmNlcnRpZmljYXRlX2VuZHNfcxgEIAEoAyJXCgpQZWVyU3RhdHVzEgwKBG5hbWUYASABKAkSDgoGbGlua2VkGAIgASgIEhUKDWF3YWl0c19yZXBhaXIYAyABKAgSFAoMcXVldWVkX2J5dGVzGAQgASgEIl8KDFN5c3RlbVN0YXR1cxIOCgZzeXN0ZW0YASABKAkSDwoHZW50cmllcxgCIAEoBBIOCgZldmVudHMYAyABKAQSDgoGZGlnZXN0GAQgASgJEg4KBnZvdGVycxgFIAMoCSIyChNSZW1vdmVNZW1iZXJSZXF1ZXN0EgwKBG5hbWUYASABKAkSDQoFZm9yY2UYAiABKAgiJwoUUmVtb3ZlTWVtYmVyUmVzcG9uc2USDwoHc3lzdGVtcxgBIAMoCSIOCgxMZWF2ZVJlcXVlc3QiDwoNTGVhdmVSZXNwb25zZSJCCg5FeHBsYWluUmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIMCgRwZWVyGAIgASgJIpUCCg9FeHBsYWluUmVzcG9uc2USIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSDQoFc2hhcmQYAiABKA0SDQoFZm91bmQYAyABKAgSDwoHdmVyc2lvbhgEIAEoBBIhCgV2YWx1ZRgFIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlEhIKCnNpemVfYnl0ZXMYBiABKAQSEwoLZmluZ2VycHJpbnQYByABKAkSKQoHd3JpdGVycxgIIAMoCzIYLmNyZHRtZXNoLnYxLkVudHJ5V3JpdGVyEgwKBG5vZGUYCSABKAkSKgoEcGVlchgKIAEoCzIcLmNyZHRtZXNoLnYxLkV4cGxhaW5SZXNwb25zZSLaAQoLRW50cnlXcml0ZXISEgoKcmVwbGljYV9pZBgBIAEoCRIMCgRub2RlGAIgASgJEiYKBGxpdmUYAyADKAsyGC5jcmR0bWVzaC52MS5Eb3RJbnRlcnZhbBISCgpsaXZlX2NvdW50GAQgASgEEgwKBGxhc3QYBSABKAQSKQoHYXBwbGllZBgGIAMoCzIYLmNyZHRtZXNoLnYxLkRvdEludGVydmFsEicKBWtub3duGAcgAygLMhguY3JkdG1lc2gudjEuRG90SW50ZXJ2YWwSCwoDbG93GAggASgEIioKC0RvdEludGVydmFsEg0KBWZpcnN0GAEgASgEEgwKBGxhc3QYAiABKAQiQwoOQ2hhbmdlc1JlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSDQoFbGltaXQYAiABKA0iigEKD0NoYW5nZXNSZXNwb25zZRIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIpCgdjaGFuZ2VzGAIgAygLMhguY3JkdG1lc2gudjEuRW50cnlDaGFuZ2USKAoJcmV2aXNpb25zGAMgAygLMhUuY3JkdG1lc2gudjEuUmV2aXNpb24ipgEKC0VudHJ5Q2hhbmdlEg0KBWF0X21zGAEgASgDEg0KBW5vZGVzGAIgAygJEiIKBmJlZm9yZRgDIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlEiEKBWFmdGVyGAQgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSEgoKaXNfdW5rbm93bhgFIAEoCBIOCgZhY3Rpb24YBiABKAkSDgoGY2FsbGVyGAcgASgJIj0KCFJldmlzaW9uEg4KBm51bWJlchgBIAEoBBIhCgV2YWx1ZRgCIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlMrMDCgdDbHVzdGVyEkQKB01lbWJlcnMSGy5jcmR0bWVzaC52MS5NZW1iZXJzUmVxdWVzdBocLmNyZHRtZXNoLnYxLk1lbWJlcnNSZXNwb25zZRJBCgZTdGF0dXMSGi5jcmR0bWVzaC52MS5TdGF0dXNSZXF1ZXN0GhsuY3JkdG1lc2gudjEuU3RhdHVzUmVzcG9uc2USUwoMUmVtb3ZlTWVtYmVyEiAuY3JkdG1lc2gudjEuUmVtb3ZlTWVtYmVyUmVxdWVzdBohLmNyZHRtZXNoLnYxLlJlbW92ZU1lbWJlclJlc3BvbnNlEkQKB0V4cGxhaW4SGy5jcmR0bWVzaC52MS5FeHBsYWluUmVxdWVzdBocLmNyZHRtZXNoLnYxLkV4cGxhaW5SZXNwb25zZRJECgdDaGFuZ2VzEhsuY3JkdG1lc2gudjEuQ2hhbmdlc1JlcXVlc3QaHC5jcmR0bWVzaC52MS5DaGFuZ2VzUmVzcG9uc2USPgoFTGVhdmUSGS5jcmR0bWVzaC52MS5MZWF2ZVJlcXVlc3QaGi5jcmR0bWVzaC52MS5MZWF2ZVJlc3BvbnNlYgZwcm90bzM", [file_crdtmesh_v1_state, file_crdtmesh_v1_values]);
 
 /**
  * @generated from message crdtmesh.v1.MembersRequest
@@ -166,7 +166,8 @@ export type StatusResponse = Message<"crdtmesh.v1.StatusResponse"> & {
   uptimeS: number;
 
   /**
-   * "ready", "draining" or "read_only" (the disk refused a write).
+   * "starting", "ready", "draining", "read_only" (the disk refused a write) or "store_unreachable" (calls wait for
+   * the database).
    *
    * @generated from field: string state = 6;
    */
@@ -237,6 +238,11 @@ export type StatusResponse = Message<"crdtmesh.v1.StatusResponse"> & {
    * @generated from field: bool compiled = 18;
    */
   compiled: boolean;
+
+  /**
+   * @generated from field: crdtmesh.v1.StorageStatus storage = 24;
+   */
+  storage?: StorageStatus | undefined;
 };
 
 /**
@@ -245,6 +251,47 @@ export type StatusResponse = Message<"crdtmesh.v1.StatusResponse"> & {
  */
 export const StatusResponseSchema: GenMessage<StatusResponse> = /*@__PURE__*/
   messageDesc(file_crdtmesh_v1_cluster, 4);
+
+/**
+ * Where a node keeps its state, and how far its encryption has come.
+ *
+ * @generated from message crdtmesh.v1.StorageStatus
+ */
+export type StorageStatus = Message<"crdtmesh.v1.StorageStatus"> & {
+  /**
+   * The SQLite file, or the URL of the database without a password.
+   *
+   * @generated from field: string store = 1;
+   */
+  store: string;
+
+  /**
+   * Ids of the keys that rows are encrypted with, the current key first; "plain" stands for rows that are not encrypted
+   * yet. Empty without encryption, and a single id once all rows have the current key.
+   *
+   * @generated from field: repeated string keys = 2;
+   */
+  keys: string[];
+
+  /**
+   * Progress of the re-encryption that is running; both are 0 otherwise.
+   *
+   * @generated from field: uint64 rows_to_encrypt = 3;
+   */
+  rowsToEncrypt: bigint;
+
+  /**
+   * @generated from field: uint64 rows_encrypted = 4;
+   */
+  rowsEncrypted: bigint;
+};
+
+/**
+ * Describes the message crdtmesh.v1.StorageStatus.
+ * Use `create(StorageStatusSchema)` to create a new message.
+ */
+export const StorageStatusSchema: GenMessage<StorageStatus> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_cluster, 5);
 
 /**
  * What a node lacks of the events that this one has applied. Of one that can't be reached it is the least.
@@ -275,7 +322,7 @@ export type PeerLag = Message<"crdtmesh.v1.PeerLag"> & {
  * Use `create(PeerLagSchema)` to create a new message.
  */
 export const PeerLagSchema: GenMessage<PeerLag> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 5);
+  messageDesc(file_crdtmesh_v1_cluster, 6);
 
 /**
  * Who counts in majorities.
@@ -327,7 +374,7 @@ export type MajorityStatus = Message<"crdtmesh.v1.MajorityStatus"> & {
  * Use `create(MajorityStatusSchema)` to create a new message.
  */
 export const MajorityStatusSchema: GenMessage<MajorityStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 6);
+  messageDesc(file_crdtmesh_v1_cluster, 7);
 
 /**
  * @generated from message crdtmesh.v1.SecurityStatus
@@ -365,7 +412,7 @@ export type SecurityStatus = Message<"crdtmesh.v1.SecurityStatus"> & {
  * Use `create(SecurityStatusSchema)` to create a new message.
  */
 export const SecurityStatusSchema: GenMessage<SecurityStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 7);
+  messageDesc(file_crdtmesh_v1_cluster, 8);
 
 /**
  * @generated from message crdtmesh.v1.PeerStatus
@@ -399,7 +446,7 @@ export type PeerStatus = Message<"crdtmesh.v1.PeerStatus"> & {
  * Use `create(PeerStatusSchema)` to create a new message.
  */
 export const PeerStatusSchema: GenMessage<PeerStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 8);
+  messageDesc(file_crdtmesh_v1_cluster, 9);
 
 /**
  * @generated from message crdtmesh.v1.SystemStatus
@@ -442,7 +489,7 @@ export type SystemStatus = Message<"crdtmesh.v1.SystemStatus"> & {
  * Use `create(SystemStatusSchema)` to create a new message.
  */
 export const SystemStatusSchema: GenMessage<SystemStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 9);
+  messageDesc(file_crdtmesh_v1_cluster, 10);
 
 /**
  * @generated from message crdtmesh.v1.RemoveMemberRequest
@@ -466,7 +513,7 @@ export type RemoveMemberRequest = Message<"crdtmesh.v1.RemoveMemberRequest"> & {
  * Use `create(RemoveMemberRequestSchema)` to create a new message.
  */
 export const RemoveMemberRequestSchema: GenMessage<RemoveMemberRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 10);
+  messageDesc(file_crdtmesh_v1_cluster, 11);
 
 /**
  * @generated from message crdtmesh.v1.RemoveMemberResponse
@@ -485,7 +532,7 @@ export type RemoveMemberResponse = Message<"crdtmesh.v1.RemoveMemberResponse"> &
  * Use `create(RemoveMemberResponseSchema)` to create a new message.
  */
 export const RemoveMemberResponseSchema: GenMessage<RemoveMemberResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 11);
+  messageDesc(file_crdtmesh_v1_cluster, 12);
 
 /**
  * @generated from message crdtmesh.v1.LeaveRequest
@@ -498,7 +545,7 @@ export type LeaveRequest = Message<"crdtmesh.v1.LeaveRequest"> & {
  * Use `create(LeaveRequestSchema)` to create a new message.
  */
 export const LeaveRequestSchema: GenMessage<LeaveRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 12);
+  messageDesc(file_crdtmesh_v1_cluster, 13);
 
 /**
  * @generated from message crdtmesh.v1.LeaveResponse
@@ -511,7 +558,7 @@ export type LeaveResponse = Message<"crdtmesh.v1.LeaveResponse"> & {
  * Use `create(LeaveResponseSchema)` to create a new message.
  */
 export const LeaveResponseSchema: GenMessage<LeaveResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 13);
+  messageDesc(file_crdtmesh_v1_cluster, 14);
 
 /**
  * @generated from message crdtmesh.v1.ExplainRequest
@@ -537,7 +584,7 @@ export type ExplainRequest = Message<"crdtmesh.v1.ExplainRequest"> & {
  * Use `create(ExplainRequestSchema)` to create a new message.
  */
 export const ExplainRequestSchema: GenMessage<ExplainRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 14);
+  messageDesc(file_crdtmesh_v1_cluster, 15);
 
 /**
  * @generated from message crdtmesh.v1.ExplainResponse
@@ -613,7 +660,7 @@ export type ExplainResponse = Message<"crdtmesh.v1.ExplainResponse"> & {
  * Use `create(ExplainResponseSchema)` to create a new message.
  */
 export const ExplainResponseSchema: GenMessage<ExplainResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 15);
+  messageDesc(file_crdtmesh_v1_cluster, 16);
 
 /**
  * What this node knows of the dots of one replica id, which is one run of one node.
@@ -681,7 +728,7 @@ export type EntryWriter = Message<"crdtmesh.v1.EntryWriter"> & {
  * Use `create(EntryWriterSchema)` to create a new message.
  */
 export const EntryWriterSchema: GenMessage<EntryWriter> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 16);
+  messageDesc(file_crdtmesh_v1_cluster, 17);
 
 /**
  * @generated from message crdtmesh.v1.DotInterval
@@ -703,7 +750,7 @@ export type DotInterval = Message<"crdtmesh.v1.DotInterval"> & {
  * Use `create(DotIntervalSchema)` to create a new message.
  */
 export const DotIntervalSchema: GenMessage<DotInterval> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 17);
+  messageDesc(file_crdtmesh_v1_cluster, 18);
 
 /**
  * @generated from message crdtmesh.v1.ChangesRequest
@@ -729,7 +776,7 @@ export type ChangesRequest = Message<"crdtmesh.v1.ChangesRequest"> & {
  * Use `create(ChangesRequestSchema)` to create a new message.
  */
 export const ChangesRequestSchema: GenMessage<ChangesRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 18);
+  messageDesc(file_crdtmesh_v1_cluster, 19);
 
 /**
  * @generated from message crdtmesh.v1.ChangesResponse
@@ -760,7 +807,7 @@ export type ChangesResponse = Message<"crdtmesh.v1.ChangesResponse"> & {
  * Use `create(ChangesResponseSchema)` to create a new message.
  */
 export const ChangesResponseSchema: GenMessage<ChangesResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 19);
+  messageDesc(file_crdtmesh_v1_cluster, 20);
 
 /**
  * One change. Without a value there was no entry.
@@ -820,7 +867,7 @@ export type EntryChange = Message<"crdtmesh.v1.EntryChange"> & {
  * Use `create(EntryChangeSchema)` to create a new message.
  */
 export const EntryChangeSchema: GenMessage<EntryChange> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 20);
+  messageDesc(file_crdtmesh_v1_cluster, 21);
 
 /**
  * @generated from message crdtmesh.v1.Revision
@@ -842,7 +889,7 @@ export type Revision = Message<"crdtmesh.v1.Revision"> & {
  * Use `create(RevisionSchema)` to create a new message.
  */
 export const RevisionSchema: GenMessage<Revision> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 21);
+  messageDesc(file_crdtmesh_v1_cluster, 22);
 
 /**
  * @generated from service crdtmesh.v1.Cluster

@@ -1,0 +1,262 @@
+"""The storage of a running node: opens the store that the settings select, and watches it.
+
+The watch reads the key file again, reports outages of the database, and stops a node that has lost its store.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+import logging
+import shlex
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from crdtmesh.common.database_urls import DatabaseUrl
+from crdtmesh.config.settings import NodeConfig, how_to_set
+from crdtmesh.engine.engine import Engine
+from crdtmesh.errors import ConfigError, StartError
+from crdtmesh.node.data.backups import OWN_ROWS
+from crdtmesh.node.data.location import free_bytes_at, goes_with_node, warnings_of_room
+from crdtmesh.node.data.store_access import DatabaseNote, database_in_force, sql_options, storage_keys
+from crdtmesh.node.warnings.table import Condition
+from crdtmesh.observability import logs
+from crdtmesh.persistence.base import Completion, StoreMeta
+from crdtmesh.persistence.directory_lock import PATIENCE_S, lock
+from crdtmesh.persistence.node_files import NodeFiles
+from crdtmesh.persistence.row_codec import PLAIN
+from crdtmesh.persistence.sql.store import SqlStore
+from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore
+from crdtmesh.persistence.store_files import DATABASE_NAME
+from crdtmesh.persistence.threaded import ThreadedStore
+from crdtmesh.replication.replica import Replica
+from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import StorageStatus
+
+_LOG: Final = logging.getLogger(__name__)
+
+WATCH_PERIOD_S: Final = 0.25
+FILES_PERIOD_S: Final = 2.0
+"""Between two reads of the key file, and between two writes of the `DatabaseNote`."""
+
+OUTAGE_S: Final = 2.0
+"""A database that is silent for this long counts as unreachable. It is less than `LeaseTimes.watch_s`."""
+
+
+class NodeStorage:
+    """A node's store and its small files.
+
+    Attributes:
+        config: the node's settings; after `open` with the name of a claimed store.
+        claims: whether `open` claims a store and takes its node's name.
+        store, files: there after `open`.
+
+    Raises:
+        ConfigError: the keys can't be read, or the settings do not fit the data directory.
+    """
+
+    store: ThreadedStore
+    files: NodeFiles
+
+    def __init__(self, config: NodeConfig) -> None:
+        self.config = config
+        self._keys = storage_keys(config)
+        self._url = database_in_force(config)
+        self.claims = self._url is not None and config.store_claim
+        self._releasing = contextlib.ExitStack()
+        self._lasting: list[str] = []
+        self._key_problem = ""
+        self._note: DatabaseNote | None = None
+        self._replica: Replica | None = None
+        _check(config, claims=self.claims)
+
+    async def open(self, completed: Completion) -> None:
+        """Opens the store. With a database this may wait some seconds for a lease.
+
+        Raises:
+            StartError: the directory can't be used.
+            StorageError: the store is another node's, in use, damaged or unreachable, or a key is missing.
+        """
+        directory = self.config.data_path
+        try:
+            if self._url is None:
+                self._open_file(completed)
+            else:
+                await asyncio.to_thread(self._open_database, self._url, completed)
+            in_store, in_folder = NodeFiles(directory, self.store), NodeFiles(directory)
+            self.files, self._other_files = (in_store, in_folder) if self._url or self._keys else (in_folder, in_store)
+        except BaseException as error:
+            self._releasing.close()
+            if not isinstance(error, OSError):
+                raise
+            raise StartError(
+                f"data directory {directory} can't be used: {error.strerror}; set another by {how_to_set('data_dir')}"
+            ) from None
+
+    def _open_file(self, completed: Completion) -> None:
+        config = self.config
+        options = SqliteOptions(directory=config.data_path, node=config.name, cluster=config.cluster, keys=self._keys)
+        self._opened(SqliteStore(options, completed))
+        if config.database is not None:
+            node = f"--name {config.name} --cluster {config.cluster} --data-dir {shlex.quote(str(config.data_path))}"
+            self._warn(Condition.STORE_NOT_MOVED, directory=config.data_path, url=config.database, node=node)
+
+    def _open_database(self, url: DatabaseUrl, completed: Completion) -> None:
+        config = self.config
+        config.data_path.mkdir(mode=0o700, parents=True, exist_ok=True)
+        self._releasing.callback(lock(config.data_path, patience_s=PATIENCE_S).release)
+        store = SqlStore(dataclasses.replace(sql_options(config, url, self._keys), rewritten=OWN_ROWS), completed)
+        meta = self._opened(store)
+        self.config = dataclasses.replace(config, name=meta.node, data_dir=config.data_path)
+        logs.event(_LOG, logging.INFO, "store.opened", store=str(url), node=meta.node, is_new=meta.is_fresh)
+        self._write_note()
+        if meta.is_set_back:
+            self._warn(Condition.STORE_SET_BACK, url=url)
+        if store.unsafe_setting:
+            self._warn(Condition.STORE_UNSAFE, url=url, setting=store.unsafe_setting)
+
+    def _opened(self, store: ThreadedStore) -> StoreMeta:
+        meta = store.open()
+        self.store = store
+        self._releasing.callback(store.close)
+        return meta
+
+    def _warn(self, condition: Condition, **facts: object) -> None:
+        self._lasting.append(text := condition.says(**facts))
+        logs.event(_LOG, logging.WARNING, condition.event, meaning=text)
+
+    def load(self, replica: Replica) -> None:
+        """Loads the store into an empty replica. Then moves the small files to where they belong with this store."""
+        replica.load(self.store.load(), disk_id=self.store.disk_id)
+        self._replica = replica
+        try:
+            self.files.move_from(self._other_files)
+        except OSError as error:
+            raise StartError(f"the files of {self.config.data_path} can't be moved: {error.strerror}") from None
+
+    def close(self) -> None:
+        """Commits what is queued, and releases the store and the directory. Blocks; the engine must have stopped."""
+        if isinstance(self.store, SqlStore) and self._replica is not None:
+            self.store.record_voter(is_voter=self.config.name in self._replica.voter_list().voters)
+        self.store.close()
+        self._write_note()
+        self._releasing.close()
+
+    # --- views
+
+    @property
+    def location(self) -> str:
+        """The file or the URL of the store, without a password."""
+        return str(self._url or self.config.data_path / DATABASE_NAME)
+
+    @property
+    def goes_with_node(self) -> bool:
+        """Whether the node can't count on returning with its store, and so has to leave the voters when it stops."""
+        return self.claims if self._url is not None else goes_with_node(self.config.data_path.resolve())
+
+    @property
+    def outage(self) -> str:
+        """Why calls wait for the database; empty while it answers."""
+        store = self.store
+        if store.failure is not None or store.silent_s < OUTAGE_S:
+            return ""
+        reason = store.outage or "no reply"
+        return Condition.STORE_UNREACHABLE.says(url=self._url, seconds=round(store.silent_s), reason=reason)
+
+    @property
+    def problem(self) -> str:
+        """Why the store takes no writes now; empty if it does. Health probes need no token, so it names no address."""
+        if self.store.failure is not None:
+            return "the store refused a write"
+        return "the database does not answer" if self.outage else ""
+
+    def view(self) -> StorageStatus:
+        """Returns the store as `status` shows it."""
+        running, key_ids = self.store.reencryption, self.store.key_ids
+        return StorageStatus(
+            store=self.location,
+            keys=[] if key_ids == [PLAIN] else key_ids,
+            rows_to_encrypt=0 if running is None else running.rows_total,
+            rows_encrypted=0 if running is None else running.rows_done,
+        )
+
+    def free_bytes(self) -> int | None:
+        """Returns the free space for the store; None if that is not known."""
+        return None if self._url else free_bytes_at(self.config.data_path)
+
+    def warnings(self) -> Iterator[str]:
+        """Yields the warnings about the store."""
+        yield from self._lasting
+        yield from filter(None, (self.outage, self._key_problem))
+        if self._url is None:
+            yield from warnings_of_room(self.config.data_path)
+        if missing := [key_id for key_id in self.store.key_ids if key_id != PLAIN and key_id not in self._keys]:
+            yield Condition.STORAGE_KEY_DROPPED.says(keys=", ".join(missing))
+        if (running := self.store.reencryption) is not None and running.problem:
+            yield Condition.OLD_ROWS_REMAIN.says(reason=running.problem)
+
+    # --- the watch
+
+    async def watch(self, engine: Engine, on_lost: Callable[[str], None]) -> None:
+        """Runs until it is cancelled, or the store has failed."""
+        store, clock = self.store, asyncio.get_running_loop().time
+        was_unreachable, key_ids, files_due_s = False, store.key_ids, 0.0
+        while store.failure is None:
+            await asyncio.sleep(WATCH_PERIOD_S)
+            if (is_unreachable := bool(self.outage)) and not was_unreachable:
+                logs.event(_LOG, logging.WARNING, "store.unreachable", store=self.location, reason=store.outage)
+                # Another process may soon take the store, so this node must not answer as a voter meanwhile.
+                _await_store(engine)
+            elif was_unreachable and not is_unreachable and store.failure is None:
+                logs.event(_LOG, logging.INFO, "store.reachable", store=self.location)
+            if len(key_ids) > 1 and len(store.key_ids) == 1:
+                logs.event(_LOG, logging.INFO, "store.encrypted", key=store.key_ids[0])
+            was_unreachable, key_ids = is_unreachable, store.key_ids
+            if clock() >= files_due_s:
+                files_due_s = clock() + FILES_PERIOD_S
+                self.reload_keys()
+                if self._url is not None:
+                    await asyncio.to_thread(self._write_note)
+        _await_store(engine)  # an idle node learns of the failure by this write
+        if store.is_lost:
+            on_lost(str(store.failure))
+
+    def reload_keys(self) -> None:
+        """Reads the key file again. A new first key starts a rotation."""
+        if self.config.storage_key_file is None:
+            return
+        try:
+            keys, self._key_problem = storage_keys(self.config), ""
+        except ConfigError as error:
+            self._key_problem = Condition.STORAGE_KEYS_UNREADABLE.says(reason=error)
+            return
+        if list(keys) != list(self._keys):
+            self._keys = keys
+            self.store.use_keys(keys)
+
+    def _write_note(self) -> None:
+        if isinstance(self.store, SqlStore):
+            note = DatabaseNote(self.location, self.config.name, *self.store.position)
+            if note != self._note:
+                with contextlib.suppress(OSError):  # the node does not depend on it
+                    note.write(self.config.data_path)
+                self._note = note
+
+
+def _await_store(engine: Engine) -> None:
+    engine.replica.await_store()
+    engine.wake()
+
+
+def _check(config: NodeConfig, *, claims: bool) -> None:
+    if claims and not config.insecure and (config.certificate or config.identity.certificate(config.name).exists()):
+        raise ConfigError(
+            "store_claim: a node that claims a store takes its name, but this node's certificate is for one name; "
+            "give the node a stable name, and set CRDTMESH_STORE_CLAIM=false"
+        )
+    note = DatabaseNote.read(config.data_path) if config.store is None else None
+    if note is not None and not (config.data_path / DATABASE_NAME).exists():
+        raise ConfigError(
+            f"the node of {config.data_path} keeps its state in {note.url}; name that by {how_to_set('store')}, "
+            "or start empty by --store sqlite"
+        )

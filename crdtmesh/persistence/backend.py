@@ -1,0 +1,122 @@
+"""Backend protocol: what `ThreadedStore` needs from SQLite or from a database server.
+
+A backend holds three tables of rows and interprets none of them. Checksums, encryption, group commit and retries are
+done once, above it. After `open`, only the writer thread calls a backend, except for `snapshot`.
+"""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager
+from dataclasses import dataclass, field
+from typing import Any, Final, Literal, Protocol
+
+from crdtmesh.persistence.base import StoreMeta
+
+Table = Literal["files", "state", "log"]
+TABLES: Final[tuple[Table, ...]] = ("files", "state", "log")
+
+Row = tuple[Any, int, bytes]
+"""Key, checksum and data as stored. The key is a number in the log, and bytes in the other tables."""
+
+Checksums = tuple[int, int]
+"""The lowest and the highest checksum of rows that one key has encrypted."""
+
+Rewritten = Mapping[bytes, Callable[[bytes, str], bytes]]
+"""By the key of a state row: returns the row's data in a copy for the named node. Empty data drops the row."""
+
+MetaCheck = Callable[[StoreMeta, str], None]
+"""Called with a store's metadata and its location before anything is changed; raises to refuse the store."""
+
+
+@dataclass(slots=True)
+class Transaction:
+    """The changes of one commit. A key occurs at most once in each table.
+
+    Attributes:
+        appended: new log rows.
+        replaced: rows that are inserted or overwritten.
+        deleted: keys of rows to delete.
+        log_first: log rows below this id are deleted; 0 deletes none.
+        format_version: the store's new format; 0 keeps it.
+        encryption: the new `StoreMeta.encryption`; empty keeps it.
+        ends_set_back: clears `StoreMeta.is_set_back`.
+    """
+
+    appended: list[Row] = field(default_factory=list)
+    replaced: dict[Table, list[Row]] = field(default_factory=dict)
+    deleted: dict[Table, list[bytes]] = field(default_factory=dict)
+    log_first: int = 0
+    format_version: int = 0
+    encryption: str = ""
+    ends_set_back: bool = False
+
+    @property
+    def only_appends(self) -> bool:
+        """Whether the transaction only appends to the log, as most do."""
+        changes_meta = self.format_version or self.encryption or self.ends_set_back
+        return not (self.replaced or self.deleted or self.log_first or changes_meta)
+
+
+class Snapshot(Protocol):
+    """The rows of a store after one commit."""
+
+    def pages(self, table: Table) -> Iterator[Sequence[Row]]:
+        """Yields all rows of a table in key order, a few hundred at a time.
+
+        Raises:
+            StorageError: the rows can't be read.
+        """
+        ...
+
+
+class Backend(Protocol):
+    """One node's rows in a database.
+
+    The methods of the writer thread raise `StoreUnreachable` if the same call may be repeated later, and
+    `StoreFailed` if the store takes no more writes.
+
+    Attributes:
+        renewal_s: how often `renew` must be called while nothing is committed; None if the backend has no lease.
+    """
+
+    renewal_s: float | None
+
+    def open(self, check: MetaCheck) -> StoreMeta:
+        """Takes the store for this process, and creates it if necessary; see `Store.open`."""
+        ...
+
+    def log_ids(self) -> range:
+        """Returns the ids that the log had at `open`."""
+        ...
+
+    def snapshot(self) -> AbstractContextManager[Snapshot]:
+        """Opens a read transaction on a connection of its own."""
+        ...
+
+    def commit(self, transaction: Transaction) -> None:
+        """Writes a transaction durably. Repeating the call after `StoreUnreachable` never applies it twice."""
+        ...
+
+    def renew(self) -> None:
+        """Renews the lease."""
+        ...
+
+    def count_outside(self, checksums: Checksums) -> int:
+        """Counts the rows whose checksum is outside the range."""
+        ...
+
+    def rows_outside(self, table: Table, checksums: Checksums, after: Any) -> list[Row]:
+        """Returns the next rows whose checksum is outside the range, in key order; a few megabytes at most."""
+        ...
+
+    def erase_free_space(self) -> str:
+        """Removes what is left of overwritten rows, if the backend can. Returns why that failed, or an empty text."""
+        ...
+
+    def close(self) -> None:
+        """Releases the store. Closing twice is harmless."""
+        ...
+
+
+def before_first(table: Table) -> Any:
+    """Returns a key that sorts before all rows of a table."""
+    return 0 if table == "log" else b""

@@ -1,0 +1,70 @@
+"""A node's small files beside its state: its earlier runs, its peers, and the actors that were registered by HTTP.
+
+With a plain SQLite store they are files in the data directory, where earlier versions look for them. With a database
+or with encryption they are rows of the store, so that the directory may be empty and holds nothing readable.
+"""
+
+import os
+from pathlib import Path
+from typing import Final
+
+from crdtmesh.persistence.store_files import sync_names
+from crdtmesh.persistence.threaded import ThreadedStore
+
+RUNS: Final = "runs.json"
+PEERS: Final = "peers.json"
+HTTP_HOSTS: Final = "http_hosts.json"
+NAMES: Final = (RUNS, PEERS, HTTP_HOSTS)
+
+
+class NodeFiles:
+    """Reads and replaces whole files. All methods raise `OSError` if they fail.
+
+    Args:
+        folder: the data directory.
+        store: keeps the files in place of the folder.
+    """
+
+    def __init__(self, folder: Path, store: ThreadedStore | None = None) -> None:
+        self._folder = folder
+        self._store = store
+
+    def where(self, name: str) -> str:
+        """Returns the location of a file, for messages."""
+        return str(self._folder / name) if self._store is None else f"{name} in the store"
+
+    def read(self, name: str) -> bytes | None:
+        """Returns the contents of a file, or None if there is none."""
+        if self._store is not None:
+            return self._store.read_file(name)
+        try:
+            return (self._folder / name).read_bytes()
+        except FileNotFoundError:
+            return None
+
+    def read_all(self) -> dict[str, bytes]:
+        """Returns the files that exist, by name."""
+        return {name: data for name in NAMES if (data := self.read(name)) is not None}
+
+    def write(self, name: str, data: bytes | None, *, wait: bool = True) -> None:
+        """Replaces a file atomically and durably; None deletes it. For `wait`, see `ThreadedStore.write_file`."""
+        path = self._folder / name
+        if self._store is not None:
+            self._store.write_file(name, data, wait=wait)
+        elif data is None:
+            path.unlink(missing_ok=True)
+        else:
+            draft = path.with_suffix(".new")
+            draft.unlink(missing_ok=True)  # left by a process that was killed
+            with os.fdopen(os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
+                file.write(data)
+                file.flush()
+                os.fsync(file.fileno())
+            draft.replace(path)
+            sync_names(self._folder)
+
+    def move_from(self, other: "NodeFiles") -> None:
+        """Takes over the files of the other location."""
+        for name, data in other.read_all().items():
+            self.write(name, data)
+            other.write(name, None)

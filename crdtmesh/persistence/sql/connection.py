@@ -1,0 +1,113 @@
+"""What the SQL store needs from a database driver, and the SQL that differs between the two dialects."""
+
+import contextlib
+from collections.abc import Iterator, Sequence
+from typing import Any, Final, Protocol
+
+from crdtmesh.common.database_urls import DatabaseUrl
+from crdtmesh.persistence.errors import StorageError, StoreUnusable
+
+Part = tuple[Any, int, int, bytes]
+"""Key, part number, checksum and data: one row of a SQL table."""
+
+Statement = tuple[str, Sequence[Any]]
+"""SQL with `%s` placeholders, and the parameters."""
+
+CONNECT_TIMEOUT_S: Final = 5
+
+IDLE_TIMEOUT_S: Final = 10
+"""The server ends a writer's transaction after this long, so that a frozen process does not keep its row locked."""
+
+REPLY_TIMEOUT_S: Final = 60
+"""A server that is silent for this long counts as unreachable."""
+
+
+class Connection(Protocol):
+    """A connection in autocommit mode.
+
+    All methods raise `StoreUnreachable` for a transient error and `StoreFailed` for any other error.
+
+    Attributes:
+        now_ms: SQL for the server's time in milliseconds since 1970.
+        column_types: SQL types of a name, a key and data, and the options of a table.
+    """
+
+    now_ms: str
+    column_types: dict[str, str]
+
+    def execute(self, sql: str, parameters: Sequence[Any] = ()) -> int:
+        """Runs a statement and returns the number of rows that it matched."""
+        ...
+
+    def query(self, sql: str, parameters: Sequence[Any] = ()) -> list[Any]:
+        """Runs a query and returns its rows."""
+        ...
+
+    def insert(self, table: str, store: int, parts: Sequence[Part]) -> None:
+        """Inserts rows of a store with one statement."""
+        ...
+
+    def delete(self, table: str, store: int, keys: Sequence[Any]) -> None:
+        """Deletes all parts of these keys with one statement."""
+        ...
+
+    def append_fenced(self, fence: Statement, table: str, store: int, parts: Sequence[Part]) -> bool:
+        """Runs an UPDATE, and inserts rows if it matched, in one transaction and one round trip; returns whether."""
+        ...
+
+    def has_table(self, table: str) -> bool:
+        """Returns whether a table exists."""
+        ...
+
+    def lock_schema(self) -> None:
+        """Keeps other nodes from creating the tables at the same time, until the transaction ends."""
+        ...
+
+    def begin_snapshot(self) -> None:
+        """Begins a read-only transaction that sees one commit."""
+        ...
+
+    def prepare_writer(self) -> None:
+        """Sets up the session for durable commits and for `IDLE_TIMEOUT_S`."""
+        ...
+
+    def unsafe_setting(self) -> str:
+        """Returns a server setting by which a crash loses commits; empty if there is none."""
+        ...
+
+    def close(self) -> None:
+        """Closes the connection; never raises."""
+        ...
+
+
+def connect(url: DatabaseUrl, password: str) -> Connection:
+    """Connects with the driver of the URL's dialect.
+
+    Raises:
+        StoreUnusable: the driver is not installed.
+        StoreUnreachable: the connection failed.
+    """
+    try:
+        if url.kind == "postgresql":
+            from crdtmesh.persistence.sql.postgresql import PostgresqlConnection as Driver
+        else:
+            from crdtmesh.persistence.sql.mariadb import MariadbConnection as Driver  # type: ignore[assignment]
+    except ImportError as error:
+        raise StoreUnusable(
+            f"{url} needs a driver that is not installed ({error.name or 'libpq'}); "
+            f"run: pip install 'crdtmesh[{url.kind}]'"
+        ) from None
+    return Driver(url, password)
+
+
+@contextlib.contextmanager
+def atomically(connection: Connection) -> Iterator[None]:
+    """Runs the block in a transaction."""
+    connection.execute("BEGIN")
+    try:
+        yield
+    except BaseException:
+        with contextlib.suppress(StorageError):
+            connection.execute("ROLLBACK")
+        raise
+    connection.execute("COMMIT")

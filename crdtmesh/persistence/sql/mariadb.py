@@ -1,0 +1,158 @@
+"""The MariaDB dialect, on PyMySQL."""
+
+import contextlib
+import ssl
+from collections.abc import Sequence
+from typing import Any, Final
+
+import pymysql
+from pymysql.constants import CLIENT
+
+from crdtmesh.common.database_urls import DatabaseUrl
+from crdtmesh.persistence.errors import StorageError, StoreFailed, StoreUnreachable
+from crdtmesh.persistence.sql.connection import CONNECT_TIMEOUT_S, IDLE_TIMEOUT_S, REPLY_TIMEOUT_S, Part, Statement
+
+# Too many connections, Galera node not ready, shutdown, network errors (1158 to 1161), lock wait timeout, deadlock,
+# read-only server (1290, 1792, 1836), interrupted, killed, statement timeout. Errors of the client are 2000 to 2999.
+_TRANSIENT: Final = frozenset(
+    {1040, 1047, 1053, 1158, 1159, 1160, 1161, 1205, 1213, 1290, 1792, 1836, 1317, 1927, 1969}
+)
+
+# The server's default mode may truncate data silently, or replace InnoDB by an engine without transactions.
+_SESSION: Final = "SET sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION', time_zone = '+00:00'"
+
+
+class MariadbConnection:
+    """A `Connection` to MariaDB."""
+
+    now_ms = "CAST(UNIX_TIMESTAMP(NOW(3)) * 1000 AS SIGNED)"
+    column_types = {  # noqa: RUF012
+        "name": "VARCHAR(128)",
+        "key": "VARBINARY(512)",
+        "data": "MEDIUMBLOB",
+        "options": " ENGINE=InnoDB CHARACTER SET utf8mb4 COLLATE utf8mb4_bin",
+    }
+
+    def __init__(self, url: DatabaseUrl, password: str) -> None:
+        try:
+            self._connection = pymysql.connect(
+                host=url.host or "localhost",
+                port=url.port,
+                unix_socket=url.options.get("unix_socket"),
+                database=url.database,
+                user=url.user or None,
+                password=password.encode(),  # PyMySQL would encode a text as Latin-1
+                connect_timeout=int(url.options.get("connect_timeout", CONNECT_TIMEOUT_S)),
+                read_timeout=REPLY_TIMEOUT_S,
+                write_timeout=REPLY_TIMEOUT_S,
+                autocommit=True,
+                client_flag=CLIENT.FOUND_ROWS,
+                sql_mode=None,
+                init_command=_SESSION,
+                **_tls_settings(url),
+            )
+        except (pymysql.Error, OSError) as error:
+            raise StoreUnreachable(_message(error)) from None
+        self._cursor = self._connection.cursor()
+
+    def execute(self, sql: str, parameters: Sequence[Any] = ()) -> int:
+        """See `Connection.execute`."""
+        try:
+            return int(self._cursor.execute(sql, parameters or None))
+        except (pymysql.Error, OSError) as error:
+            raise _translated(error) from None
+
+    def query(self, sql: str, parameters: Sequence[Any] = ()) -> list[Any]:
+        """See `Connection.query`."""
+        self.execute(sql, parameters)
+        return list(self._cursor.fetchall())
+
+    def insert(self, table: str, store: int, parts: Sequence[Part]) -> None:
+        """See `Connection.insert`."""
+        self.execute(_insertion(table, store, parts))
+
+    def delete(self, table: str, store: int, keys: Sequence[Any]) -> None:
+        """See `Connection.delete`."""
+        self.execute(f"DELETE FROM {table} WHERE store = {store:d} AND id IN ({','.join(map(_literal, keys))})")
+
+    def append_fenced(self, fence: Statement, table: str, store: int, parts: Sequence[Part]) -> bool:
+        """See `Connection.append_fenced`. A compound statement returns the sum of the rows that it has matched."""
+        return 0 < self.execute(  # noqa: SIM300
+            f"BEGIN NOT ATOMIC START TRANSACTION; {fence[0]}; "
+            f"IF ROW_COUNT() = 1 THEN {_insertion(table, store, parts)}; END IF; COMMIT; END",
+            fence[1],
+        )
+
+    def has_table(self, table: str) -> bool:
+        """See `Connection.has_table`."""
+        sql = "SELECT 1 FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = %s"
+        return bool(self.query(sql, (table,)))
+
+    def lock_schema(self) -> None:
+        """`CREATE TABLE IF NOT EXISTS` needs no lock here."""
+
+    def begin_snapshot(self) -> None:
+        """See `Connection.begin_snapshot`."""
+        self.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+        self.execute("START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY")
+
+    def prepare_writer(self) -> None:
+        """See `Connection.prepare_writer`."""
+        # Under REPEATABLE READ, gap locks would make nodes with neighbouring rows wait for each other.
+        self.execute("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED")
+        self.execute(f"SET SESSION idle_transaction_timeout = {IDLE_TIMEOUT_S}")
+
+    def unsafe_setting(self) -> str:
+        """See `Connection.unsafe_setting`."""
+        [(flushes,)] = self.query("SELECT @@innodb_flush_log_at_trx_commit")
+        return f"innodb_flush_log_at_trx_commit = {flushes}" if flushes in (0, 2) else ""
+
+    def close(self) -> None:
+        """See `Connection.close`."""
+        with contextlib.suppress(pymysql.Error, OSError):
+            self._connection.close()
+
+
+def _tls_settings(url: DatabaseUrl) -> dict[str, Any]:
+    """Translates `sslmode`, with the meaning that it has in PostgreSQL."""
+    options = url.options
+    mode, authority = options.get("sslmode", "prefer"), options.get("sslrootcert", "system")
+    if mode == "disable":
+        return {"ssl_disabled": True}
+    if mode == "prefer" and "sslcert" not in options:
+        return {}
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = mode == "verify-full"
+    try:
+        if authority != "system":
+            context.load_verify_locations(authority)
+        elif mode.startswith("verify"):
+            context.load_default_certs()
+        else:
+            context.verify_mode = ssl.CERT_NONE
+        if "sslcert" in options:
+            context.load_cert_chain(options["sslcert"], options.get("sslkey"))
+    except OSError as error:
+        raise StoreUnreachable(f"a file of sslrootcert, sslcert or sslkey can't be read: {error}") from None
+    return {"ssl": context}
+
+
+def _literal(key: bytes | int) -> str:
+    return f"x'{key.hex()}'" if isinstance(key, bytes) else f"{key:d}"
+
+
+def _insertion(table: str, store: int, parts: Sequence[Part]) -> str:
+    """Writes the values as numbers and hexadecimal literals, which is several times faster than PyMySQL's escaping."""
+    rows = [f"({store:d},{_literal(key)},{part:d},{checksum:d},x'{data.hex()}')" for key, part, checksum, data in parts]
+    return f"INSERT INTO {table} VALUES {','.join(rows)}"
+
+
+def _translated(error: Exception) -> StorageError:
+    code = error.args[0] if error.args else 0
+    is_client = isinstance(error, OSError | pymysql.InterfaceError | pymysql.InternalError) or not isinstance(code, int)
+    is_transient = is_client or code in _TRANSIENT or 2000 <= code < 3000
+    return (StoreUnreachable if is_transient else StoreFailed)(_message(error))
+
+
+def _message(error: Exception) -> str:
+    return str(error.args[-1] if error.args else "") or "the connection is closed"
