@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from crdtmesh.node.members.remembered_peers import FILE_NAME
+from crdtmesh.persistence.node_files import PEERS
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.client.cluster import NodeStatus
 from crdtmesh.trial.local_node import LocalNode
@@ -47,7 +47,7 @@ async def digests(nodes: list[LocalNode]) -> set[str]:
 
 def peers_file(node: LocalNode) -> Path:
     """Where a node keeps the addresses of its peers over restarts."""
-    return node.folder / node.name / FILE_NAME
+    return node.folder / node.name / PEERS
 
 
 async def remembers(node: LocalNode, count: int) -> bool:

@@ -78,7 +78,7 @@ def test_sqlite_can_be_chosen_under_spawns_operator(variables):
     assert None is load(environment={**SPAWN, "PROXY_DATABASE_HOST": "db", **variables}).database
 
 
-@pytest.mark.parametrize(("name", "value"), [("TYPE", "mssql"), ("PORT", "tcp://db"), ("HOST", "db/mesh")])
+@pytest.mark.parametrize(("name", "value"), [("TYPE", "mssql"), ("PORT", "five"), ("HOST", "db/mesh")])
 def test_wrong_variable_of_spawn_is_named(name, value):
     with pytest.raises(ConfigError, match=f"PROXY_DATABASE_{name}: expected"):
         load(environment={**SPAWN, f"PROXY_DATABASE_{name}": value})
