@@ -246,8 +246,7 @@ class NodeConfig:
                     "https://shop.example or http://localhost:5173"
                 )
         _ = self.ttl_rules, self.durability_rules, self.type_rules, self.document_level, self.database
-        if len(self.store_pool or "") > 128:
-            raise ConfigError(f"store_pool: expected at most 128 characters; set it by {how_to_set('store_pool')}")
+        _check_pool(self.store_pool)
         if self.discovery == "dns" and not 1 <= len(self.join) <= DNS_NAMES_MAX:
             raise ConfigError(
                 f"discovery: dns needs 1 to {DNS_NAMES_MAX} names in join, got {len(self.join)}; "
@@ -407,6 +406,11 @@ def _check_actors(actors: str | None, *, is_reloaded: bool) -> None:
         raise ConfigError(f"actors: expected MODULE:SYSTEM, such as shops:system, got {actors!r:.64}")
     if is_reloaded and actors is None:
         raise ConfigError("reload: follows the files of actors, and none are named; add --actors MODULE:SYSTEM")
+
+
+def _check_pool(pool: str | None) -> None:
+    if pool is not None and len(pool) > 128:
+        raise ConfigError(f"store_pool: expected at most 128 characters; set it by {how_to_set('store_pool')}")
 
 
 def _check_network(key: str, value: str) -> None:

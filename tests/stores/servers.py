@@ -165,9 +165,8 @@ class Postgresql(Server):
         ]
 
     def _administrator(self, place):
-        return DatabaseUrl.parse(
-            f"postgresql://root@127.0.0.1:{self.port}/postgres?sslmode=disable&options=-csearch_path={place or 'public'}"
-        )
+        options = f"sslmode=disable&options=-csearch_path={place or 'public'}"
+        return DatabaseUrl.parse(f"postgresql://root@127.0.0.1:{self.port}/postgres?{options}")
 
     def _creation(self, name):
         return f"CREATE USER {name} PASSWORD '{PASSWORD}'", f"CREATE SCHEMA {name} AUTHORIZATION {name}"
