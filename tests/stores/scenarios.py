@@ -10,8 +10,7 @@ import secrets
 
 import pytest
 
-from crdtmesh.errors import MeshError
-from crdtmesh.sdk import Client
+from crdtmesh.sdk import CallError, Client
 from tests.e2e.cli import eventually
 from tests.stores.nodes import Nodes, kill_and_wipe, status_when, store_flags
 
@@ -39,7 +38,7 @@ class Load:
 
     async def _write(self, at, level):
         while True:
-            with contextlib.suppress(MeshError):
+            with contextlib.suppress(CallError):
                 async with Client(self.running[at].grpc) as client:
                     while True:
                         number = next(self._numbers)

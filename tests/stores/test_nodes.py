@@ -9,8 +9,8 @@ import signal
 import aiohttp
 import pytest
 
-from crdtmesh.errors import MeshError, StartError
-from crdtmesh.sdk import Client
+from crdtmesh.errors import StartError
+from crdtmesh.sdk import CallTimeout, Client
 from tests.e2e.cli import crdtmesh
 from tests.e2e.watch import status
 from tests.stores.nodes import Nodes, card, kill_and_wipe, set_card, status_when, store_flags
@@ -66,7 +66,7 @@ async def test_calls_wait_during_an_outage_whose_cause_status_and_health_name(da
         down = await status_when(node, lambda now: now.state == "store_unreachable")
         async with aiohttp.ClientSession() as http, http.get(f"http://{node.http}/health/readiness") as health:
             assert (503, "the database does not answer") == (health.status, (await health.json())["reason"])
-        with pytest.raises(MeshError) as late:
+        with pytest.raises(CallTimeout) as late:
             await set_card(node, "late", timeout=0.3)
         waiting = asyncio.create_task(set_card(node, "during", timeout=60))
     finally:
