@@ -8,7 +8,7 @@ from simulations.clients.workload import SYSTEM
 
 OVEN: Final = ActorAddress(SYSTEM, "oven")
 BAKE: Final = "bake"
-ATTEMPTS: Final = 1
+ATTEMPTS: Final = 3
 """Of the action's retry policy."""
 
 CANCELLED: Final = "cancelled"

@@ -16,6 +16,7 @@ from crdtmesh.runtime.durable.jobs.records import CANCELLED as CANCELLATION
 from crdtmesh.runtime.durable.jobs.records import Job, JobPhase
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.decorators import action
+from crdtmesh.sdk.actors.retry import Retry
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.wire import payloads
 from simulations.clients.history import History
@@ -23,7 +24,7 @@ from simulations.flows import job_checks
 from simulations.flows.endpoint import Nodes
 from simulations.flows.job_checks import NOTICE_NS
 from simulations.flows.job_clients import JobClient, JobEndpoint
-from simulations.flows.job_history import BAKE, CANCELLED, OVEN, Execution, Order, Report
+from simulations.flows.job_history import ATTEMPTS, BAKE, CANCELLED, OVEN, Execution, Order, Report
 from simulations.runs.plan import JobPlan
 from simulations.world.clocks import MachineClock
 from simulations.world.network import Path
@@ -104,7 +105,7 @@ class JobWork(Workload):
         host = self._hosts[node] = _Host(self._mesh.nodes.get(node))
 
         class Oven:
-            @action(name=BAKE, limit=work._plan.limit)
+            @action(name=BAKE, limit=work._plan.limit, retry=Retry(attempts=ATTEMPTS, backoff="200ms"))
             async def bake(self, ctx: Context[Any], number: int) -> int:
                 ctx.progress(0.5, "half")
                 return await work._bake(work._orders[number], node, host, rng)

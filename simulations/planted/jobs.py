@@ -131,7 +131,7 @@ def _only(plan: RunPlan, jobs: JobPlan, faults: FaultPlan, **changes: Any) -> Ru
 def short_jobs(plan: RunPlan) -> RunPlan:
     """Many short jobs, so that cancellations and repeated submissions race with their ends."""
     jobs = JobPlan(clients=2, think_ns_mean=100 * MILLISECOND_NS, job_ns_max=10 * MILLISECOND_NS)
-    return _only(plan, jobs, FaultPlan(), faulty_ns=10 * SECOND_NS)
+    return _only(plan, jobs, FaultPlan(), faulty_ns=5 * SECOND_NS, nodes=3)
 
 
 def one_slot(plan: RunPlan) -> RunPlan:
