@@ -30,7 +30,7 @@ from crdtmesh.sdk import (
     timer,
 )
 from crdtmesh.sdk.client.kept_calls import KeptCall
-from crdtmesh.sdk.errors import LockLost, LockTaken
+from crdtmesh.sdk.errors import LockLost, LockTaken, UnknownJob
 from crdtmesh.sdk.host.host import Host
 from crdtmesh.wire.payloads import PayloadError
 
@@ -250,6 +250,15 @@ class Program:
         job = await self._client.submit(SYSTEM, actor, action, argument, result_ttl="1h")
         steps = [[*step] async for step in job.progress()]
         return {"steps": steps, "answer": await self._client.job(job.id).result()}
+
+    async def _rerun(self, actor: str, action: str, argument: Any, **_: Any) -> list[bool]:
+        job = await self._client.submit(SYSTEM, actor, action, argument, priority=-5)
+        await asyncio.gather(job.result(), return_exceptions=True)
+        is_retried = await job.retry()
+        await asyncio.gather(job.result(), return_exceptions=True)
+        await self._client.drop_calls(job.id)
+        (unknown,) = await asyncio.gather(self._client.job("nobody's").cancel(), return_exceptions=True)
+        return [is_retried, isinstance(unknown, UnknownJob)]
 
     async def _result(self, job: str, **_: Any) -> Any:
         return await self._client.job(job).result()

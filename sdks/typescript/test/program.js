@@ -15,6 +15,7 @@ import {
   Refused,
   Session,
   Stateless,
+  UnknownJob,
 } from 'crdtmesh'
 
 const SYSTEM = 'conformance'
@@ -199,6 +200,15 @@ const commands = {
     const steps = []
     for await (const { fraction, text } of job.progress()) steps.push([fraction, text])
     return { steps, answer: await mesh.job(job.id).result() }
+  },
+  async rerun({ actor: name, action, argument }) {
+    const job = await mesh.submit(`${SYSTEM}/${name}`, action, argument, { priority: -5 })
+    await job.result().catch(() => undefined)
+    const isRetried = await job.retry()
+    await job.result().catch(() => undefined)
+    await mesh.dropCalls(job.id)
+    const unknown = mesh.job("nobody's").cancel()
+    return [isRetried, await unknown.catch((reason) => reason instanceof UnknownJob)]
   },
   result: ({ job }) => mesh.job(job).result(),
   kept: async (command) => (await listed(command)).map(({ kind, phase }) => [kind, phase]),

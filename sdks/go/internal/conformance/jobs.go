@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"example.com/crdtmesh"
@@ -25,4 +26,17 @@ func (p *program) job(ctx context.Context, asked command) (any, error) {
 	}
 	answer, err := crdtmesh.Result[any](ctx, p.mesh.Job(job.ID))
 	return map[string]any{"steps": steps, "answer": answer}, err
+}
+
+// rerun retries a job that has failed, and asks for a job that does not exist.
+func (p *program) rerun(ctx context.Context, asked command) (any, error) {
+	job, err := crdtmesh.Submit(ctx, p.mesh.Actor(system, asked.Actor), asked.Action, asked.Argument, crdtmesh.WithPriority(-5))
+	if err != nil {
+		return nil, err
+	}
+	_, _ = crdtmesh.Result[any](ctx, job)
+	isRetried, err := job.Retry(ctx)
+	_, _ = crdtmesh.Result[any](ctx, job)
+	_, _ = p.mesh.DropCalls(ctx, job.ID)
+	return []bool{isRetried, errors.Is(p.mesh.Job("nobody's").Cancel(ctx), crdtmesh.ErrUnknownJob)}, err
 }

@@ -176,6 +176,8 @@ func (p *program) do(asked command) (any, error) {
 		return values, err
 	case "job":
 		return p.job(ctx, asked)
+	case "rerun":
+		return p.rerun(ctx, asked)
 	case "result":
 		return crdtmesh.Result[any](ctx, p.mesh.Job(asked.Job))
 	case "kept", "retry", "drop", "schedule":
