@@ -50,3 +50,9 @@ async def test_the_commands_of_jobs(nodes: Nodes) -> None:
     cancelled = await crdtmesh("job", "long", "--cancel", endpoint=node.grpc)
     assert "cancelled at a\n" == cancelled.out
     assert "the job was cancelled" in (await crdtmesh("job", "long", endpoint=node.grpc)).err
+    assert "not a dead letter" in (await crdtmesh("job", "long", "--retry", endpoint=node.grpc)).err
+    failing = ("submit", "test/echo", "fail", "never", "--id", "bad", "--priority", "-3", "--follow")
+    assert "not started again" not in (await crdtmesh(*failing, endpoint=node.grpc)).err
+    again = await crdtmesh(*failing, endpoint=node.grpc)
+    assert "job bad has failed, and was not started again; to run it again: crdtmesh job bad --retry" in again.err
+    assert "attempt 1 at a:\nTraceback" in (await crdtmesh("job", "bad", endpoint=node.grpc)).err
