@@ -1,5 +1,8 @@
 """The MariaDB dialect, on PyMySQL."""
 
+# The driver is optional, so types are also checked where it is not installed.
+# mypy: disable-error-code="import-not-found, import-untyped, no-any-return"
+
 import contextlib
 import ssl
 from collections.abc import Sequence

@@ -1,5 +1,8 @@
 """The PostgreSQL dialect, on psycopg 3."""
 
+# The driver is optional, so types are also checked where it is not installed.
+# mypy: disable-error-code="import-not-found, import-untyped, no-any-return"
+
 import ssl
 from collections.abc import Sequence
 from typing import Any, Final
