@@ -65,6 +65,7 @@ from crdtmesh.node.voting.removals import Removals
 from crdtmesh.node.voting.voters import Voters
 from crdtmesh.node.warnings.active import ActiveWarnings
 from crdtmesh.node.warnings.table import Condition
+from crdtmesh.node.work import work_of, work_warnings
 from crdtmesh.observability import logs
 from crdtmesh.observability.descriptors import raise_limit
 from crdtmesh.observability.memory import MemoryWatch, default_bytes_max
@@ -75,7 +76,7 @@ from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.ui.own_node import OwnPage
 from crdtmesh.version import __version__, is_compiled
-from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import Member, StatusResponse
+from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import Member, SourceLag, StatusResponse, WorkStatus
 
 _LOG: Final = logging.getLogger(__name__)
 
@@ -233,6 +234,7 @@ class Node:
         counters = engine.counters
         majority = views.majority_view(engine.replica, views.reached(engine, self.name))
         majority.votes, majority.expected_nodes = self.config.votes, self.config.expected_nodes
+        work = work_of(engine.runtime, wall_ms=wall_clock_ms())
         return StatusResponse(
             name=self.config.name,
             cluster=self.config.cluster,
@@ -255,6 +257,7 @@ class Node:
                 *self._noted.shown(),
                 *self._storage.warnings(),
                 *(self._contracts.warnings if self._contracts else ()),
+                *work_warnings(work, engine.runtime.is_hosted),
                 *views.warnings_of(
                     engine,
                     self._security,
@@ -265,6 +268,9 @@ class Node:
                     announcer=self._announcer,
                 ),
             ],
+            work=[WorkStatus(**row._asdict()) for row in work.rows],
+            consumer_lags=[SourceLag(**row._asdict()) for row in work.consumers],
+            projection_lags=[SourceLag(**row._asdict()) for row in work.projections],
             counters={**self._counters(), **self._engine.watches.sizes()},
         )
 
@@ -598,4 +604,5 @@ class Node:
             voters=views.voter_gauges(engine.replica, views.reached(engine, self.name), self._membership.unable()),
             room_bytes=self._storage.free_bytes(),
             nodes=self._membership.states(),
+            work=work_of(engine.runtime, wall_ms=wall_clock_ms()),
         )

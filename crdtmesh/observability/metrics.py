@@ -1,7 +1,8 @@
 """Metrics in Prometheus' text format, under OpenTelemetry's names with dots and units written the way of Prometheus.
 
-Decides names, labels and buckets. Labels come from closed sets: never an actor, a key, an address or a text that
-somebody sent. Counters of the node are read at each scrape; only durations are recorded as they happen.
+Decides names, labels and buckets. Labels come from closed sets: never a key, an address or a text that
+somebody sent. Only the gauges of `work` name actors, and a bounded number of them.
+ Counters of the node are read at each scrape; only durations are recorded as they happen.
 """
 
 from __future__ import annotations
@@ -17,6 +18,8 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 from prometheus_client.exposition import choose_encoder
 from prometheus_client.registry import Collector
 from prometheus_client.utils import floatToGoString
+
+from crdtmesh.observability.work import Work, work_families
 
 if TYPE_CHECKING:
     from prometheus_client.metrics_core import Metric
@@ -59,6 +62,7 @@ class Gauges(NamedTuple):
         voters: the nodes that count in majorities.
         room_bytes: free space on the disk of the state; None where that is not known.
         nodes: those of this mesh, by state; agents of Serf are members, and no nodes.
+        work: the durable work of the whole mesh.
     """
 
     members: Mapping[str, int]
@@ -74,6 +78,7 @@ class Gauges(NamedTuple):
     voters: VoterGauges = VoterGauges()
     room_bytes: int | None = None
     nodes: Mapping[str, int] = MappingProxyType({})
+    work: Work = Work()
 
 
 class Counts(NamedTuple):
@@ -113,35 +118,35 @@ _LABELS: Final[Mapping[str, tuple[_Family, str]]] = {
 # Help texts of all other totals, by their dotted names.
 TOTALS: Final[Mapping[str, str]] = {
     "actor.definition_conflicts": "Hosts that declared an actor otherwise than a present one.",
-    "actor.put_out_early": "Actors that left memory before their time, since it was short.",
+    "actor.put_out_early": "Actors that were evicted because memory was short.",
     "actor.state_conflicts": "Opaque states that several nodes had written at once.",
-    "engine.commits": "Groups of changes that the disk has taken.",
-    "engine.turns": "Turns of the engine, each for all that came since the last.",
+    "engine.commits": "Commit groups written to disk.",
+    "engine.turns": "Iterations of the engine's loop.",
     "gossip.events_dropped": "Events of membership that a slow reader missed.",
     "gossip.name_conflicts": "Announcements of a second node with a name that is taken.",
     "gossip.refutations": "Suspicions and deaths of this node that it refuted.",
-    "link.bytes_in": "Bytes of links that came.",
-    "link.bytes_out": "Bytes of links that left.",
+    "link.bytes_in": "Bytes received on links.",
+    "link.bytes_out": "Bytes sent on links.",
     "link.callback_errors": "Faults of this node in what a link brought.",
     "link.connections_accepted": "Connections that came at the port of links.",
     "link.connections_dropped": "Connections that were too many.",
     "link.dials": "Connections that this node tried.",
-    "link.dials_failed": "Those of them that led to nobody.",
-    "link.frames_in": "Frames of links that came.",
-    "link.frames_out": "Frames of links that left.",
-    "link.messages_in": "Messages of links that came.",
-    "link.messages_out": "Messages of links that left.",
+    "link.dials_failed": "Connection attempts that failed.",
+    "link.frames_in": "Frames received on links.",
+    "link.frames_out": "Frames sent on links.",
+    "link.messages_in": "Messages received on links.",
+    "link.messages_out": "Messages sent on links.",
     "link.queue_refusals": "Messages that a full queue of a link refused.",
     "loop.stalls": "Times that the event loop stood still for half a second or more.",
-    "memory.short": "Times that idle actors left memory, since it was short.",
+    "memory.short": "Times that idle actors were evicted because memory was short.",
     "replication.audit.compared": "Shards compared with a peer that applied the same.",
-    "replication.audit.mismatches": "Those of them that differed: always 0.",
+    "replication.audit.mismatches": "Compared shards that differed; should be 0.",
     "replication.audit.restored": "Entries that had lost something here, and have it back from a peer: always 0.",
     "replication.expiry.removed": "Expired entries that this node removed.",
-    "replication.handover.entries": "Entries of whole shards that were taken over.",
-    "replication.handover.sent": "Whole shards that were sent to a peer.",
-    "replication.handover.taken": "Whole shards that were taken over.",
-    "replication.index.forced": "Times that a limit had events forgotten that a node may lack.",
+    "replication.handover.entries": "Entries received by shard transfer.",
+    "replication.handover.sent": "Shard transfers sent.",
+    "replication.handover.taken": "Shard transfers received.",
+    "replication.index.forced": "Times that a limit trimmed the index before all nodes had applied it.",
 }
 
 # Not a total: shown as a gauge.
@@ -244,24 +249,27 @@ def _gauge_families(gauges: Gauges) -> Iterator[Metric]:
     yield GaugeMetricFamily("crdtmesh_replication_entries", "States on this node.", gauges.entries)
     yield GaugeMetricFamily("crdtmesh_watch_readers", "Readers that follow state on this node.", gauges.watches)
     yield GaugeMetricFamily("crdtmesh_voters", "Nodes that count in majorities.", gauges.voters.all)
-    yield GaugeMetricFamily("crdtmesh_voters_missing", "Voters that are out of reach.", gauges.voters.missing)
+    yield GaugeMetricFamily("crdtmesh_voters_missing", "Voters that are unreachable.", gauges.voters.missing)
     yield GaugeMetricFamily(
         "crdtmesh_voters_spare", "Voters that may go away before majorities wait; below 0 they do.", gauges.voters.spare
     )
     yield GaugeMetricFamily(
         "crdtmesh_voter_list", "Equal on nodes that count by the same voter list.", gauges.voters.label
     )
-    yield GaugeMetricFamily("crdtmesh_node_ready", "1 while calls are welcome.", int(gauges.is_ready))
+    yield GaugeMetricFamily("crdtmesh_node_ready", "1 while the node is ready for calls.", int(gauges.is_ready))
     yield GaugeMetricFamily(
-        "crdtmesh_loop_stall_worst_seconds", "Longest standstill of the event loop.", gauges.stall_worst_s
+        "crdtmesh_loop_stall_worst_seconds", "Longest stall of the event loop.", gauges.stall_worst_s
     )
     events, seconds = (
         max(column, default=0) for column in (zip(*gauges.lags, strict=True) if gauges.lags else ((), ()))
     )
     yield GaugeMetricFamily("crdtmesh_replication_lag_events", "Most events that another node lacks.", events)
     yield GaugeMetricFamily("crdtmesh_replication_lag_seconds", "Longest time that another node lacks one.", seconds)
+    yield from work_families(gauges.work)
     if gauges.room_bytes is not None:
-        yield GaugeMetricFamily("crdtmesh_disk_free_bytes", "Room on the disk of the state.", gauges.room_bytes)
+        yield GaugeMetricFamily(
+            "crdtmesh_disk_free_bytes", "Free space on the disk of the data directory.", gauges.room_bytes
+        )
     if gauges.certificate_ends_s is not None:
         yield GaugeMetricFamily(
             "crdtmesh_certificate_expiry_timestamp_seconds",

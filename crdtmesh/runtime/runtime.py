@@ -303,6 +303,11 @@ class Runtime:
         """The listeners whose actions a message would run now, in groups."""
         return self._channels.groups(system, broadcast.channel, broadcast.action)
 
+    def is_hosted(self, system: str, name: str) -> bool:
+        """Whether a live node has a host for an actor or a template."""
+        actor = ActorAddress(system, name)
+        return self._hosts.has_host(actor) or bool(self._remote_offers.nodes(actor))
+
     def backlogs(self) -> list[Backlog]:
         """Messages that wait for actors of which no live node has a host."""
         return self._messages.backlogs(

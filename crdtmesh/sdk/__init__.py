@@ -31,8 +31,10 @@ if TYPE_CHECKING:
         PeerLag,
         PeerStatus,
         SecurityStatus,
+        SourceLag,
         StorageStatus,
         SystemStatus,
+        WorkStatus,
     )
     from crdtmesh.sdk.client.jobs import Job, JobStatus, JobStep
     from crdtmesh.sdk.client.kept_calls import KeptCall
@@ -197,6 +199,7 @@ __all__ = [
     "Session",
     "SetChange",
     "SetHandle",
+    "SourceLag",
     "StateEntry",
     "StatusError",
     "StorageFailed",
@@ -217,6 +220,7 @@ __all__ = [
     "Vote",
     "VoteHandle",
     "WatchEvent",
+    "WorkStatus",
     "YDocument",
     "YDocumentHandle",
     "action",
@@ -247,6 +251,8 @@ _MODULES: Final = {
     "MajorityStatus": "client.cluster",
     "Member": "client.cluster",
     "NodeStatus": "client.cluster",
+    "SourceLag": "client.cluster",
+    "WorkStatus": "client.cluster",
     "OpenCall": "client.cluster",
     "PeerLag": "client.cluster",
     "PeerStatus": "client.cluster",

@@ -1,6 +1,6 @@
 """The supervisor of a trial cluster: starts it with its clients, serves the page, and acts on the page's buttons.
 
-It asks every node directly, so the page shows both sides of a cut, and stays up whichever node is killed.
+It asks every node directly, so the page shows both sides of a partition, and stays up whichever node is killed.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from crdtmesh.ui.server import serving, source_of
 # A cut is shown at once; the numbers beside it are for people.
 INTERVAL_S: Final = 0.5
 
-FIRST_NOTE: Final = "Type here, on both sides of a cut.\n"
+FIRST_NOTE: Final = "Type here, on both sides of a partition.\n"
 _MEET_TIMEOUT_S: Final = 60.0
 
 

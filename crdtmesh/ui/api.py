@@ -21,14 +21,13 @@ from crdtmesh.edge.http_api.request import Fields, Reply, Request
 from crdtmesh.edge.http_api.routes import Route, Unusable
 from crdtmesh.sdk.actors.effects import invocation
 from crdtmesh.sdk.client.cluster import actors_of, calls_of, explanation_of, members_of, status_of
-from crdtmesh.sdk.client.kept_calls import kept_calls_of
 from crdtmesh.sdk.entries.entry_changes import changes_of
 from crdtmesh.sdk.entries.json_values import payload_json, plain_json
 from crdtmesh.sdk.errors import CallError, InvalidRequest, Refused
 from crdtmesh.sdk.state import StateClient
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.sdk.transport.unary import Unary
-from crdtmesh.ui import files, openapi, views
+from crdtmesh.ui import files, openapi, views, work
 from crdtmesh.ui.feed import Feed, Source
 from crdtmesh.ui.rates import rates
 from crdtmesh.wire.gen.crdtmesh.v1.kept_calls_pb2 import KeptCallIds
@@ -121,6 +120,9 @@ class MeshApi:
             "actors/{system}/{actor}/{action}": {"POST": ("crdtmesh.v1.Actors/Invoke", self._invoke)},
             "calls": {"GET": ("crdtmesh.v1.Actors/Calls", self._calls)},
             "kept-calls": {"GET": ("crdtmesh.v1.Actors/KeptCalls", self._kept_calls)},
+            "kept-calls/retry": {"POST": ("crdtmesh.v1.Actors/RetryCalls", self._retry_calls)},
+            "jobs/{id}": {"GET": ("crdtmesh.v1.Actors/Job", self._job)},
+            "history/{system}/{key}": {"GET": ("crdtmesh.v1.Actors/History", self._history)},
             "kept-calls/{id}/retry": {"POST": ("crdtmesh.v1.Actors/RetryCalls", changed["Retry"])},
             "kept-calls/{id}/drop": {"POST": ("crdtmesh.v1.Actors/DropCalls", changed["Drop"])},
             **{
@@ -186,9 +188,21 @@ class MeshApi:
         return json_reply({"actions": actions, "under_way": under_way})
 
     async def _kept_calls(self, request: Request) -> Reply:
-        found = await kept_calls_of(self._source(request).unary, 0, None)
-        calls = [dataclasses.asdict(call) for call in found.calls]
-        return json_reply({"calls": calls, "count": found.total, "may_change": found.may_change})
+        limit = _number(request.query.get("limit", "1000"))
+        return json_reply(await work.calls(self._source(request).unary, request.query, limit))
+
+    async def _retry_calls(self, request: Request) -> Reply:
+        return json_reply(await work.retry(self._source(request).unary, await _read(request)))
+
+    async def _job(self, name: str, request: Request) -> Reply:
+        return json_reply(await work.job(self._source(request).unary, name))
+
+    async def _history(self, system: str, name: str, request: Request) -> Reply:
+        query = request.query
+        actor = ActorRef(system, query.get("key", name), query.get("parent", ""))
+        after = work.whole_number(query, "after") if "after" in query else None
+        limit = _number(query.get("limit", str(CHANGES)))
+        return json_reply(await work.history(self._source(request).unary, actor, after, limit))
 
     async def _change_call(self, method: str, name: str, request: Request) -> Reply:
         await _read(request)

@@ -82,6 +82,10 @@ _RATE: Final = _object(
     failed_per_second=_NUMBER,
     ms={**_NUMBER, "description": "how long it took"},
 )
+_JOB: Final = _object(
+    id=_TEXT, phase=_TEXT, node=_TEXT, attempt=_INTEGER, traceback={**_TEXT, "description": "sent to operators only"}
+)
+_EVENT: Final = _object(place=_INTEGER, at_ms=_INTEGER, caller=_TEXT, action=_TEXT, name=_TEXT, value={})
 _FAILURE: Final = _object(code=_TEXT, message=_TEXT, outcome={"enum": ["not_applied", "unknown"]})
 _REFUSAL: Final = {
     "reason": {**_TEXT, "description": "why an action refused the call; missing for other failures"},
@@ -104,6 +108,11 @@ _QUERIES: Final[Mapping[str, Schema]] = {
     "seconds": {**_NUMBER, "description": "so long is measured, from the question on: 1, at most 10", "maximum": 10},
     "parent": {**_TEXT, "description": "the template of an instance"},
     "system": _TEXT,
+    "phase": {"enum": ["waiting", "running", "given up"], "description": "`given up` selects dead letters"},
+    "kind": {**_TEXT, "description": "call, job, message, schedule, timer or event"},
+    "actor": {**_TEXT, "description": "SYSTEM/NAME of an actor or a template"},
+    "action": _TEXT,
+    "offset": {**_INTEGER, "minimum": 0, "description": "the number of matching rows to skip"},
     "batch": {**_TEXT, "description": "if it is there, what came together is one message: [[name, content], ...]"},
 }
 
@@ -121,13 +130,27 @@ def document(actors: Iterable[ActorInfo]) -> Schema:
         "members": _get("The membership table", _object(members=_list(definitions.of(Member)))),
         "types": _get("Data types, with the arguments of their operations", _object(types={"type": "object"})),
         "actors": _get("Actors on offer", _object(actors=_list(actor)), "system"),
-        "calls": _get("Rates of actions, and calls under way", _object(actions=rows[0], under_way=rows[1]), "seconds"),
+        "calls": _get("Rates of actions, and calls in flight", _object(actions=rows[0], under_way=rows[1]), "seconds"),
         "kept-calls": _get(
-            "Calls for later, and those that were given up",
+            "Jobs, durable calls, schedules and dead letters",
             _object(calls=_list(kept), count=_INTEGER, may_change=_FLAG),
+            *("phase", "kind", "actor", "action", "offset", "limit"),
         ),
-        "kept-calls/{id}/retry": {"post": _operation("Has a call made again", _object(is_found=_FLAG), (), {})},
-        "kept-calls/{id}/drop": {"post": _operation("Has nobody make a call", _object(is_found=_FLAG), (), {})},
+        "kept-calls/retry": {
+            "post": _operation(
+                "Retries up to 1,000 dead letters", _object(found=_list(_FLAG)), (), _object(ids=_list(_TEXT))
+            )
+        },
+        "jobs/{id}": _get("Where a job runs or failed", _JOB),
+        "history/{system}/{key}": _get(
+            "Events of the actor with this name: those after the sequence number `after`, or else the latest",
+            _object(
+                events=_list(_EVENT), last=_INTEGER, truncated={**_INTEGER, "description": "the last deleted event"}
+            ),
+            *("key", "parent", "after", "limit"),
+        ),
+        "kept-calls/{id}/retry": {"post": _operation("Retries a dead letter", _object(is_found=_FLAG), (), {})},
+        "kept-calls/{id}/drop": {"post": _operation("Drops a call", _object(is_found=_FLAG), (), {})},
         "events": _events(),
         "openapi.json": _get("This document", {"type": "object"}),
         "state/{system}": _get(

@@ -26,7 +26,7 @@ groups:
         expr: crdtmesh_voters_spare < 0
         for: 1m
         annotations:
-          summary: "{{ $labels.instance }} sees no majority of the voters: locks, agreed values and opaque states wait. crdtmesh status names who is missing."
+          summary: "{{ $labels.instance }} sees no majority of the voters: locks, linearizable registers and opaque states wait. crdtmesh status names who is missing."
       - alert: CrdtmeshNotLinked
         expr: crdtmesh_link_peers < ignoring(state) (crdtmesh_nodes{state="alive"} - 1)
         for: 5m
@@ -50,12 +50,40 @@ groups:
       - alert: CrdtmeshLoopStalls
         expr: increase(crdtmesh_loop_stalls_total[15m]) > 3
         annotations:
-          summary: "{{ $labels.instance }} stood still for half a second and more: the machine gives it too little time."
+          summary: "{{ $labels.instance }} stalled for half a second or more: the machine gives it too little time."
       - alert: CrdtmeshMemoryShort
         expr: increase(crdtmesh_memory_short_total[15m]) > 0
         annotations:
-          summary: "{{ $labels.instance }} puts idle actors out of memory early."
+          summary: "{{ $labels.instance }} evicts idle actors because memory is short."
       - alert: CrdtmeshCertificateEnds
         expr: crdtmesh_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         annotations:
           summary: "The certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}."
+      # Every node reports the durable work of the whole mesh, so these rules take the maximum over the nodes.
+      - alert: CrdtmeshDeadLetters
+        expr: max without (instance, pod) (crdtmesh_work_dead_letters) > 0
+        for: 1m
+        annotations:
+          summary: "{{ $labels.system }}/{{ $labels.actor }} {{ $labels.action }} has {{ $value }} dead letters. crdtmesh calls lists the reasons. They are deleted after a week."
+      - alert: CrdtmeshWorkStuck
+        expr: >-
+          max without (instance, pod) (crdtmesh_work_oldest_waiting_seconds) > 300
+          and max without (instance, pod) (max_over_time(crdtmesh_work_running[5m])) == 0
+        for: 1m
+        annotations:
+          summary: "Work for {{ $labels.system }}/{{ $labels.actor }} {{ $labels.action }} has waited for {{ $value | humanizeDuration }}, and none of it is running. Check its hosts."
+      - alert: CrdtmeshWorkBacklog
+        expr: max without (instance, pod) (crdtmesh_work_oldest_waiting_seconds{kind!="message"}) > 3600
+        for: 5m
+        annotations:
+          summary: "Work for {{ $labels.system }}/{{ $labels.actor }} {{ $labels.action }} has waited for {{ $value | humanizeDuration }}. Add hosts, or raise the action's limit."
+      - alert: CrdtmeshConsumerLag
+        expr: max without (instance, pod) (crdtmesh_consumer_lag_seconds) > 300
+        for: 5m
+        annotations:
+          summary: "The consumer group {{ $labels.system }}/{{ $labels.actor }} is {{ $value | humanizeDuration }} behind with {{ $labels.action }}."
+      - alert: CrdtmeshProjectionLag
+        expr: max without (instance, pod) (crdtmesh_projection_lag_seconds) > 300
+        for: 5m
+        annotations:
+          summary: "The projection {{ $labels.system }}/{{ $labels.actor }} is {{ $value | humanizeDuration }} behind {{ $labels.source }}. crdtmesh status says why."

@@ -10,7 +10,8 @@ from crdtmesh.observability.metrics import LABELLED, TOTALS, Counts, Gauges, Met
 from reference.markdown import table
 
 _HEAD: Final = """
-`/metrics` has these for Prometheus, as OpenMetrics or text. No label holds an actor, a key or an address.
+`/metrics` has these for Prometheus, as OpenMetrics or text. No label holds a key, an address or the name of an
+instance. The gauges of [durable work](../operations/monitoring.md#durable-work) name at most 100 actors each.
 `crdtmesh status --format json` has the totals as `counters`, under names with dots, such as `engine.turns`; those that
 are zero may be missing.
 """

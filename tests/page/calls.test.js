@@ -18,7 +18,7 @@ async def main(address, text, count):
 asyncio.run(main(*sys.argv[1:]))
 `;
 
-test("operators see what is kept, retry it and drop it; others see it", async (t) => {
+test("operators retry and drop durable work, and readers only see it", async (t) => {
   const [node, browser] = await Promise.all([startUp(t, "--actors", "tests.page.films:system"), launch(t)]);
   const ask = (count) => promisify(execFile)(PYTHON, ["-c", MUCH, node.grpc, HTML, count], { cwd: ROOT });
   await ask(1);
@@ -33,23 +33,23 @@ test("operators see what is kept, retry it and drop it; others see it", async (t
   await page.getByText("handler_error").first().waitFor(); // there is still no paper
   await call("fill");
   await button("Retry").click();
-  await page.getByText("no longer here").waitFor();
+  await page.getByText("no longer listed").waitFor();
 
   await row(/^films\/render encode.*40.% sound$/).click();
   assert.equal(await page.getByRole("progressbar").getAttribute("value"), "0.4");
   await page.getByText(`crdtmesh job 'film ${HTML} & 7/8'`).waitFor();
   await call("end");
-  await page.getByText("no longer here").waitFor();
+  await page.getByText("no longer listed").waitFor();
 
   await row(/later 0/).click();
   await button("Drop").click();
-  await button("Drop it for good").click();
-  await page.getByText("no longer here").waitFor();
+  await button("Drop permanently").click();
+  await page.getByText("no longer listed").waitFor();
   await page.getByRole("searchbox").fill("schedule");
   await row(/films\/render report/).click();
   await page.getByText("0 6 * * * Europe/Berlin").waitFor();
   await button("Drop").click();
-  await button("Drop it for good").click();
+  await button("Drop permanently").click();
   await page.getByRole("status").getByText("declares this schedule").waitFor();
 
   await ask(1_000);

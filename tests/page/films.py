@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import dataclass
 
-from crdtmesh.sdk import Context, System, action, timer
+from crdtmesh.sdk import Context, System, action, applies, timer
 
 system = System("films")
 
@@ -17,7 +18,7 @@ class Render:
         self.is_over = asyncio.Event()
         self.has_paper = False
 
-    @action
+    @action(limit=1)
     async def encode(self, ctx: Context, film: str) -> str:
         """A job that is at its sound until `end` was called."""
         ctx.progress(0.4, "sound")
@@ -43,3 +44,29 @@ class Render:
     @timer(cron="0 6 * * *", zone="Europe/Berlin")
     def report(self, ctx: Context) -> None:
         """Comes again each morning."""
+
+
+@dataclass
+class Reel:
+    scenes: int = 0
+    last: str = ""
+
+
+@dataclass
+class SceneCut:
+    scene: str
+
+
+@system.actor("reel", unnamed=True, state=Reel, history="30d")
+class Reels:
+    """Instances with a JSON state and an event history."""
+
+    @action
+    def cut(self, ctx: Context[Reel], scene: str) -> None:
+        """Adds a scene."""
+        ctx.emit(SceneCut(scene))
+
+    @applies
+    def scene_cut(self, state: Reel, event: SceneCut) -> None:
+        state.scenes += 1
+        state.last = event.scene

@@ -22,19 +22,19 @@ const holds = (page, node, text) =>
   page.waitForFunction(([label, wanted]) => document.querySelector(`[aria-label="${label}"]`)?.value.includes(wanted),
     [`The note, as ${node} has it`, text]);
 
-test("what is typed on both sides of a cut differs, and is merged when it heals", async (t) => {
+test("what is typed on both sides of a partition differs, and is merged when it heals", async (t) => {
   const page = await open(t, browser, address);
   await holds(page, "south", "Type here");
 
-  await page.getByRole("button", { name: "Cut off south" }).click();
+  await page.getByRole("button", { name: "Disconnect south" }).click();
   await page.locator(".cable.cut").nth(1).waitFor({ state: "attached" });
-  await page.getByText("south is cut off; the nodes notice in some seconds").waitFor();
+  await page.getByText("south is partitioned; the nodes notice in a few seconds").waitFor();
   await box(page, "north").press("ControlOrMeta+End");
   await box(page, "north").pressSequentially("milk");
   await box(page, "south").press("ControlOrMeta+Home");
   await box(page, "south").pressSequentially("eggs ");
   await holds(page, "west", "milk");
-  await page.getByText("2 islands").waitFor();
+  await page.getByText("2 partitions").waitFor();
   await page.locator(".behind").filter({ hasText: /\d changes? to catch up/ }).first().waitFor();
   assert.equal(await page.locator("nav .count:not(.made)").count(), 0, "what the visitor has cut is no alarm");
   assert.ok(!(await box(page, "south").inputValue()).includes("milk"));
@@ -50,7 +50,7 @@ test("what is typed on both sides of a cut differs, and is merged when it heals"
   await page.getByRole("button", { name: "Heal everything" }).click();
   await Promise.all(["north", "south", "west"].flatMap((node) => [holds(page, node, "milk"), holds(page, node, "eggs ")]));
   const texts = await Promise.all(["north", "south", "west"].map((node) => box(page, node).inputValue()));
-  assert.deepEqual(texts, Array(3).fill("eggs Type here, on both sides of a cut.\nmilk"));
+  assert.deepEqual(texts, Array(3).fill("eggs Type here, on both sides of a partition.\nmilk"));
   await page.getByText("one mesh").waitFor();
   await page.waitForFunction(() => !document.querySelector(".behind"));
   assert.deepEqual(page.faults, []);
@@ -65,14 +65,14 @@ test("editors at two nodes write one document, and each goes on while the cable 
   await paper("north").pressSequentially("milk");
   await reads("south", "milk");
   await page.locator(".cursors b").getByText("north").first().waitFor();
-  await page.getByRole("button", { name: "Cut off south" }).click();
+  await page.getByRole("button", { name: "Disconnect south" }).click();
   await paper("north").press("End");
   await paper("north").pressSequentially(", bread");
   await paper("south").press("Home");
   await paper("south").pressSequentially("eggs, ");
   await reads("west", "bread");
   assert.equal(await paper("south").inputValue(), "eggs, milk");
-  await page.getByRole("button", { name: "Plug in south" }).click();
+  await page.getByRole("button", { name: "Reconnect south" }).click();
   await Promise.all(["north", "south", "west"].map((node) => reads(node, "eggs, milk, bread")));
   await paper("west").press("ControlOrMeta+End");
   await paper("west").pressSequentially("\n=12*7\n");
@@ -142,7 +142,7 @@ test("an actor is called by a form of its parameters", async (t) => {
   await note.getByLabel("before").fill("5");
   await note.getByLabel("after").fill("5");
   await note.getByRole("button", { name: "Call" }).click();
-  await note.getByRole("status").getByText("sides of a cut").waitFor();
+  await note.getByRole("status").getByText("sides of a partition").waitFor();
 
   await page.route("**/actors/trial/note/edit*", () => {}); // nobody answers
   await note.getByRole("button", { name: "Call" }).click();
@@ -169,13 +169,13 @@ test("what was typed at a paused node is sent when it runs again, also after ano
   const page = await open(t, browser, address);
   await holds(page, "west", "");
   await page.getByRole("button", { name: "Pause west" }).click();
-  await page.getByRole("button", { name: "Go on west" }).waitFor();
+  await page.getByRole("button", { name: "Resume west" }).waitFor();
   await box(page, "west").press("ControlOrMeta+End");
   await box(page, "west").pressSequentially("typed in vain?");
   await page.getByRole("link", { name: "Warnings" }).click();
   await box(page, "west").waitFor({ state: "detached" });
   await page.getByRole("link", { name: "Mesh" }).click();
-  await page.getByRole("button", { name: "Go on west" }).click();
+  await page.getByRole("button", { name: "Resume west" }).click();
   await holds(page, "north", "typed in vain?");
 });
 
@@ -188,7 +188,7 @@ test("an entry that is gone stays on the page, and can be written again", async 
   };
   await page.getByRole("button", { name: /^lamp/ }).click();
   await act("disable");
-  await page.getByText("no such entry by now").waitFor();
+  await page.getByText("this entry no longer exists").waitFor();
   await page.getByRole("heading", { name: "lamp" }).waitFor();
   await act("enable");
   await page.locator(".whole").getByText("true").waitFor();

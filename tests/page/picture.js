@@ -1,4 +1,4 @@
-// Makes the picture of README from the real page: a trial cluster in two islands, written on both sides, under load.
+// Makes the picture of README from the real page: a trial cluster in two partitions, written on both sides, under load.
 //     node tests/page/picture.js docs/getting-started/trial.png
 
 import { launch, open, start } from "./browser.js";
@@ -16,11 +16,11 @@ try {
   await holds("south", "milk");
   await page.getByRole("button", { name: "Start a load" }).click();
   await page.waitForFunction(() => Number(document.querySelector("[data-testid=acknowledged]").textContent.replace(",", "")) > 1500);
-  await page.getByRole("button", { name: "Cut off south" }).click();
+  await page.getByRole("button", { name: "Disconnect south" }).click();
   await box("north").fill("Saturday\n- bread\n- milk\n- eggs, from the north");
   await box("south").fill("Saturday, with guests\n- bread\n- milk");
   await holds("west", "eggs");
-  await page.getByText("2 islands").waitFor();
+  await page.getByText("2 partitions").waitFor();
   await page.locator(".behind").first().waitFor();
   await box("south").blur();
   await page.mouse.move(0, 0);

@@ -54,6 +54,7 @@ def _show(status: NodeStatus) -> None:
                 for peer in status.peers
             ],
         )
+    _show_work(status)
     if status.systems:
         click.echo()
         echo_table(
@@ -69,6 +70,32 @@ def _show(status: NodeStatus) -> None:
                 for system in status.systems
             ],
         )
+
+
+def _show_work(status: NodeStatus) -> None:
+    if status.work:
+        click.echo()
+        rows = [
+            (
+                *(f"{row.system}/{row.actor} {row.action}" if row.actor else "all others", row.kind),
+                *map(str, (row.waiting, row.delayed, row.running, row.dead)),
+                f"{row.oldest_s:.0f} s" if row.waiting else "-",
+            )
+            for row in status.work
+        ]
+        echo_table(("WORK", "KIND", "WAITING", "DELAYED", "RUNNING", "DEAD LETTERS", "LONGEST WAIT"), rows)
+    if behind := [lag for lag in status.projection_lags if lag.pending]:
+        click.echo()
+        rows = [
+            (
+                f"{lag.system}/{lag.actor}" if lag.actor else "all others",
+                lag.source,
+                str(lag.pending),
+                f"{lag.oldest_s:.0f} s",
+            )
+            for lag in behind
+        ]
+        echo_table(("PROJECTION", "SOURCE", "EVENTS BEHIND", "OLDEST"), rows)
 
 
 def _majority(majority: MajorityStatus) -> str:

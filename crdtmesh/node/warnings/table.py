@@ -93,6 +93,23 @@ class Condition(Enum):
     )
     OLD_ROWS_REMAIN = _Row("all rows have the new key, but their old bytes could not be erased yet: {reason}")
 
+    # --- durable work
+
+    DEAD_LETTERS = _Row(
+        "{count}{share} for {target:.200}: list the reasons with crdtmesh calls, then use crdtmesh calls retry ID or "
+        "crdtmesh calls drop ID; dead letters are deleted after a week",
+    )
+    WORK_STUCK = _Row(
+        "{count} for {target:.200} waiting for up to {age}: check the hosts, and the last errors in crdtmesh calls",
+    )
+    WORK_WITHOUT_HOST = _Row(
+        "{count} for {target:.200} waiting for up to {age}, because no node has a host for the actor: start a host, or "
+        "drop the work with crdtmesh calls drop ID",
+    )
+    PROJECTION_BEHIND = _Row(
+        "the projection {actor!r:.128} is {count} behind {source!r:.128} ({reason:.300}); see crdtmesh calls",
+    )
+
     # --- its security
 
     OPEN_ENDPOINTS = _Row(

@@ -200,6 +200,52 @@ class StorageStatus:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class WorkStatus:
+    """The durable work of one kind for one action, in the whole mesh.
+
+    Attributes:
+        kind: "call", "job" or "message".
+        system, actor, action: the target; instances are counted under their template. A status names at most 100
+            targets, and rows with empty names sum up the others.
+        waiting: items that are due and have not started.
+        delayed: items that are not due yet.
+        running: items that a host is running.
+        dead: dead letters.
+        oldest_s: how long the oldest waiting item has been due, in seconds.
+    """
+
+    kind: str
+    system: str
+    actor: str
+    action: str
+    waiting: int
+    delayed: int
+    running: int
+    dead: int
+    oldest_s: float
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SourceLag:
+    """How far a consumer group or a projection is behind one source.
+
+    Attributes:
+        system, actor: the subscriber or the projection.
+        source: the action that takes the group's messages, or the actor or template that the projection follows.
+        pending: messages or events that it has not processed.
+        oldest_s: the age of the oldest of them in seconds; 0 if it is unknown.
+        problem: why it makes no progress; empty if no problem is known.
+    """
+
+    system: str
+    actor: str
+    source: str
+    pending: int
+    oldest_s: float
+    problem: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class NodeStatus:
     """A node's own state.
 
@@ -219,6 +265,8 @@ class NodeStatus:
         majority: the nodes that count in majorities.
         is_compiled: whether its cores are, as those of a released wheel; plain ones take 1.5 to 1.8 times as long.
         storage: its store and its encryption.
+        work: the jobs, durable calls, durable messages and dead letters of the whole mesh.
+        consumer_lags, projection_lags: how far consumer groups and projections are behind.
     """
 
     name: str
@@ -240,6 +288,9 @@ class NodeStatus:
     majority: MajorityStatus = MajorityStatus()
     is_compiled: bool = False
     storage: StorageStatus = StorageStatus()
+    work: tuple[WorkStatus, ...] = ()
+    consumer_lags: tuple[SourceLag, ...] = ()
+    projection_lags: tuple[SourceLag, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

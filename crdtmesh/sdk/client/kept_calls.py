@@ -180,10 +180,11 @@ class KeptCallMethods(OfBoth[Mode]):
 async def kept_calls_of(unary: Unary, limit: int, timeout: float | None) -> KeptCalls:
     """Asks for kept calls."""
     response = await unary("Actors.KeptCalls", pb.ListKeptCallsRequest(limit=limit), timeout)
-    return KeptCalls([_read(call) for call in response.calls], response.count, response.may_change)
+    return KeptCalls([read_call(call) for call in response.calls], response.count, response.may_change)
 
 
-def _read(call: pb.KeptCall) -> KeptCall:
+def read_call(call: pb.KeptCall) -> KeptCall:
+    """Converts one row of the node's list."""
     actor = call.actor
     return read(KeptCall, call, system=actor.system, actor=actor.name, parent=actor.parent, argument=_argument(call))
 

@@ -96,7 +96,7 @@ function Actor({ actor, rates }) {
   return html`<section class="card entry" aria-label=${actor.name}>
     <header><h2>${actor.name}</h2><span class="pill">${actor.state_type.split(".").pop() || "no state"}</span></header>
     <p class="author small">${actor.nodes.map((node) => html`<span class=${`dot ${hueOf(node)}`}>${node}</span>`)}</p>
-    <table class="rates"><thead><tr><th>action</th><th>calls a second</th><th>ms each</th><th>under way</th></tr></thead>
+    <table class="rates"><thead><tr><th>action</th><th>calls per second</th><th>ms per call</th><th>in flight</th></tr></thead>
       <tbody>${actor.actions.map((action) => html`<tr key=${action}><th scope="row">${action}</th>
         <td>${rates[action].perSecond ? short(rates[action].perSecond) : "–"}${rates[action].failed > 0 && html` <b class="bad">${rates[action].failed} failed</b>`}</td>
         <td>${rates[action].perSecond ? short(rates[action].each) : "–"}</td><td>${rates[action].underWay || "–"}</td></tr>`)}</tbody></table>
@@ -117,8 +117,8 @@ export function Actors() {
   const [name, choose] = useState(null);
   const [wanted, search] = useState("");
   const actors = actorsOf(looks);
-  if (!looks.length) return html`<p class="wait">Asking for actors…</p>`;
-  if (!actors.length) return html`<p class="wait">No node offers an actor. <code>crdtmesh up --actors MODULE:SYSTEM</code> brings some.</p>`;
+  if (!looks.length) return html`<p class="wait">Loading…</p>`;
+  if (!actors.length) return html`<p class="wait">No node offers an actor. <code>crdtmesh up --actors MODULE:SYSTEM</code> starts a host.</p>`;
   const ratesOf = (actor) => Object.fromEntries(actor.actions.map((action) => [action, rateOf(looks, actor, action)]));
   const busy = (actor) => Object.values(ratesOf(actor)).reduce((sum, { perSecond }) => sum + perSecond, 0);
   const isKnown = looks.some((look) => look.isSecond);
@@ -126,7 +126,7 @@ export function Actors() {
   const chosen = actors.find((actor) => idOf(actor) === name) ?? found[0] ?? actors[0];
   const rows = found.map((actor) => ({
     key: idOf(actor), name: idOf(actor), isChosen: actor === chosen, choose: () => choose(idOf(actor)),
-    value: () => (busy(actor) ? `${short(busy(actor))} a second` : isKnown ? "idle" : "…"),
+    value: () => (busy(actor) ? `${short(busy(actor))} per second` : isKnown ? "idle" : "…"),
   }));
   return html`<div class="state actors">
     <section class="card keys" aria-label="Actors">

@@ -4,7 +4,7 @@ import { html, render, useEffect, useState } from "./vendor/preact.js";
 import { areMade, Home, Warnings, warnings } from "./home.js";
 import { ask, changed, follow, onChange, rest, store } from "./store.js";
 
-const VIEWS = { mesh: "Mesh", editor: "Editor", state: "State", actors: "Actors", calls: "Calls", warnings: "Warnings" };
+const VIEWS = { mesh: "Mesh", editor: "Editor", state: "State", actors: "Actors", calls: "Work", warnings: "Warnings" };
 const ONLY_IN_TRIALS = ["editor"];
 
 /** What draws each view. Those that are functions yet come when they are first opened: the first picture needs few files. */
@@ -61,9 +61,9 @@ function App() {
       <h1 class="brand"><img src="icon.svg" alt="" width="28" height="28" />crdtmesh</h1>
       <nav aria-label="Views">${Object.entries(VIEWS).filter(([name]) => store.isTrial || !ONLY_IN_TRIALS.includes(name)).map(([name, title]) => html`<a href=${`#${name}`} aria-current=${name === view ? "page" : null}>
         ${title}${name === "warnings" && count > 0 && html` <span class=${areMade() ? "count made" : "count"}>${count}</span>`}</a>`)}</nav>
-      ${store.isConnected === false && html`<span class="pill down" role="alert">no connection; trying again</span>`}
+      ${store.isConnected === false && html`<span class="pill down" role="alert">no connection; reconnecting</span>`}
     </header>
-    <main>${Part ? html`<${Part} />` : html`<p class="wait">${store.problem ?? "Asking the mesh…"}</p>`}</main>`;
+    <main>${Part ? html`<${Part} />` : html`<p class="wait">${store.problem ?? "Loading…"}</p>`}</main>`;
 }
 
 begin();

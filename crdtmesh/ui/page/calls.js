@@ -1,113 +1,200 @@
-// Calls that are kept: what waits, what runs, and what was given up, with the reason.
+// The view of durable work: counts, a filtered list of jobs, calls, messages and schedules, and retry of dead letters.
 
 import { html, useEffect, useRef, useState } from "./vendor/preact.js";
+import { useAnswer } from "./answer.js";
 import { nodeNames, speaker } from "./graph.js";
 import { Rows } from "./rows.js";
-import { ask } from "./store.js";
-import { Box, short, Value } from "./value.js";
+import { ask, store } from "./store.js";
+import { Box, counted, short, Value } from "./value.js";
+import { Counts } from "./work.js";
 
 const enc = encodeURIComponent;
-// A thousand calls take a node a tenth of a second, so a long list is asked for less often.
-const LOOK_MS = 2000;
-const LOOK_MS_MAX = 10_000;
+// A thousand calls take a node a tenth of a second, so a long list is polled less often.
+const POLL_MS = 2000;
+const POLL_MS_MAX = 10_000;
 const REST = 20;
+// Ids in one request to retry: few enough for the request's timeout, and for progress to show.
+const RETRY_BATCH = 100;
 
-/** What one node tells of all of them, {calls, count, may_change}, and a function that looks anew; all nodes know the same ones. */
-function useKeptCalls(node) {
-  const [told, show] = useState(null);
-  const look = () => ask(`kept-calls?node=${enc(node)}`).then(show, (error) => show((before) => ({ ...before, problem: error.message })));
+const DEAD = "given up"; // the phase of a dead letter in the API
+const PHASES = { "": "All", waiting: "Waiting or delayed", running: "Running", [DEAD]: "Dead letters" };
+const KINDS = { "": "All", job: "Jobs", call: "Durable calls", message: "Messages", schedule: "Schedules", timer: "Timers", event: "Projections" };
+const NO_FILTER = { phase: "", kind: "", actor: "", action: "" };
+
+const listPath = (node, filters) => `kept-calls?${new URLSearchParams({ node, ...filters })}`;
+
+/** Polls a list. Returns the latest response, {calls, count, may_change, path}, and a function that polls at once. */
+function useCalls(path) {
+  const [response, show] = useState(null);
+  const wanted = useRef();
+  wanted.current = path;
+  const poll = () => ask(path).then(
+    (found) => wanted.current === path && show({ ...found, path }),
+    (error) => show((before) => ({ ...before, problem: error.message })),
+  );
   useEffect(() => {
     let isOver = false;
     (async () => {
       while (!isOver) {
         const began = performance.now();
-        if (!document.hidden) await look();
-        const pause = Math.min(LOOK_MS_MAX, Math.max(LOOK_MS, REST * (performance.now() - began)));
+        if (!document.hidden) await poll();
+        const pause = Math.min(POLL_MS_MAX, Math.max(POLL_MS, REST * (performance.now() - began)));
         await new Promise((resolve) => setTimeout(resolve, pause));
       }
     })();
     return () => (isOver = true);
-  }, [node]);
-  return [told, look];
+  }, [path]);
+  return [response, poll];
 }
 
-const nameOf = (call) => `${call.system}/${call.actor} ${call.action}`;
+const nameOf = (call) => `${call.system}/${call.parent && `${call.parent}/`}${call.actor} ${call.action}`;
 const titleOf = (call) => (call.argument === null ? nameOf(call) : `${nameOf(call)} ${short(call.argument)}`.slice(0, 100));
 const when = (ms) => new Date(ms).toLocaleString();
-const isLost = (call) => call.phase === "given up";
-const isUnderWay = (call) => call.fraction > 0 || call.text !== "";
+const isDead = (call) => call.phase === DEAD;
+const phaseOf = (call) => (isDead(call) ? "dead letter" : call.phase);
+const hasProgress = (call) => call.fraction > 0 || call.text !== "";
 const progressOf = (call) => `${Math.round(call.fraction * 100)}\u00a0% ${call.text}`;
+const matches = (call, text) => [titleOf(call), call.kind, phaseOf(call), call.by, call.reason, call.id].join(" ").toLowerCase().includes(text.toLowerCase());
 
-/** A text as shells take it for one word. */
+/** Quotes a text as one word for a shell. */
 const quoted = (text) => (/^[\w.:/-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`);
 
-/** What matters most of a call, in a few words. */
+/** The most important fact of a call, for its row. */
 function brief(call) {
-  if (isLost(call)) return call.reason;
-  if (call.phase === "running") return isUnderWay(call) ? progressOf(call) : "running";
-  return call.reason ? `again ${when(call.at_ms)}: ${call.reason}` : when(call.at_ms);
+  if (isDead(call)) return call.reason.replace(/^handler_error: /, "");
+  if (call.phase === "running") return hasProgress(call) ? progressOf(call) : "running";
+  return call.reason ? `retry ${when(call.at_ms)}: ${call.reason}` : when(call.at_ms);
 }
 
-/** Buttons for who may press them. What is dropped is gone, so that takes a second click. */
-function Changes({ call, node, look }) {
+/** The buttons of operators. Dropping cannot be undone, so it takes a second click. */
+function Changes({ call, node, poll }) {
   const [isSure, beSure] = useState(false);
-  const [told, tell] = useState("");
+  const [message, report] = useState("");
   const change = async (verb) => {
     beSure(false);
     try {
       const { is_found } = await ask(`kept-calls/${enc(call.id)}/${verb}?node=${enc(node)}`, null);
-      tell(is_found ? "" : "It is not there any more.");
+      report(is_found ? "" : "It no longer exists.");
     } catch (error) {
-      tell(error.message);
+      report(error.message);
     }
-    await look();
+    await poll();
   };
   return html`<div class="operation">
-      ${isLost(call) && html`<button class="main" onClick=${() => change("retry")}>Retry</button>`}
-      ${call.kind !== "timer" && html`<button onClick=${() => (isSure ? change("drop") : beSure(true))}>${isSure ? "Drop it for good" : "Drop"}</button>`}
+      ${isDead(call) && html`<button class="main" onClick=${() => change("retry")}>Retry</button>`}
+      ${call.kind !== "timer" && html`<button onClick=${() => (isSure ? change("drop") : beSure(true))}>${isSure ? "Drop permanently" : "Drop"}</button>`}
     </div>
-    <p class="bad small" role="status">${told}</p>`;
+    <p class="bad small" role="status">${message}</p>`;
 }
 
-function Call({ call, isGone, mayChange, node, look }) {
+/** The ids of all dead letters that match, also beyond the rows that are shown. */
+async function deadLetterIds(node, filters, text) {
+  const ids = new Set();
+  for (let offset = 0, count = 1; offset < count; ) {
+    const page = await ask(listPath(node, { ...filters, phase: DEAD, offset }));
+    for (const call of page.calls) if (isDead(call) && matches(call, text)) ids.add(call.id);
+    offset += page.calls.length || Infinity;
+    count = page.count;
+  }
+  return [...ids];
+}
+
+/** Retries all dead letters that match. The ids are collected first, so that a call that fails again is not retried twice. */
+function RetryAll({ node, filters, text, isOffered, poll }) {
+  const [ids, confirm] = useState(null);
+  const [message, report] = useState("");
+  const [isBusy, beBusy] = useState(false);
+  useEffect(() => confirm(null), [filters, text]);
+  const guarded = (work) => async () => {
+    beBusy(true);
+    await work().catch((error) => report((before) => `${before} ${error.message}`));
+    beBusy(false);
+  };
+  const collect = guarded(async () => {
+    report("");
+    confirm(await deadLetterIds(node, filters, text));
+  });
+  const retry = guarded(async () => {
+    confirm(null);
+    let retried = 0;
+    for (let start = 0; start < ids.length; start += RETRY_BATCH) {
+      const { found } = await ask(`kept-calls/retry?node=${enc(node)}`, { ids: ids.slice(start, start + RETRY_BATCH) });
+      retried += found.filter(Boolean).length;
+      report(`Retried ${counted(retried)} of ${counted(ids.length)}.`);
+    }
+    await poll();
+  });
+  return (isOffered || message) && html`<div class="bulk">
+    ${isOffered && (ids
+      ? html`<button class="main" onClick=${retry}>Retry ${counted(ids.length)} dead letter${ids.length === 1 ? "" : "s"}</button><button onClick=${() => confirm(null)}>Cancel</button>`
+      : html`<button disabled=${isBusy} onClick=${collect}>Retry all matching dead letters…</button>`)}
+    <span class="quiet small" aria-live="polite">${message}</span></div>`;
+}
+
+function Call({ call, isGone, mayChange, node, poll }) {
+  // A reader may list jobs but not open them; the details are then left out.
+  const details = async () => (call.kind === "job" ? ask(`jobs/${enc(call.id)}?node=${enc(node)}`).catch(() => null) : null);
+  const job = useAnswer(details, call.id, [call.phase, call.at_ms]);
   const facts = [
-    [isLost(call) ? "Given up" : call.phase === "running" ? "Due" : "Next", when(call.at_ms)],
-    ["Comes again", call.times], ["Reason", call.reason], ["Asked for by", call.by], ["Argument", call.argument],
-  ].filter(([, value]) => value !== "" && value !== null);
+    [isDead(call) ? "Failed" : "Due", when(call.at_ms)], ["Repeats", call.times], ["Reason", call.reason],
+    ["Node", job?.node], ["Attempts", job?.attempt || null], ["Requested by", call.by], ["Argument", call.argument],
+  ].filter(([, value]) => value !== "" && value !== null && value !== undefined);
   return html`<section class="card entry" aria-label=${nameOf(call)}>
     <header><h2>${call.action}</h2><span class="pill made">${call.kind}</span>
-      <span class=${`pill ${isLost(call) ? "cut" : ""}`}>${isGone ? "no longer here" : call.phase}</span></header>
-    <p class="quiet">of ${call.parent && `${call.parent} `}${call.system}/${call.actor}</p>
-    ${!isGone && isUnderWay(call) && html`<p class="whole"><progress max="1" value=${call.fraction} aria-label="Progress"></progress> ${progressOf(call)}</p>`}
+      <span class=${`pill ${isGone ? "made" : isDead(call) ? "cut" : ""}`}>${isGone ? "no longer listed" : phaseOf(call)}</span></header>
+    <p class="quiet">of ${call.system}/${call.actor}${call.parent && `, an instance of ${call.parent}`}</p>
+    ${!isGone && hasProgress(call) && html`<p class="whole"><progress max="1" value=${call.fraction} aria-label="Progress"></progress> ${progressOf(call)}</p>`}
     <${Box} class="whole"><dl class="map">${facts.map(([name, value]) => html`<dt key=${name}>${name}</dt><dd><${Value} value=${value} /></dd>`)}</dl></${Box}>
-    ${isGone ? html`<p class="quiet small">It was made, or dropped.</p>` : mayChange && html`<${Changes} call=${call} node=${node} look=${look} />`}
-    ${call.kind === "job" && html`<p class="quiet small">Its answer, when it has one: <code>crdtmesh job ${quoted(call.id)}</code></p>`}
+    ${job?.traceback && html`<pre class="traceback" tabindex="0" role="region" aria-label="Traceback">${job.traceback}</pre>`}
+    ${isGone ? html`<p class="quiet small">It has finished, was dropped, or no longer matches the filters.</p>` : mayChange && html`<${Changes} call=${call} node=${node} poll=${poll} />`}
+    ${call.kind === "job" && html`<p class="quiet small">To get its result: <code>crdtmesh job ${quoted(call.id)}</code></p>`}
   </section>`;
+}
+
+function Filters({ filters, filter }) {
+  const select = (title, field, options) => html`<label>${title}<select value=${filters[field]} onChange=${(event) => filter({ ...filters, [field]: event.target.value })}>
+    ${Object.entries(options).map(([value, text]) => html`<option value=${value}>${text}</option>`)}</select></label>`;
+  return html`<div class="operation">${select("Phase", "phase", PHASES)}${select("Kind", "kind", KINDS)}</div>
+    ${filters.actor && html`<p class="bulk small">Only ${filters.actor} ${filters.action}
+      <button onClick=${() => filter({ ...filters, actor: "", action: "" })}>Show all actions</button></p>`}`;
 }
 
 export function Calls() {
   const node = speaker() ?? nodeNames()[0];
-  const [told, look] = useKeptCalls(node);
+  return node ? html`<${Work} node=${node} />` : html`<p class="wait">Loading…</p>`;
+}
+
+function Work({ node }) {
+  const [filters, setFilters] = useState(NO_FILTER);
+  const path = listPath(node, filters);
+  const [response, poll] = useCalls(path);
   const [id, choose] = useState(null);
-  const [wanted, search] = useState("");
-  const last = useRef(); // what was chosen stays on the page when it is gone, and when others come before it
-  const first = told?.calls?.[0];
-  useEffect(() => void (id === null && first && choose(first.id)));
-  if (!told?.calls) return html`<p class="wait">${told?.problem ?? "Asking for calls…"}</p>`;
-  const { calls, count, may_change: mayChange } = told;
-  if (!calls.length && !last.current) return html`<p class="wait">Nothing waits, comes again or was given up.</p>`;
-  const words = (call) => [titleOf(call), call.kind, call.phase, call.by, call.reason, call.id].join(" ").toLowerCase();
-  const found = calls.filter((call) => words(call).includes(wanted.toLowerCase()));
-  const chosen = (last.current = calls.find((call) => call.id === id) ?? last.current ?? first);
+  const [text, search] = useState("");
+  const last = useRef(); // the chosen call stays on the page when it leaves the list
+  const filter = (wanted) => {
+    last.current = undefined;
+    choose(null);
+    setFilters({ ...NO_FILTER, ...wanted });
+  };
+  const isCurrent = response?.path === path;
+  const { calls = [], count = 0, may_change: mayChange } = isCurrent ? response : {};
+  useEffect(() => void (id === null && calls[0] && choose(calls[0].id)));
+  const found = calls.filter((call) => matches(call, text));
+  const chosen = (last.current = calls.find((call) => call.id === id) ?? last.current ?? calls[0]);
   const rows = found.map((call) => ({
-    key: call.id, name: titleOf(call), isChosen: call.id === chosen?.id, isBad: isLost(call), choose: () => choose(call.id), value: () => brief(call),
+    key: call.id, name: titleOf(call), isChosen: call.id === chosen?.id, isBad: isDead(call), choose: () => choose(call.id), value: () => brief(call),
   }));
-  return html`<div class="state">
-    <section class="card keys" aria-label="Calls">
-      <input type="search" placeholder="Find by name, kind, phase or reason" aria-label="Find a call" value=${wanted} onInput=${(event) => search(event.target.value)} />
-      ${calls.length < count && html`<p class="quiet small">The first ${calls.length.toLocaleString("en")} of ${count.toLocaleString("en")}.</p>`}
-      <${Rows} rows=${rows} label=${`${found.length} calls`} />
-    </section>
-    ${chosen && html`<${Call} key=${chosen.id} call=${chosen} isGone=${!calls.includes(chosen)} mayChange=${mayChange} node=${node} look=${look} />`}
-  </div>`;
+  return html`<div class="work">
+    <${Counts} status=${store.nodes[node]?.status} filter=${filter} />
+    <div class="state">
+      <section class="card keys" aria-label="Calls">
+        <${Filters} filters=${filters} filter=${filter} />
+        <input type="search" placeholder="Search by name, argument, id or reason" aria-label="Search the list" value=${text} onInput=${(event) => search(event.target.value)} />
+        <${RetryAll} node=${node} filters=${filters} text=${text} isOffered=${mayChange && found.some(isDead)} poll=${poll} />
+        ${response?.problem && html`<p class="bad small" role="alert">${response.problem}</p>`}
+        ${calls.length < count && html`<p class="quiet small">The first ${counted(calls.length)} of ${counted(count)}. Use the filters to see others.</p>`}
+        <${Rows} key=${path + text} rows=${rows} label=${`${found.length} calls`} empty=${isCurrent ? "Nothing matches." : "Loading…"} />
+      </section>
+      ${chosen && html`<${Call} key=${chosen.id} call=${chosen} isGone=${!calls.includes(chosen)} mayChange=${mayChange} node=${node} poll=${poll} />`}
+    </div></div>`;
 }

@@ -80,10 +80,10 @@ function caption(group, links, away) {
   const pulled = islands([...group.keys()], links, ({ state }) => state !== "cut");
   const alone = [...group.keys()].filter((name) => [...pulled.values()].filter((each) => each === pulled.get(name)).length === 1);
   const isNoticed = parts >= count(pulled);
-  const said = !isNoticed ? `${alone.length === 1 ? `${alone[0]} is cut off` : "a cut"}; the nodes notice in some seconds`
+  const said = !isNoticed ? `${alone.length === 1 ? `${alone[0]} is partitioned` : "a partition"}; the nodes notice in a few seconds`
     : parts === 1 ? "one mesh"
-    : count(pulled) === 1 && store.trial ? "plugged in; the nodes find each other in some seconds"
-    : `${parts} islands`;
+    : count(pulled) === 1 && store.trial ? "reconnected; the nodes find each other in a few seconds"
+    : `${parts} partitions`;
   const gone = away.length > 2 ? [`${away.length} nodes are away`] : away.map(([name, condition]) => `${name} ${AWAY[condition]}`);
   return [said, ...gone].join("; ");
 }
@@ -151,7 +151,7 @@ function CableButton({ cable, place }) {
   const [from, to] = [place.get(one), place.get(other)];
   const isCut = state === "cut";
   const spot = { left: `${((from.x + to.x) / 2 / WIDTH) * 100}%`, top: `${((from.y + to.y) / 2 / HEIGHT) * 100}%` };
-  const what = `${isCut ? "Plug in" : "Cut"} the cable between ${one} and ${other}`;
+  const what = `${isCut ? "Reconnect" : "Disconnect"} the link between ${one} and ${other}`;
   return html`<button class="cable-button ${state}" style=${spot} title=${what} aria-label=${what}
     onClick=${() => press(isCut ? "plug" : "cut", { node: one, peer: other })}>
     <svg viewBox="0 0 16 16" aria-hidden="true"><path d=${isCut ? "M8 3v10M3 8h10" : "M4 4l8 8M12 4l-8 8"} /></svg>

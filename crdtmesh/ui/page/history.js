@@ -11,7 +11,7 @@ import { Box, readable, Value } from "./value.js";
 const SETTABLE = ["LWWRegister", "MVRegister", "Text"];
 
 function Side({ type, title, change, field, other, mark }) {
-  const is = !change.is_known ? "too large to be kept" : field in change ? null : "no entry";
+  const is = !change.is_known ? "too large to record" : field in change ? null : "no entry";
   return html`<${Box}><h4>${title}</h4>${is ? html`<p class="quiet">${is}</p>` : html`<${Value} value=${readable(type, change[field])} other=${change[other] ?? []} mark=${mark} />`}</${Box}>`;
 }
 
@@ -26,7 +26,7 @@ function Author({ change }) {
 export function History({ entry, node }) {
   const [chosen, go] = useState(null);
   const look = () => ask(`changes/${pathOf(entry)}&node=${encodeURIComponent(node)}`).catch((error) => ({ changes: [], error: error.message }));
-  const { changes, error } = useAnswer(look, `${node}/${entry.name}`, [entry.value]) ?? { changes: [], error: "Asking the node…" };
+  const { changes, error } = useAnswer(look, `${node}/${entry.name}`, [entry.value]) ?? { changes: [], error: "Loading…" };
   if (!changes.length) return html`<h3>Last changes</h3><p class="quiet small">${error ?? `None since ${node} started.`}</p>`;
   const last = changes.length - 1;
   // What was chosen stays chosen while further changes come.
@@ -39,7 +39,7 @@ export function History({ entry, node }) {
     ${last > 0 && html`<input type="range" min="0" max=${last} value=${at} aria-label="Change" aria-valuetext=${`${at + 1} of ${changes.length}`}
       onInput=${(event) => go(Number(event.target.value) === last ? null : changes[event.target.value].at_ms)} />`}
     <${Author} change=${change} />
-    ${change.is_known && stringify(change.before) === stringify(change.after) && html`<p class="quiet small">Written again: it reads the same.</p>`}
+    ${change.is_known && stringify(change.before) === stringify(change.after) && html`<p class="quiet small">Written again with the same value.</p>`}
     <div class="past"><${Side} type=${entry.type} title="Before" change=${change} field="before" other="after" mark="removed" /><${Side} type=${entry.type} title="After" change=${change} field="after" other="before" mark="added" /></div>
-    ${canSet && html`<button onClick=${again}>Put this back</button>`}`;
+    ${canSet && html`<button onClick=${again}>Restore this value</button>`}`;
 }

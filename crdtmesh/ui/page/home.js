@@ -28,19 +28,20 @@ export function areMade() {
 }
 
 /** A command in a warning, with what follows it as long as that is no prose. */
-const COMMAND = /(crdtmesh (?:(?:members|certs|keys|tokens) )?[a-z]+(?: NAME|(?: [^\s-]\S*)? --[a-z-]+)*)/;
+const COMMAND = /(crdtmesh (?:(?:members|certs|keys|tokens) |calls (?=retry|drop))?[a-z]+(?: NAME| ID|(?: [^\s-]\S*)? --[a-z-]+)*)/;
 
 export function Warnings() {
   const found = warnings();
-  if (!found.length) return html`<p class="wait well"><b>All is well</b>No node that can be asked has a warning.</p>`;
-  return html`${areMade() && html`<p class="about">These follow from what you have cut or stopped here, and end with it. Operators of a mesh read them.</p>`}
+  if (!found.length) return html`<p class="wait well"><b>All is well</b>No reachable node has a warning.</p>`;
+  return html`${areMade() && html`<p class="about">These warnings come from the partitions and stops that you made here, and end when you undo them.</p>`}
     <ul class="warnings">${found.map(({ node, text }) => html`<li class=${`card ${hueOf(node)}`}>
-    <h2>${node}</h2><p>${text.split(COMMAND).map((part, at) => (at % 2 ? html`<code>${part}</code>` : part))}</p></li>`)}</ul>`;
+    <h2>${node}</h2><p>${text.split(COMMAND).map((part, at) => (at % 2 ? html`<code>${part}</code>` : part))}</p>
+    ${text.includes("crdtmesh calls") && html`<p class="small"><a href="#calls">Show the work</a></p>`}</li>`)}</ul>`;
 }
 
 export function Home() {
   const [node] = Object.values(store.nodes);
-  if (!node?.status) return html`<p class="wait">Asking the node…</p>`;
+  if (!node?.status) return html`<p class="wait">Loading…</p>`;
   const { status, members } = node;
   const facts = [
     ["calls", status.calls.toLocaleString("en")], ["failed", status.calls_failed.toLocaleString("en")],
@@ -65,7 +66,7 @@ function Members({ status, members }) {
   const [count, draw] = useState(FIRST_ROWS);
   useEffect(() => void (count < members.length && (globalThis.requestIdleCallback ?? setTimeout)(() => draw(Infinity))), [count < members.length]);
   const peers = Object.fromEntries(status.peers.map((peer) => [peer.name, peer]));
-  return html`<section class="card members" aria-label="Members" tabindex="0"><table><thead><tr><th>member</th><th>state</th><th>lacks</th><th>waits to be sent</th></tr></thead>
+  return html`<section class="card members" aria-label="Members" tabindex="0"><table><thead><tr><th>member</th><th>state</th><th>replication lag</th><th>send queue</th></tr></thead>
         <tbody>${members.slice(0, count).map((member) => html`<tr key=${member.name}><th scope="row">${member.name}</th><td><span class=${`pill ${member.state === "alive" ? "" : "cut"}`}>${member.state}</span>
             ${member.state !== "alive" && member.state_ms > 0 && html` <span class="quiet small">for ${ago(member.state_ms)}${member.heard_at_ms > 0 && `, last heard ${clock(member.heard_at_ms)}`}</span>`}</td>
           <td>${lag(status, member.name)}</td><td>${peers[member.name] ? `${peers[member.name].queued_bytes.toLocaleString("en")} B` : "–"}</td></tr>`)}</tbody></table></section>`;
@@ -75,7 +76,7 @@ function Members({ status, members }) {
 function lag(status, name) {
   const found = status.lags.find((each) => each.name === name);
   if (!found) return "–";
-  if (!found.events) return "nothing";
+  if (!found.events) return "none";
   const isLinked = status.peers.some((peer) => peer.name === name && peer.is_linked);
   const time = found.ms < 1000 ? `${found.ms} ms` : ago(found.ms);
   return `${isLinked ? "" : "at least "}${found.events.toLocaleString("en")} events, ${time}`;

@@ -7,7 +7,7 @@ const BEYOND = 8;
 const SEEN = 20;
 
 /** Rows of {key, name, value, depth, isOpen, isChosen, isBad, choose}; `isOpen` is for folders. */
-export function Rows({ rows, label }) {
+export function Rows({ rows, label, empty = "Nothing here yet." }) {
   const [top, scroll] = useState(0);
   const first = Math.max(0, Math.floor(top / ROW_PX) - BEYOND);
   return html`<div class="rows" tabindex="0" role="group" aria-label=${label} onScroll=${(event) => scroll(event.target.scrollTop)}>
@@ -17,6 +17,6 @@ export function Rows({ rows, label }) {
         <span class="key">${name}</span>${value !== undefined && html`<span class=${`${isBad ? "bad" : "quiet"} value`}>${value()}</span>`}
       </button>`)}
     </div>
-    ${!rows.length && html`<p class="quiet empty">Nothing here yet.</p>`}
+    ${!rows.length && html`<p class="quiet empty">${empty}</p>`}
   </div>`;
 }

@@ -2,11 +2,12 @@
 
 import { html, useEffect, useMemo, useRef, useState } from "./vendor/preact.js";
 import { useAnswer } from "./answer.js";
+import { Events } from "./events.js";
 import { hueOf, meshNames, nodeNames, speaker } from "./graph.js";
 import { History } from "./history.js";
 import { Rows } from "./rows.js";
-import { ask, follow, operationsOf, pathOf, store } from "./store.js";
-import { Box, readable, short, typed, Value } from "./value.js";
+import { ask, follow, operationsOf, pathOf, readableKey, store } from "./store.js";
+import { Box, OPAQUE, readable, short, typed, Value } from "./value.js";
 
 const enc = encodeURIComponent;
 const nameOf = (entry) => `${entry.system}/${entry.key}\n${entry.type}`;
@@ -16,8 +17,9 @@ export function rowsOf(entries, opened, wanted) {
   const rows = [];
   const seen = new Set();
   for (const entry of entries) {
-    if (wanted && !entry.key.toLowerCase().includes(wanted)) continue;
-    const folders = entry.key.split("/").slice(0, -1);
+    const key = readableKey(entry.key);
+    if (wanted && !key.toLowerCase().includes(wanted)) continue;
+    const folders = key.split("/").slice(0, -1);
     let path = "";
     let isShown = true;
     folders.forEach((folder, depth) => {
@@ -26,7 +28,7 @@ export function rowsOf(entries, opened, wanted) {
       seen.add(path);
       isShown &&= Boolean(wanted) || opened.has(path);
     });
-    if (isShown) rows.push({ entry, name: entry.key.slice(path.length) || entry.key, depth: folders.length });
+    if (isShown) rows.push({ entry, name: key.slice(path.length) || key, depth: folders.length });
   }
   return rows;
 }
@@ -89,7 +91,7 @@ function Sides({ entry }) {
     heard[node] = told;
     tell({}); // has it drawn
   }), entry.name, [answering, ...held]);
-  const sides = [...asked.map((node) => ({ node, ...(heard[node] ?? { error: "asking…" }) })), ...away.map((node) => ({ node, error: "out of reach" }))];
+  const sides = [...asked.map((node) => ({ node, ...(heard[node] ?? { error: "asking…" }) })), ...away.map((node) => ({ node, error: "unreachable" }))];
   const names = Object.fromEntries(sides.flatMap((side) => side.writers ?? []).filter((writer) => writer.node).map((writer) => [writer.replica_id, writer.node]));
   const writersOf = (side) => (side.writers ?? []).filter((writer) => writer.live_count).map(({ replica_id: id }) => names[id] ?? `run ${id.slice(0, 6)}`);
   const result = compared(sides);
@@ -130,7 +132,7 @@ function Operations({ entry, node }) {
   };
   if (!chosen) return null;
   return html`${entry.type === "MVRegister" && entry.value?.length > 1 && html`<div class="settle">
-      <p>Written at the same time. Which one holds?</p>
+      <p>These values were written concurrently. Choose the one to keep.</p>
       ${entry.value.map((value) => html`<button class="main" onClick=${() => update("resolve", [value])}>Keep ${brief(short(value))}</button>`)}</div>`}
     <h3>Change it</h3>
     <form class="operation" onSubmit=${submit}>
@@ -145,7 +147,7 @@ function Operations({ entry, node }) {
 export function State() {
   operationsOf(""); // they come while the entries do
   const node = speaker();
-  if (!node) return html`<p class="wait">Asking the mesh…</p>`;
+  if (!node) return html`<p class="wait">Loading…</p>`;
   return html`<${Entries} node=${node} />`;
 }
 
@@ -163,14 +165,16 @@ function Entries({ node }) {
   useEffect(() => void (isWhole && !picked && first && pick(first)));
   const found = picked ? entries.get(nameOf(picked)) ?? { ...picked, isGone: isWhole } : first;
   const chosen = found && { ...found, name: nameOf(found) };
+  const isOpaque = chosen?.type === OPAQUE && typeof chosen.value?.["@type"] === "string";
   return html`<div class="state">
     <section class="card keys" aria-label="Keys">
       <label>System<select value=${current} onChange=${(event) => (enter(event.target.value), pick(null))}>${systems.map((each) => html`<option value=${each}>${each}</option>`)}</select></label>
       <${Tree} names=${names} entries=${entries} chosen=${chosen?.name} choose=${pick} />
     </section>
-    ${chosen && html`<section class="card entry" aria-label=${chosen.key}>
-      <header><h2>${chosen.key}</h2><span class="pill">${chosen.type}</span></header>
-      <${Box} class="whole">${chosen.isGone ? html`<span class="quiet">no such entry by now</span>` : html`<${Value} value=${readable(chosen.type, chosen.value)} />`}</${Box}>
+    ${chosen && html`<section class="card entry" aria-label=${readableKey(chosen.key)}>
+      <header><h2>${readableKey(chosen.key)}</h2><span class="pill">${isOpaque ? "opaque state" : chosen.type}</span></header>
+      <${Box} class="whole">${chosen.isGone ? html`<span class="quiet">this entry no longer exists</span>` : html`<${Value} value=${readable(chosen.type, chosen.value)} />`}</${Box}>
+      ${isOpaque && html`<${Events} key=${chosen.name} entry=${chosen} node=${node} />`}
       <${Operations} key=${chosen.name} entry=${chosen} node=${node} />
       <${Sides} key=${chosen.name} entry=${chosen} />
       <${History} key=${chosen.name} entry=${chosen} node=${node} />

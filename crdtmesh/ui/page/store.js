@@ -120,6 +120,15 @@ export function rest() {
   source = null;
 }
 
+/** The key of an instance's state is its template and its name, with the unit separator between them. */
+export function splitKey(key) {
+  const at = key.indexOf("\x1f");
+  return at < 0 ? { name: key, parent: "" } : { name: key.slice(at + 1), parent: key.slice(0, at) };
+}
+
+/** A key for people: instances are shown in a folder of their template, and control characters as their symbols. */
+export const readableKey = (key) => key.replaceAll("\x1f", "/").replace(/[\0-\x1e]/g, (each) => String.fromCharCode(0x2400 + each.charCodeAt(0)));
+
 /** An entry, as paths below `/mesh/v1/` name it. */
 export function pathOf({ system, key, type }) {
   return `${encodeURIComponent(system)}?${new URLSearchParams({ key, type })}`;

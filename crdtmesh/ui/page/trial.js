@@ -27,13 +27,13 @@ export function Card({ name, children }) {
     title=${title} aria-label=${`${label} ${name}`}>${label}</button>`;
   return html`<section class=${`card node-card ${hueOf(name)} ${condition}`} aria-label=${name}>
     <header><h2>${name}</h2>${lag > 0 && html`<span class="quiet small">${lag.toLocaleString("en")} changes to catch up</span>`}<span class=${`pill ${condition === "down" ? "made" : condition}`}>${WORDS[condition] ?? condition}</span>
-      ${isCut && html`<span class="pill made">cut off</span>`}</header>
+      ${isCut && html`<span class="pill made">partitioned</span>`}</header>
     ${children}
     <footer>
-      ${isCut ? act("plug", "Plug in", "Plugs in all its cables") : act("cut", "Cut off", "Pulls all its cables")}
-      ${isUp ? act("kill", "Kill", "Ends it at once, as a power cut would") : act("start", "Start", "Starts it with its disk", condition === "starting")}
-      ${condition === "paused" ? act("start", "Go on", "Has it run again") : act("pause", "Pause", "Stops its process for a while", !isUp)}
-      ${condition === "slow" ? act("start", "Full speed", "Gives it its time back") : act("slow", "Slow", "Leaves it a tenth of its time", !isUp)}
+      ${isCut ? act("plug", "Reconnect", "Restores all its links") : act("cut", "Disconnect", "Partitions it from all other nodes")}
+      ${isUp ? act("kill", "Kill", "Sends SIGKILL, like a power failure") : act("start", "Start", "Starts it with its data", condition === "starting")}
+      ${condition === "paused" ? act("start", "Resume", "Resumes its process") : act("pause", "Pause", "Suspends its process", !isUp)}
+      ${condition === "slow" ? act("start", "Full speed", "Ends the slowdown") : act("slow", "Slow", "Gives it a tenth of the processor time", !isUp)}
     </footer>
   </section>`;
 }
@@ -62,9 +62,9 @@ function Load() {
 }
 
 export function Trial() {
-  if (!store.trial) return html`<p class="wait">Asking the nodes…</p>`;
+  if (!store.trial) return html`<p class="wait">Loading…</p>`;
   const names = Object.keys(store.trial.nodes);
-  return html`<section class="card about" aria-label="What to do"><p><b>${names.length} nodes, one note.</b> Cut a node off, type on both sides, and plug it in: the texts merge.</p></section><div class="trial">
+  return html`<section class="card about" aria-label="What to do"><p><b>${names.length} nodes, one note.</b> Disconnect a node, type on both sides, and reconnect it: the texts merge.</p></section><div class="trial">
     <div class="stage"><section class="card" aria-label="The mesh"><${Graph} /></section><${Load} /></div>
     <div class=${names.length > 4 ? "cards many" : "cards"}>${names.map((name) => html`<${Card} key=${name} name=${name}><${NoteOf} name=${name} /></${Card}>`)}</div>
   </div>`;

@@ -3,7 +3,12 @@
 import { html, useLayoutEffect, useRef } from "./vendor/preact.js";
 import { parse, stringify } from "./json.js";
 
+/** The data type in which opaque states are stored. */
+export const OPAQUE = "LWWRegister";
+
 const isPlain = (value) => value === null || typeof value !== "object";
+
+export const counted = (number) => number.toLocaleString("en");
 
 /** A value on one line. */
 export function short(value) {
@@ -42,8 +47,21 @@ export function Box({ as = "div", ...rest }) {
   return html`<${as} ref=${box} ...${rest} />`;
 }
 
-/** The value of an entry as it is shown: of a Yjs document, which editors read, only how long it is. */
-export const readable = (type, value) => (type === "YDocument" && typeof value === "string" ? `a document of ${(value.length / 2).toLocaleString("en")} bytes` : value);
+/** An opaque state without its envelope: the JSON itself, or the fields of a message. Other values are returned as they are. */
+function unwrapped(value) {
+  if (isPlain(value) || typeof value["@type"] !== "string") return value;
+  const { "@type": url, "@tags": tags = {}, ...fields } = value;
+  if ("base64" in fields) return `${url.split("/").pop()}, about ${counted(Math.round(String(fields.base64).length * 0.75))} bytes`;
+  const state = url.endsWith("JSONType") ? fields.value : fields;
+  const own = Object.entries(tags ?? {}).filter(([name]) => !name.startsWith("crdtmesh."));
+  return own.length ? { ...(isPlain(state) || Array.isArray(state) ? { state } : state), "(tags)": Object.fromEntries(own) } : state;
+}
+
+/** The value of an entry as it is shown. Of a Yjs document, which only editors can read, that is its size. */
+export function readable(type, value) {
+  if (type === "YDocument" && typeof value === "string") return `a document of ${counted(value.length / 2)} bytes`;
+  return type === OPAQUE ? unwrapped(value) : value;
+}
 
 /** What somebody typed for an argument: JSON where it is some, else a text. */
 export function typed(text) {

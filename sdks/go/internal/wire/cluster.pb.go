@@ -286,10 +286,15 @@ type StatusResponse struct {
 	Lags     []*PeerLag      `protobuf:"bytes,16,rep,name=lags,proto3" json:"lags,omitempty"`
 	Majority *MajorityStatus `protobuf:"bytes,17,opt,name=majority,proto3" json:"majority,omitempty"`
 	// Its cores are compiled, as those of a released wheel are; plain ones take 1.5 to 1.8 times as long.
-	Compiled      bool           `protobuf:"varint,18,opt,name=compiled,proto3" json:"compiled,omitempty"`
-	Storage       *StorageStatus `protobuf:"bytes,24,opt,name=storage,proto3" json:"storage,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Compiled bool           `protobuf:"varint,18,opt,name=compiled,proto3" json:"compiled,omitempty"`
+	Storage  *StorageStatus `protobuf:"bytes,24,opt,name=storage,proto3" json:"storage,omitempty"`
+	// The durable work of the whole mesh, as this node knows it. Each list names at most 100 actors; rows without an actor sum up
+	// the others.
+	Work           []*WorkStatus `protobuf:"bytes,30,rep,name=work,proto3" json:"work,omitempty"`
+	ConsumerLags   []*SourceLag  `protobuf:"bytes,31,rep,name=consumer_lags,json=consumerLags,proto3" json:"consumer_lags,omitempty"`
+	ProjectionLags []*SourceLag  `protobuf:"bytes,32,rep,name=projection_lags,json=projectionLags,proto3" json:"projection_lags,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -451,6 +456,27 @@ func (x *StatusResponse) GetCompiled() bool {
 func (x *StatusResponse) GetStorage() *StorageStatus {
 	if x != nil {
 		return x.Storage
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetWork() []*WorkStatus {
+	if x != nil {
+		return x.Work
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetConsumerLags() []*SourceLag {
+	if x != nil {
+		return x.ConsumerLags
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetProjectionLags() []*SourceLag {
+	if x != nil {
+		return x.ProjectionLags
 	}
 	return nil
 }
@@ -1672,6 +1698,210 @@ func (x *Revision) GetValue() *Value {
 	return nil
 }
 
+// The durable work of one kind for one action.
+type WorkStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// "call", "job" or "message".
+	Kind   string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	System string `protobuf:"bytes,2,opt,name=system,proto3" json:"system,omitempty"`
+	// Instances are counted under their template.
+	Actor  string `protobuf:"bytes,3,opt,name=actor,proto3" json:"actor,omitempty"`
+	Action string `protobuf:"bytes,4,opt,name=action,proto3" json:"action,omitempty"`
+	// Due, and not started.
+	Waiting uint64 `protobuf:"varint,5,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	// Not due yet.
+	Delayed uint64 `protobuf:"varint,6,opt,name=delayed,proto3" json:"delayed,omitempty"`
+	Running uint64 `protobuf:"varint,7,opt,name=running,proto3" json:"running,omitempty"`
+	// Dead letters.
+	Dead uint64 `protobuf:"varint,8,opt,name=dead,proto3" json:"dead,omitempty"`
+	// How long the oldest waiting item has been due, in seconds.
+	OldestS       float64 `protobuf:"fixed64,9,opt,name=oldest_s,json=oldestS,proto3" json:"oldest_s,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WorkStatus) Reset() {
+	*x = WorkStatus{}
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkStatus) ProtoMessage() {}
+
+func (x *WorkStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkStatus.ProtoReflect.Descriptor instead.
+func (*WorkStatus) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *WorkStatus) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *WorkStatus) GetSystem() string {
+	if x != nil {
+		return x.System
+	}
+	return ""
+}
+
+func (x *WorkStatus) GetActor() string {
+	if x != nil {
+		return x.Actor
+	}
+	return ""
+}
+
+func (x *WorkStatus) GetAction() string {
+	if x != nil {
+		return x.Action
+	}
+	return ""
+}
+
+func (x *WorkStatus) GetWaiting() uint64 {
+	if x != nil {
+		return x.Waiting
+	}
+	return 0
+}
+
+func (x *WorkStatus) GetDelayed() uint64 {
+	if x != nil {
+		return x.Delayed
+	}
+	return 0
+}
+
+func (x *WorkStatus) GetRunning() uint64 {
+	if x != nil {
+		return x.Running
+	}
+	return 0
+}
+
+func (x *WorkStatus) GetDead() uint64 {
+	if x != nil {
+		return x.Dead
+	}
+	return 0
+}
+
+func (x *WorkStatus) GetOldestS() float64 {
+	if x != nil {
+		return x.OldestS
+	}
+	return 0
+}
+
+// How far a consumer group or a projection is behind one source.
+type SourceLag struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	System string                 `protobuf:"bytes,1,opt,name=system,proto3" json:"system,omitempty"`
+	Actor  string                 `protobuf:"bytes,2,opt,name=actor,proto3" json:"actor,omitempty"`
+	// The action that takes the group's messages, or the actor or template that the projection follows.
+	Source string `protobuf:"bytes,3,opt,name=source,proto3" json:"source,omitempty"`
+	// Messages or events that it has not processed.
+	Pending uint64 `protobuf:"varint,4,opt,name=pending,proto3" json:"pending,omitempty"`
+	// The age of the oldest of them in seconds; 0 if it is unknown.
+	OldestS float64 `protobuf:"fixed64,5,opt,name=oldest_s,json=oldestS,proto3" json:"oldest_s,omitempty"`
+	// Why it makes no progress; empty if no problem is known.
+	Problem       string `protobuf:"bytes,6,opt,name=problem,proto3" json:"problem,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SourceLag) Reset() {
+	*x = SourceLag{}
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SourceLag) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SourceLag) ProtoMessage() {}
+
+func (x *SourceLag) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SourceLag.ProtoReflect.Descriptor instead.
+func (*SourceLag) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *SourceLag) GetSystem() string {
+	if x != nil {
+		return x.System
+	}
+	return ""
+}
+
+func (x *SourceLag) GetActor() string {
+	if x != nil {
+		return x.Actor
+	}
+	return ""
+}
+
+func (x *SourceLag) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
+func (x *SourceLag) GetPending() uint64 {
+	if x != nil {
+		return x.Pending
+	}
+	return 0
+}
+
+func (x *SourceLag) GetOldestS() float64 {
+	if x != nil {
+		return x.OldestS
+	}
+	return 0
+}
+
+func (x *SourceLag) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
 var File_crdtmesh_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
@@ -1694,7 +1924,7 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\")\n" +
 	"\rStatusRequest\x12\x18\n" +
-	"\adigests\x18\x01 \x01(\bR\adigests\"\x83\x06\n" +
+	"\adigests\x18\x01 \x01(\bR\adigests\"\xae\a\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\tR\acluster\x12\x18\n" +
@@ -1715,7 +1945,10 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\x04lags\x18\x10 \x03(\v2\x14.crdtmesh.v1.PeerLagR\x04lags\x127\n" +
 	"\bmajority\x18\x11 \x01(\v2\x1b.crdtmesh.v1.MajorityStatusR\bmajority\x12\x1a\n" +
 	"\bcompiled\x18\x12 \x01(\bR\bcompiled\x124\n" +
-	"\astorage\x18\x18 \x01(\v2\x1a.crdtmesh.v1.StorageStatusR\astorage\x1a;\n" +
+	"\astorage\x18\x18 \x01(\v2\x1a.crdtmesh.v1.StorageStatusR\astorage\x12+\n" +
+	"\x04work\x18\x1e \x03(\v2\x17.crdtmesh.v1.WorkStatusR\x04work\x12;\n" +
+	"\rconsumer_lags\x18\x1f \x03(\v2\x16.crdtmesh.v1.SourceLagR\fconsumerLags\x12?\n" +
+	"\x0fprojection_lags\x18  \x03(\v2\x16.crdtmesh.v1.SourceLagR\x0eprojectionLags\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x88\x01\n" +
@@ -1807,7 +2040,25 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\x06caller\x18\a \x01(\tR\x06caller\"L\n" +
 	"\bRevision\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12(\n" +
-	"\x05value\x18\x02 \x01(\v2\x12.crdtmesh.v1.ValueR\x05value2\xb3\x03\n" +
+	"\x05value\x18\x02 \x01(\v2\x12.crdtmesh.v1.ValueR\x05value\"\xe3\x01\n" +
+	"\n" +
+	"WorkStatus\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
+	"\x06system\x18\x02 \x01(\tR\x06system\x12\x14\n" +
+	"\x05actor\x18\x03 \x01(\tR\x05actor\x12\x16\n" +
+	"\x06action\x18\x04 \x01(\tR\x06action\x12\x18\n" +
+	"\awaiting\x18\x05 \x01(\x04R\awaiting\x12\x18\n" +
+	"\adelayed\x18\x06 \x01(\x04R\adelayed\x12\x18\n" +
+	"\arunning\x18\a \x01(\x04R\arunning\x12\x12\n" +
+	"\x04dead\x18\b \x01(\x04R\x04dead\x12\x19\n" +
+	"\boldest_s\x18\t \x01(\x01R\aoldestS\"\xa0\x01\n" +
+	"\tSourceLag\x12\x16\n" +
+	"\x06system\x18\x01 \x01(\tR\x06system\x12\x14\n" +
+	"\x05actor\x18\x02 \x01(\tR\x05actor\x12\x16\n" +
+	"\x06source\x18\x03 \x01(\tR\x06source\x12\x18\n" +
+	"\apending\x18\x04 \x01(\x04R\apending\x12\x19\n" +
+	"\boldest_s\x18\x05 \x01(\x01R\aoldestS\x12\x18\n" +
+	"\aproblem\x18\x06 \x01(\tR\aproblem2\xb3\x03\n" +
 	"\aCluster\x12D\n" +
 	"\aMembers\x12\x1b.crdtmesh.v1.MembersRequest\x1a\x1c.crdtmesh.v1.MembersResponse\x12A\n" +
 	"\x06Status\x12\x1a.crdtmesh.v1.StatusRequest\x1a\x1b.crdtmesh.v1.StatusResponse\x12S\n" +
@@ -1828,7 +2079,7 @@ func file_crdtmesh_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_crdtmesh_v1_cluster_proto_rawDescData
 }
 
-var file_crdtmesh_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_crdtmesh_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_crdtmesh_v1_cluster_proto_goTypes = []any{
 	(*MembersRequest)(nil),       // 0: crdtmesh.v1.MembersRequest
 	(*MembersResponse)(nil),      // 1: crdtmesh.v1.MembersResponse
@@ -1853,53 +2104,58 @@ var file_crdtmesh_v1_cluster_proto_goTypes = []any{
 	(*ChangesResponse)(nil),      // 20: crdtmesh.v1.ChangesResponse
 	(*EntryChange)(nil),          // 21: crdtmesh.v1.EntryChange
 	(*Revision)(nil),             // 22: crdtmesh.v1.Revision
-	nil,                          // 23: crdtmesh.v1.Member.TagsEntry
-	nil,                          // 24: crdtmesh.v1.StatusResponse.CountersEntry
-	(*StateKey)(nil),             // 25: crdtmesh.v1.StateKey
-	(*Value)(nil),                // 26: crdtmesh.v1.Value
+	(*WorkStatus)(nil),           // 23: crdtmesh.v1.WorkStatus
+	(*SourceLag)(nil),            // 24: crdtmesh.v1.SourceLag
+	nil,                          // 25: crdtmesh.v1.Member.TagsEntry
+	nil,                          // 26: crdtmesh.v1.StatusResponse.CountersEntry
+	(*StateKey)(nil),             // 27: crdtmesh.v1.StateKey
+	(*Value)(nil),                // 28: crdtmesh.v1.Value
 }
 var file_crdtmesh_v1_cluster_proto_depIdxs = []int32{
 	2,  // 0: crdtmesh.v1.MembersResponse.members:type_name -> crdtmesh.v1.Member
-	23, // 1: crdtmesh.v1.Member.tags:type_name -> crdtmesh.v1.Member.TagsEntry
+	25, // 1: crdtmesh.v1.Member.tags:type_name -> crdtmesh.v1.Member.TagsEntry
 	9,  // 2: crdtmesh.v1.StatusResponse.peers:type_name -> crdtmesh.v1.PeerStatus
 	10, // 3: crdtmesh.v1.StatusResponse.systems:type_name -> crdtmesh.v1.SystemStatus
-	24, // 4: crdtmesh.v1.StatusResponse.counters:type_name -> crdtmesh.v1.StatusResponse.CountersEntry
+	26, // 4: crdtmesh.v1.StatusResponse.counters:type_name -> crdtmesh.v1.StatusResponse.CountersEntry
 	8,  // 5: crdtmesh.v1.StatusResponse.security:type_name -> crdtmesh.v1.SecurityStatus
 	6,  // 6: crdtmesh.v1.StatusResponse.lags:type_name -> crdtmesh.v1.PeerLag
 	7,  // 7: crdtmesh.v1.StatusResponse.majority:type_name -> crdtmesh.v1.MajorityStatus
 	5,  // 8: crdtmesh.v1.StatusResponse.storage:type_name -> crdtmesh.v1.StorageStatus
-	25, // 9: crdtmesh.v1.ExplainRequest.key:type_name -> crdtmesh.v1.StateKey
-	25, // 10: crdtmesh.v1.ExplainResponse.key:type_name -> crdtmesh.v1.StateKey
-	26, // 11: crdtmesh.v1.ExplainResponse.value:type_name -> crdtmesh.v1.Value
-	17, // 12: crdtmesh.v1.ExplainResponse.writers:type_name -> crdtmesh.v1.EntryWriter
-	16, // 13: crdtmesh.v1.ExplainResponse.peer:type_name -> crdtmesh.v1.ExplainResponse
-	18, // 14: crdtmesh.v1.EntryWriter.live:type_name -> crdtmesh.v1.DotInterval
-	18, // 15: crdtmesh.v1.EntryWriter.applied:type_name -> crdtmesh.v1.DotInterval
-	18, // 16: crdtmesh.v1.EntryWriter.known:type_name -> crdtmesh.v1.DotInterval
-	25, // 17: crdtmesh.v1.ChangesRequest.key:type_name -> crdtmesh.v1.StateKey
-	25, // 18: crdtmesh.v1.ChangesResponse.key:type_name -> crdtmesh.v1.StateKey
-	21, // 19: crdtmesh.v1.ChangesResponse.changes:type_name -> crdtmesh.v1.EntryChange
-	22, // 20: crdtmesh.v1.ChangesResponse.revisions:type_name -> crdtmesh.v1.Revision
-	26, // 21: crdtmesh.v1.EntryChange.before:type_name -> crdtmesh.v1.Value
-	26, // 22: crdtmesh.v1.EntryChange.after:type_name -> crdtmesh.v1.Value
-	26, // 23: crdtmesh.v1.Revision.value:type_name -> crdtmesh.v1.Value
-	0,  // 24: crdtmesh.v1.Cluster.Members:input_type -> crdtmesh.v1.MembersRequest
-	3,  // 25: crdtmesh.v1.Cluster.Status:input_type -> crdtmesh.v1.StatusRequest
-	11, // 26: crdtmesh.v1.Cluster.RemoveMember:input_type -> crdtmesh.v1.RemoveMemberRequest
-	15, // 27: crdtmesh.v1.Cluster.Explain:input_type -> crdtmesh.v1.ExplainRequest
-	19, // 28: crdtmesh.v1.Cluster.Changes:input_type -> crdtmesh.v1.ChangesRequest
-	13, // 29: crdtmesh.v1.Cluster.Leave:input_type -> crdtmesh.v1.LeaveRequest
-	1,  // 30: crdtmesh.v1.Cluster.Members:output_type -> crdtmesh.v1.MembersResponse
-	4,  // 31: crdtmesh.v1.Cluster.Status:output_type -> crdtmesh.v1.StatusResponse
-	12, // 32: crdtmesh.v1.Cluster.RemoveMember:output_type -> crdtmesh.v1.RemoveMemberResponse
-	16, // 33: crdtmesh.v1.Cluster.Explain:output_type -> crdtmesh.v1.ExplainResponse
-	20, // 34: crdtmesh.v1.Cluster.Changes:output_type -> crdtmesh.v1.ChangesResponse
-	14, // 35: crdtmesh.v1.Cluster.Leave:output_type -> crdtmesh.v1.LeaveResponse
-	30, // [30:36] is the sub-list for method output_type
-	24, // [24:30] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	23, // 9: crdtmesh.v1.StatusResponse.work:type_name -> crdtmesh.v1.WorkStatus
+	24, // 10: crdtmesh.v1.StatusResponse.consumer_lags:type_name -> crdtmesh.v1.SourceLag
+	24, // 11: crdtmesh.v1.StatusResponse.projection_lags:type_name -> crdtmesh.v1.SourceLag
+	27, // 12: crdtmesh.v1.ExplainRequest.key:type_name -> crdtmesh.v1.StateKey
+	27, // 13: crdtmesh.v1.ExplainResponse.key:type_name -> crdtmesh.v1.StateKey
+	28, // 14: crdtmesh.v1.ExplainResponse.value:type_name -> crdtmesh.v1.Value
+	17, // 15: crdtmesh.v1.ExplainResponse.writers:type_name -> crdtmesh.v1.EntryWriter
+	16, // 16: crdtmesh.v1.ExplainResponse.peer:type_name -> crdtmesh.v1.ExplainResponse
+	18, // 17: crdtmesh.v1.EntryWriter.live:type_name -> crdtmesh.v1.DotInterval
+	18, // 18: crdtmesh.v1.EntryWriter.applied:type_name -> crdtmesh.v1.DotInterval
+	18, // 19: crdtmesh.v1.EntryWriter.known:type_name -> crdtmesh.v1.DotInterval
+	27, // 20: crdtmesh.v1.ChangesRequest.key:type_name -> crdtmesh.v1.StateKey
+	27, // 21: crdtmesh.v1.ChangesResponse.key:type_name -> crdtmesh.v1.StateKey
+	21, // 22: crdtmesh.v1.ChangesResponse.changes:type_name -> crdtmesh.v1.EntryChange
+	22, // 23: crdtmesh.v1.ChangesResponse.revisions:type_name -> crdtmesh.v1.Revision
+	28, // 24: crdtmesh.v1.EntryChange.before:type_name -> crdtmesh.v1.Value
+	28, // 25: crdtmesh.v1.EntryChange.after:type_name -> crdtmesh.v1.Value
+	28, // 26: crdtmesh.v1.Revision.value:type_name -> crdtmesh.v1.Value
+	0,  // 27: crdtmesh.v1.Cluster.Members:input_type -> crdtmesh.v1.MembersRequest
+	3,  // 28: crdtmesh.v1.Cluster.Status:input_type -> crdtmesh.v1.StatusRequest
+	11, // 29: crdtmesh.v1.Cluster.RemoveMember:input_type -> crdtmesh.v1.RemoveMemberRequest
+	15, // 30: crdtmesh.v1.Cluster.Explain:input_type -> crdtmesh.v1.ExplainRequest
+	19, // 31: crdtmesh.v1.Cluster.Changes:input_type -> crdtmesh.v1.ChangesRequest
+	13, // 32: crdtmesh.v1.Cluster.Leave:input_type -> crdtmesh.v1.LeaveRequest
+	1,  // 33: crdtmesh.v1.Cluster.Members:output_type -> crdtmesh.v1.MembersResponse
+	4,  // 34: crdtmesh.v1.Cluster.Status:output_type -> crdtmesh.v1.StatusResponse
+	12, // 35: crdtmesh.v1.Cluster.RemoveMember:output_type -> crdtmesh.v1.RemoveMemberResponse
+	16, // 36: crdtmesh.v1.Cluster.Explain:output_type -> crdtmesh.v1.ExplainResponse
+	20, // 37: crdtmesh.v1.Cluster.Changes:output_type -> crdtmesh.v1.ChangesResponse
+	14, // 38: crdtmesh.v1.Cluster.Leave:output_type -> crdtmesh.v1.LeaveResponse
+	33, // [33:39] is the sub-list for method output_type
+	27, // [27:33] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_crdtmesh_v1_cluster_proto_init() }
@@ -1915,7 +2171,7 @@ func file_crdtmesh_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_crdtmesh_v1_cluster_proto_rawDesc), len(file_crdtmesh_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   25,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -198,10 +198,6 @@ type KeptCall struct {
 	Fraction      float64 `protobuf:"fixed64,11,opt,name=fraction,proto3" json:"fraction,omitempty"`
 	Text          string  `protobuf:"bytes,12,opt,name=text,proto3" json:"text,omitempty"`
 	ArgumentBytes uint64  `protobuf:"varint,13,opt,name=argument_bytes,json=argumentBytes,proto3" json:"argument_bytes,omitempty"`
-	// Of a job: the node that runs it, or on which it failed.
-	Node string `protobuf:"bytes,20,opt,name=node,proto3" json:"node,omitempty"`
-	// Of a failed job: where its handler raised the error. Sent to operators only.
-	Traceback     string `protobuf:"bytes,21,opt,name=traceback,proto3" json:"traceback,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -325,20 +321,6 @@ func (x *KeptCall) GetArgumentBytes() uint64 {
 		return x.ArgumentBytes
 	}
 	return 0
-}
-
-func (x *KeptCall) GetNode() string {
-	if x != nil {
-		return x.Node
-	}
-	return ""
-}
-
-func (x *KeptCall) GetTraceback() string {
-	if x != nil {
-		return x.Traceback
-	}
-	return ""
 }
 
 type KeptCallIds struct {
@@ -671,7 +653,7 @@ const file_crdtmesh_v1_kept_calls_proto_rawDesc = "" +
 	"\x05calls\x18\x01 \x03(\v2\x15.crdtmesh.v1.KeptCallR\x05calls\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x1d\n" +
 	"\n" +
-	"may_change\x18\x03 \x01(\bR\tmayChange\"\x97\x03\n" +
+	"may_change\x18\x03 \x01(\bR\tmayChange\"\xe5\x02\n" +
 	"\bKeptCall\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x14\n" +
@@ -686,9 +668,7 @@ const file_crdtmesh_v1_kept_calls_proto_rawDesc = "" +
 	" \x01(\v2\x14.google.protobuf.AnyR\bargument\x12\x1a\n" +
 	"\bfraction\x18\v \x01(\x01R\bfraction\x12\x12\n" +
 	"\x04text\x18\f \x01(\tR\x04text\x12%\n" +
-	"\x0eargument_bytes\x18\r \x01(\x04R\rargumentBytes\x12\x12\n" +
-	"\x04node\x18\x14 \x01(\tR\x04node\x12\x1c\n" +
-	"\ttraceback\x18\x15 \x01(\tR\ttraceback\"\x1f\n" +
+	"\x0eargument_bytes\x18\r \x01(\x04R\rargumentBytes\"\x1f\n" +
 	"\vKeptCallIds\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\tR\x03ids\"(\n" +
 	"\x10KeptCallsChanged\x12\x14\n" +

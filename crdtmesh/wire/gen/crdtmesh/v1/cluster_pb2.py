@@ -26,7 +26,7 @@ from ...crdtmesh.v1 import state_pb2 as crdtmesh_dot_v1_dot_state__pb2
 from ...crdtmesh.v1 import values_pb2 as crdtmesh_dot_v1_dot_values__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19\x63rdtmesh/v1/cluster.proto\x12\x0b\x63rdtmesh.v1\x1a\x17\x63rdtmesh/v1/state.proto\x1a\x18\x63rdtmesh/v1/values.proto\"\x10\n\x0eMembersRequest\"7\n\x0fMembersResponse\x12$\n\x07members\x18\x01 \x03(\x0b\x32\x13.crdtmesh.v1.Member\"\xee\x01\n\x06Member\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05state\x18\x02 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x03 \x01(\t\x12\x13\n\x0bincarnation\x18\x04 \x01(\x04\x12+\n\x04tags\x18\x05 \x03(\x0b\x32\x1d.crdtmesh.v1.Member.TagsEntry\x12\x0e\n\x06linked\x18\x06 \x01(\x08\x12\x10\n\x08start_id\x18\x07 \x01(\t\x12\x10\n\x08state_ms\x18\x08 \x01(\x04\x12\x13\n\x0bheard_at_ms\x18\t \x01(\x04\x1a+\n\tTagsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\" \n\rStatusRequest\x12\x0f\n\x07\x64igests\x18\x01 \x01(\x08\"\xcf\x04\n\x0eStatusResponse\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07\x63luster\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\t\x12\x10\n\x08start_id\x18\x04 \x01(\t\x12\x10\n\x08uptime_s\x18\x05 \x01(\x01\x12\r\n\x05state\x18\x06 \x01(\t\x12\x11\n\tlisteners\x18\x07 \x03(\t\x12&\n\x05peers\x18\x08 \x03(\x0b\x32\x17.crdtmesh.v1.PeerStatus\x12*\n\x07systems\x18\t \x03(\x0b\x32\x19.crdtmesh.v1.SystemStatus\x12\r\n\x05hosts\x18\n \x01(\r\x12\r\n\x05\x63\x61lls\x18\x0b \x01(\x04\x12\x14\n\x0c\x63\x61lls_failed\x18\x0c \x01(\x04\x12\x10\n\x08warnings\x18\r \x03(\t\x12;\n\x08\x63ounters\x18\x0e \x03(\x0b\x32).crdtmesh.v1.StatusResponse.CountersEntry\x12-\n\x08security\x18\x0f \x01(\x0b\x32\x1b.crdtmesh.v1.SecurityStatus\x12\"\n\x04lags\x18\x10 \x03(\x0b\x32\x14.crdtmesh.v1.PeerLag\x12-\n\x08majority\x18\x11 \x01(\x0b\x32\x1b.crdtmesh.v1.MajorityStatus\x12\x10\n\x08\x63ompiled\x18\x12 \x01(\x08\x12+\n\x07storage\x18\x18 \x01(\x0b\x32\x1a.crdtmesh.v1.StorageStatus\x1a/\n\rCountersEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"]\n\rStorageStatus\x12\r\n\x05store\x18\x01 \x01(\t\x12\x0c\n\x04keys\x18\x02 \x03(\t\x12\x17\n\x0frows_to_encrypt\x18\x03 \x01(\x04\x12\x16\n\x0erows_encrypted\x18\x04 \x01(\x04\"3\n\x07PeerLag\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06\x65vents\x18\x02 \x01(\x04\x12\n\n\x02ms\x18\x03 \x01(\x04\"{\n\x0eMajorityStatus\x12\x0c\n\x04list\x18\x01 \x01(\t\x12\x0e\n\x06voters\x18\x02 \x03(\t\x12\x0f\n\x07missing\x18\x03 \x03(\t\x12\x13\n\x0bmay_be_away\x18\x04 \x01(\r\x12\r\n\x05votes\x18\x05 \x01(\x08\x12\x16\n\x0e\x65xpected_nodes\x18\x06 \x01(\r\"t\n\x0eSecurityStatus\x12\x17\n\x0flinks_encrypted\x18\x01 \x01(\x08\x12\x18\n\x10gossip_encrypted\x18\x02 \x01(\x08\x12\x13\n\x0b\x63\x65rtificate\x18\x03 \x01(\t\x12\x1a\n\x12\x63\x65rtificate_ends_s\x18\x04 \x01(\x03\"W\n\nPeerStatus\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06linked\x18\x02 \x01(\x08\x12\x15\n\rawaits_repair\x18\x03 \x01(\x08\x12\x14\n\x0cqueued_bytes\x18\x04 \x01(\x04\"_\n\x0cSystemStatus\x12\x0e\n\x06system\x18\x01 \x01(\t\x12\x0f\n\x07\x65ntries\x18\x02 \x01(\x04\x12\x0e\n\x06\x65vents\x18\x03 \x01(\x04\x12\x0e\n\x06\x64igest\x18\x04 \x01(\t\x12\x0e\n\x06voters\x18\x05 \x03(\t\"2\n\x13RemoveMemberRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\"\'\n\x14RemoveMemberResponse\x12\x0f\n\x07systems\x18\x01 \x03(\t\"\x0e\n\x0cLeaveRequest\"\x0f\n\rLeaveResponse\"B\n\x0e\x45xplainRequest\x12\"\n\x03key\x18\x01 \x01(\x0b\x32\x15.crdtmesh.v1.StateKey\x12\x0c\n\x04peer\x18\x02 \x01(\t\"\x95\x02\n\x0f\x45xplainResponse\x12\"\n\x03key\x18\x01 \x01(\x0b\x32\x15.crdtmesh.v1.StateKey\x12\r\n\x05shard\x18\x02 \x01(\r\x12\r\n\x05\x66ound\x18\x03 \x01(\x08\x12\x0f\n\x07version\x18\x04 \x01(\x04\x12!\n\x05value\x18\x05 \x01(\x0b\x32\x12.crdtmesh.v1.Value\x12\x12\n\nsize_bytes\x18\x06 \x01(\x04\x12\x13\n\x0b\x66ingerprint\x18\x07 \x01(\t\x12)\n\x07writers\x18\x08 \x03(\x0b\x32\x18.crdtmesh.v1.EntryWriter\x12\x0c\n\x04node\x18\t \x01(\t\x12*\n\x04peer\x18\n \x01(\x0b\x32\x1c.crdtmesh.v1.ExplainResponse\"\xda\x01\n\x0b\x45ntryWriter\x12\x12\n\nreplica_id\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12&\n\x04live\x18\x03 \x03(\x0b\x32\x18.crdtmesh.v1.DotInterval\x12\x12\n\nlive_count\x18\x04 \x01(\x04\x12\x0c\n\x04last\x18\x05 \x01(\x04\x12)\n\x07\x61pplied\x18\x06 \x03(\x0b\x32\x18.crdtmesh.v1.DotInterval\x12\'\n\x05known\x18\x07 \x03(\x0b\x32\x18.crdtmesh.v1.DotInterval\x12\x0b\n\x03low\x18\x08 \x01(\x04\"*\n\x0b\x44otInterval\x12\r\n\x05\x66irst\x18\x01 \x01(\x04\x12\x0c\n\x04last\x18\x02 \x01(\x04\"C\n\x0e\x43hangesRequest\x12\"\n\x03key\x18\x01 \x01(\x0b\x32\x15.crdtmesh.v1.StateKey\x12\r\n\x05limit\x18\x02 \x01(\r\"\x8a\x01\n\x0f\x43hangesResponse\x12\"\n\x03key\x18\x01 \x01(\x0b\x32\x15.crdtmesh.v1.StateKey\x12)\n\x07\x63hanges\x18\x02 \x03(\x0b\x32\x18.crdtmesh.v1.EntryChange\x12(\n\trevisions\x18\x03 \x03(\x0b\x32\x15.crdtmesh.v1.Revision\"\xa6\x01\n\x0b\x45ntryChange\x12\r\n\x05\x61t_ms\x18\x01 \x01(\x03\x12\r\n\x05nodes\x18\x02 \x03(\t\x12\"\n\x06\x62\x65\x66ore\x18\x03 \x01(\x0b\x32\x12.crdtmesh.v1.Value\x12!\n\x05\x61\x66ter\x18\x04 \x01(\x0b\x32\x12.crdtmesh.v1.Value\x12\x12\n\nis_unknown\x18\x05 \x01(\x08\x12\x0e\n\x06\x61\x63tion\x18\x06 \x01(\t\x12\x0e\n\x06\x63\x61ller\x18\x07 \x01(\t\"=\n\x08Revision\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12!\n\x05value\x18\x02 \x01(\x0b\x32\x12.crdtmesh.v1.Value2\xb3\x03\n\x07\x43luster\x12\x44\n\x07Members\x12\x1b.crdtmesh.v1.MembersRequest\x1a\x1c.crdtmesh.v1.MembersResponse\x12\x41\n\x06Status\x12\x1a.crdtmesh.v1.StatusRequest\x1a\x1b.crdtmesh.v1.StatusResponse\x12S\n\x0cRemoveMember\x12 .crdtmesh.v1.RemoveMemberRequest\x1a!.crdtmesh.v1.RemoveMemberResponse\x12\x44\n\x07\x45xplain\x12\x1b.crdtmesh.v1.ExplainRequest\x1a\x1c.crdtmesh.v1.ExplainResponse\x12\x44\n\x07\x43hanges\x12\x1b.crdtmesh.v1.ChangesRequest\x1a\x1c.crdtmesh.v1.ChangesResponse\x12>\n\x05Leave\x12\x19.crdtmesh.v1.LeaveRequest\x1a\x1a.crdtmesh.v1.LeaveResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19\x63rdtmesh/v1/cluster.proto\x12\x0b\x63rdtmesh.v1\x1a\x17\x63rdtmesh/v1/state.proto\x1a\x18\x63rdtmesh/v1/values.proto\"\x10\n\x0eMembersRequest\"7\n\x0fMembersResponse\x12$\n\x07members\x18\x01 \x03(\x0b\x32\x13.crdtmesh.v1.Member\"\xee\x01\n\x06Member\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05state\x18\x02 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x03 \x01(\t\x12\x13\n\x0bincarnation\x18\x04 \x01(\x04\x12+\n\x04tags\x18\x05 \x03(\x0b\x32\x1d.crdtmesh.v1.Member.TagsEntry\x12\x0e\n\x06linked\x18\x06 \x01(\x08\x12\x10\n\x08start_id\x18\x07 \x01(\t\x12\x10\n\x08state_ms\x18\x08 \x01(\x04\x12\x13\n\x0bheard_at_ms\x18\t \x01(\x04\x1a+\n\tTagsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\" \n\rStatusRequest\x12\x0f\n\x07\x64igests\x18\x01 \x01(\x08\"\xd6\x05\n\x0eStatusResponse\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07\x63luster\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\t\x12\x10\n\x08start_id\x18\x04 \x01(\t\x12\x10\n\x08uptime_s\x18\x05 \x01(\x01\x12\r\n\x05state\x18\x06 \x01(\t\x12\x11\n\tlisteners\x18\x07 \x03(\t\x12&\n\x05peers\x18\x08 \x03(\x0b\x32\x17.crdtmesh.v1.PeerStatus\x12*\n\x07systems\x18\t \x03(\x0b\x32\x19.crdtmesh.v1.SystemStatus\x12\r\n\x05hosts\x18\n \x01(\r\x12\r\n\x05\x63\x61lls\x18\x0b \x01(\x04\x12\x14\n\x0c\x63\x61lls_failed\x18\x0c \x01(\x04\x12\x10\n\x08warnings\x18\r \x03(\t\x12;\n\x08\x63ounters\x18\x0e \x03(\x0b\x32).crdtmesh.v1.StatusResponse.CountersEntry\x12-\n\x08security\x18\x0f \x01(\x0b\x32\x1b.crdtmesh.v1.SecurityStatus\x12\"\n\x04lags\x18\x10 \x03(\x0b\x32\x14.crdtmesh.v1.PeerLag\x12-\n\x08majority\x18\x11 \x01(\x0b\x32\x1b.crdtmesh.v1.MajorityStatus\x12\x10\n\x08\x63ompiled\x18\x12 \x01(\x08\x12+\n\x07storage\x18\x18 \x01(\x0b\x32\x1a.crdtmesh.v1.StorageStatus\x12%\n\x04work\x18\x1e \x03(\x0b\x32\x17.crdtmesh.v1.WorkStatus\x12-\n\rconsumer_lags\x18\x1f \x03(\x0b\x32\x16.crdtmesh.v1.SourceLag\x12/\n\x0fprojection_lags\x18  \x03(\x0b\x32\x16.crdtmesh.v1.SourceLag\x1a/\n\rCountersEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"]\n\rStorageStatus\x12\r\n\x05store\x18\x01 \x01(\t\x12\x0c\n\x04keys\x18\x02 \x03(\t\x12\x17\n\x0frows_to_encrypt\x18\x03 \x01(\x04\x12\x16\n\x0erows_encrypted\x18\x04 \x01(\x04\"3\n\x07PeerLag\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06\x65vents\x18\x02 \x01(\x04\x12\n\n\x02ms\x18\x03 \x01(\x04\"{\n\x0eMajorityStatus\x12\x0c\n\x04list\x18\x01 \x01(\t\x12\x0e\n\x06voters\x18\x02 \x03(\t\x12\x0f\n\x07missing\x18\x03 \x03(\t\x12\x13\n\x0bmay_be_away\x18\x04 \x01(\r\x12\r\n\x05votes\x18\x05 \x01(\x08\x12\x16\n\x0e\x65xpected_nodes\x18\x06 \x01(\r\"t\n\x0eSecurityStatus\x12\x17\n\x0flinks_encrypted\x18\x01 \x01(\x08\x12\x18\n\x10gossip_encrypted\x18\x02 \x01(\x08\x12\x13\n\x0b\x63\x65rtificate\x18\x03 \x01(\t\x12\x1a\n\x12\x63\x65rtificate_ends_s\x18\x04 \x01(\x03\"W\n\nPeerStatus\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06linked\x18\x02 \x01(\x08\x12\x15\n\rawaits_repair\x18\x03 \x01(\x08\x12\x14\n\x0cqueued_bytes\x18\x04 \x01(\x04\"_\n\x0cSystemStatus\x12\x0e\n\x06system\x18\x01 \x01(\t\x12\x0f\n\x07\x65ntries\x18\x02 \x01(\x04\x12\x0e\n\x06\x65vents\x18\x03 \x01(\x04\x12\x0e\n\x06\x64igest\x18\x04 \x01(\t\x12\x0e\n\x06voters\x18\x05 \x03(\t\"2\n\x13RemoveMemberRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\"\'\n\x14RemoveMemberResponse\x12\x0f\n\x07systems\x18\x01 \x03(\t\"\x0e\n\x0cLeaveRequest\"\x0f\n\rLeaveResponse\"B\n\x0e\x45xplainRequest\x12\"\n\x03key\x18\x01 \x01(\x0b\x32\x15.crdtmesh.v1.StateKey\x12\x0c\n\x04peer\x18\x02 \x01(\t\"\x95\x02\n\x0f\x45xplainResponse\x12\"\n\x03key\x18\x01 \x01(\x0b\x32\x15.crdtmesh.v1.StateKey\x12\r\n\x05shard\x18\x02 \x01(\r\x12\r\n\x05\x66ound\x18\x03 \x01(\x08\x12\x0f\n\x07version\x18\x04 \x01(\x04\x12!\n\x05value\x18\x05 \x01(\x0b\x32\x12.crdtmesh.v1.Value\x12\x12\n\nsize_bytes\x18\x06 \x01(\x04\x12\x13\n\x0b\x66ingerprint\x18\x07 \x01(\t\x12)\n\x07writers\x18\x08 \x03(\x0b\x32\x18.crdtmesh.v1.EntryWriter\x12\x0c\n\x04node\x18\t \x01(\t\x12*\n\x04peer\x18\n \x01(\x0b\x32\x1c.crdtmesh.v1.ExplainResponse\"\xda\x01\n\x0b\x45ntryWriter\x12\x12\n\nreplica_id\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12&\n\x04live\x18\x03 \x03(\x0b\x32\x18.crdtmesh.v1.DotInterval\x12\x12\n\nlive_count\x18\x04 \x01(\x04\x12\x0c\n\x04last\x18\x05 \x01(\x04\x12)\n\x07\x61pplied\x18\x06 \x03(\x0b\x32\x18.crdtmesh.v1.DotInterval\x12\'\n\x05known\x18\x07 \x03(\x0b\x32\x18.crdtmesh.v1.DotInterval\x12\x0b\n\x03low\x18\x08 \x01(\x04\"*\n\x0b\x44otInterval\x12\r\n\x05\x66irst\x18\x01 \x01(\x04\x12\x0c\n\x04last\x18\x02 \x01(\x04\"C\n\x0e\x43hangesRequest\x12\"\n\x03key\x18\x01 \x01(\x0b\x32\x15.crdtmesh.v1.StateKey\x12\r\n\x05limit\x18\x02 \x01(\r\"\x8a\x01\n\x0f\x43hangesResponse\x12\"\n\x03key\x18\x01 \x01(\x0b\x32\x15.crdtmesh.v1.StateKey\x12)\n\x07\x63hanges\x18\x02 \x03(\x0b\x32\x18.crdtmesh.v1.EntryChange\x12(\n\trevisions\x18\x03 \x03(\x0b\x32\x15.crdtmesh.v1.Revision\"\xa6\x01\n\x0b\x45ntryChange\x12\r\n\x05\x61t_ms\x18\x01 \x01(\x03\x12\r\n\x05nodes\x18\x02 \x03(\t\x12\"\n\x06\x62\x65\x66ore\x18\x03 \x01(\x0b\x32\x12.crdtmesh.v1.Value\x12!\n\x05\x61\x66ter\x18\x04 \x01(\x0b\x32\x12.crdtmesh.v1.Value\x12\x12\n\nis_unknown\x18\x05 \x01(\x08\x12\x0e\n\x06\x61\x63tion\x18\x06 \x01(\t\x12\x0e\n\x06\x63\x61ller\x18\x07 \x01(\t\"=\n\x08Revision\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12!\n\x05value\x18\x02 \x01(\x0b\x32\x12.crdtmesh.v1.Value\"\x9c\x01\n\nWorkStatus\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0e\n\x06system\x18\x02 \x01(\t\x12\r\n\x05\x61\x63tor\x18\x03 \x01(\t\x12\x0e\n\x06\x61\x63tion\x18\x04 \x01(\t\x12\x0f\n\x07waiting\x18\x05 \x01(\x04\x12\x0f\n\x07\x64\x65layed\x18\x06 \x01(\x04\x12\x0f\n\x07running\x18\x07 \x01(\x04\x12\x0c\n\x04\x64\x65\x61\x64\x18\x08 \x01(\x04\x12\x10\n\x08oldest_s\x18\t \x01(\x01\"n\n\tSourceLag\x12\x0e\n\x06system\x18\x01 \x01(\t\x12\r\n\x05\x61\x63tor\x18\x02 \x01(\t\x12\x0e\n\x06source\x18\x03 \x01(\t\x12\x0f\n\x07pending\x18\x04 \x01(\x04\x12\x10\n\x08oldest_s\x18\x05 \x01(\x01\x12\x0f\n\x07problem\x18\x06 \x01(\t2\xb3\x03\n\x07\x43luster\x12\x44\n\x07Members\x12\x1b.crdtmesh.v1.MembersRequest\x1a\x1c.crdtmesh.v1.MembersResponse\x12\x41\n\x06Status\x12\x1a.crdtmesh.v1.StatusRequest\x1a\x1b.crdtmesh.v1.StatusResponse\x12S\n\x0cRemoveMember\x12 .crdtmesh.v1.RemoveMemberRequest\x1a!.crdtmesh.v1.RemoveMemberResponse\x12\x44\n\x07\x45xplain\x12\x1b.crdtmesh.v1.ExplainRequest\x1a\x1c.crdtmesh.v1.ExplainResponse\x12\x44\n\x07\x43hanges\x12\x1b.crdtmesh.v1.ChangesRequest\x1a\x1c.crdtmesh.v1.ChangesResponse\x12>\n\x05Leave\x12\x19.crdtmesh.v1.LeaveRequest\x1a\x1a.crdtmesh.v1.LeaveResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -48,45 +48,49 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_STATUSREQUEST']._serialized_start=409
   _globals['_STATUSREQUEST']._serialized_end=441
   _globals['_STATUSRESPONSE']._serialized_start=444
-  _globals['_STATUSRESPONSE']._serialized_end=1035
-  _globals['_STATUSRESPONSE_COUNTERSENTRY']._serialized_start=988
-  _globals['_STATUSRESPONSE_COUNTERSENTRY']._serialized_end=1035
-  _globals['_STORAGESTATUS']._serialized_start=1037
-  _globals['_STORAGESTATUS']._serialized_end=1130
-  _globals['_PEERLAG']._serialized_start=1132
-  _globals['_PEERLAG']._serialized_end=1183
-  _globals['_MAJORITYSTATUS']._serialized_start=1185
-  _globals['_MAJORITYSTATUS']._serialized_end=1308
-  _globals['_SECURITYSTATUS']._serialized_start=1310
-  _globals['_SECURITYSTATUS']._serialized_end=1426
-  _globals['_PEERSTATUS']._serialized_start=1428
-  _globals['_PEERSTATUS']._serialized_end=1515
-  _globals['_SYSTEMSTATUS']._serialized_start=1517
-  _globals['_SYSTEMSTATUS']._serialized_end=1612
-  _globals['_REMOVEMEMBERREQUEST']._serialized_start=1614
-  _globals['_REMOVEMEMBERREQUEST']._serialized_end=1664
-  _globals['_REMOVEMEMBERRESPONSE']._serialized_start=1666
-  _globals['_REMOVEMEMBERRESPONSE']._serialized_end=1705
-  _globals['_LEAVEREQUEST']._serialized_start=1707
-  _globals['_LEAVEREQUEST']._serialized_end=1721
-  _globals['_LEAVERESPONSE']._serialized_start=1723
-  _globals['_LEAVERESPONSE']._serialized_end=1738
-  _globals['_EXPLAINREQUEST']._serialized_start=1740
-  _globals['_EXPLAINREQUEST']._serialized_end=1806
-  _globals['_EXPLAINRESPONSE']._serialized_start=1809
-  _globals['_EXPLAINRESPONSE']._serialized_end=2086
-  _globals['_ENTRYWRITER']._serialized_start=2089
-  _globals['_ENTRYWRITER']._serialized_end=2307
-  _globals['_DOTINTERVAL']._serialized_start=2309
-  _globals['_DOTINTERVAL']._serialized_end=2351
-  _globals['_CHANGESREQUEST']._serialized_start=2353
-  _globals['_CHANGESREQUEST']._serialized_end=2420
-  _globals['_CHANGESRESPONSE']._serialized_start=2423
-  _globals['_CHANGESRESPONSE']._serialized_end=2561
-  _globals['_ENTRYCHANGE']._serialized_start=2564
-  _globals['_ENTRYCHANGE']._serialized_end=2730
-  _globals['_REVISION']._serialized_start=2732
-  _globals['_REVISION']._serialized_end=2793
-  _globals['_CLUSTER']._serialized_start=2796
-  _globals['_CLUSTER']._serialized_end=3231
+  _globals['_STATUSRESPONSE']._serialized_end=1170
+  _globals['_STATUSRESPONSE_COUNTERSENTRY']._serialized_start=1123
+  _globals['_STATUSRESPONSE_COUNTERSENTRY']._serialized_end=1170
+  _globals['_STORAGESTATUS']._serialized_start=1172
+  _globals['_STORAGESTATUS']._serialized_end=1265
+  _globals['_PEERLAG']._serialized_start=1267
+  _globals['_PEERLAG']._serialized_end=1318
+  _globals['_MAJORITYSTATUS']._serialized_start=1320
+  _globals['_MAJORITYSTATUS']._serialized_end=1443
+  _globals['_SECURITYSTATUS']._serialized_start=1445
+  _globals['_SECURITYSTATUS']._serialized_end=1561
+  _globals['_PEERSTATUS']._serialized_start=1563
+  _globals['_PEERSTATUS']._serialized_end=1650
+  _globals['_SYSTEMSTATUS']._serialized_start=1652
+  _globals['_SYSTEMSTATUS']._serialized_end=1747
+  _globals['_REMOVEMEMBERREQUEST']._serialized_start=1749
+  _globals['_REMOVEMEMBERREQUEST']._serialized_end=1799
+  _globals['_REMOVEMEMBERRESPONSE']._serialized_start=1801
+  _globals['_REMOVEMEMBERRESPONSE']._serialized_end=1840
+  _globals['_LEAVEREQUEST']._serialized_start=1842
+  _globals['_LEAVEREQUEST']._serialized_end=1856
+  _globals['_LEAVERESPONSE']._serialized_start=1858
+  _globals['_LEAVERESPONSE']._serialized_end=1873
+  _globals['_EXPLAINREQUEST']._serialized_start=1875
+  _globals['_EXPLAINREQUEST']._serialized_end=1941
+  _globals['_EXPLAINRESPONSE']._serialized_start=1944
+  _globals['_EXPLAINRESPONSE']._serialized_end=2221
+  _globals['_ENTRYWRITER']._serialized_start=2224
+  _globals['_ENTRYWRITER']._serialized_end=2442
+  _globals['_DOTINTERVAL']._serialized_start=2444
+  _globals['_DOTINTERVAL']._serialized_end=2486
+  _globals['_CHANGESREQUEST']._serialized_start=2488
+  _globals['_CHANGESREQUEST']._serialized_end=2555
+  _globals['_CHANGESRESPONSE']._serialized_start=2558
+  _globals['_CHANGESRESPONSE']._serialized_end=2696
+  _globals['_ENTRYCHANGE']._serialized_start=2699
+  _globals['_ENTRYCHANGE']._serialized_end=2865
+  _globals['_REVISION']._serialized_start=2867
+  _globals['_REVISION']._serialized_end=2928
+  _globals['_WORKSTATUS']._serialized_start=2931
+  _globals['_WORKSTATUS']._serialized_end=3087
+  _globals['_SOURCELAG']._serialized_start=3089
+  _globals['_SOURCELAG']._serialized_end=3199
+  _globals['_CLUSTER']._serialized_start=3202
+  _globals['_CLUSTER']._serialized_end=3637
 # @@protoc_insertion_point(module_scope)

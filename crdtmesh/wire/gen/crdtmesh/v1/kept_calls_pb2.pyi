@@ -36,7 +36,7 @@ class ListKeptCallsResponse(_message.Message):
     def __init__(self, calls: _Optional[_Iterable[_Union[KeptCall, _Mapping]]] = ..., count: _Optional[int] = ..., may_change: _Optional[bool] = ...) -> None: ...
 
 class KeptCall(_message.Message):
-    __slots__ = ("id", "kind", "phase", "actor", "action", "at_ms", "times", "reason", "by", "argument", "fraction", "text", "argument_bytes", "node", "traceback")
+    __slots__ = ("id", "kind", "phase", "actor", "action", "at_ms", "times", "reason", "by", "argument", "fraction", "text", "argument_bytes")
     ID_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
     PHASE_FIELD_NUMBER: _ClassVar[int]
@@ -50,8 +50,6 @@ class KeptCall(_message.Message):
     FRACTION_FIELD_NUMBER: _ClassVar[int]
     TEXT_FIELD_NUMBER: _ClassVar[int]
     ARGUMENT_BYTES_FIELD_NUMBER: _ClassVar[int]
-    NODE_FIELD_NUMBER: _ClassVar[int]
-    TRACEBACK_FIELD_NUMBER: _ClassVar[int]
     id: str
     kind: str
     phase: str
@@ -65,9 +63,7 @@ class KeptCall(_message.Message):
     fraction: float
     text: str
     argument_bytes: int
-    node: str
-    traceback: str
-    def __init__(self, id: _Optional[str] = ..., kind: _Optional[str] = ..., phase: _Optional[str] = ..., actor: _Optional[_Union[_actor_pb2.ActorId, _Mapping]] = ..., action: _Optional[str] = ..., at_ms: _Optional[int] = ..., times: _Optional[str] = ..., reason: _Optional[str] = ..., by: _Optional[str] = ..., argument: _Optional[_Union[_any_pb2.Any, _Mapping]] = ..., fraction: _Optional[float] = ..., text: _Optional[str] = ..., argument_bytes: _Optional[int] = ..., node: _Optional[str] = ..., traceback: _Optional[str] = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., kind: _Optional[str] = ..., phase: _Optional[str] = ..., actor: _Optional[_Union[_actor_pb2.ActorId, _Mapping]] = ..., action: _Optional[str] = ..., at_ms: _Optional[int] = ..., times: _Optional[str] = ..., reason: _Optional[str] = ..., by: _Optional[str] = ..., argument: _Optional[_Union[_any_pb2.Any, _Mapping]] = ..., fraction: _Optional[float] = ..., text: _Optional[str] = ..., argument_bytes: _Optional[int] = ...) -> None: ...
 
 class KeptCallIds(_message.Message):
     __slots__ = ("ids",)

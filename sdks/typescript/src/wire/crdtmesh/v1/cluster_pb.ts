@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file crdtmesh/v1/cluster.proto.
  */
 export const file_crdtmesh_v1_cluster: GenFile = /*@__PURE__*/
-  fileDesc("ChljcmR0bWVzaC92MS9jbHVzdGVyLnByb3RvEgtjcmR0bWVzaC52MSIQCg5NZW1iZXJzUmVxdWVzdCI3Cg9NZW1iZXJzUmVzcG9uc2USJAoHbWVtYmVycxgBIAMoCzITLmNyZHRtZXNoLnYxLk1lbWJlciLuAQoGTWVtYmVyEgwKBG5hbWUYASABKAkSDQoFc3RhdGUYAiABKAkSDwoHYWRkcmVzcxgDIAEoCRITCgtpbmNhcm5hdGlvbhgEIAEoBBIrCgR0YWdzGAUgAygLMh0uY3JkdG1lc2gudjEuTWVtYmVyLlRhZ3NFbnRyeRIOCgZsaW5rZWQYBiABKAgSEAoIc3RhcnRfaWQYByABKAkSEAoIc3RhdGVfbXMYCCABKAQSEwoLaGVhcmRfYXRfbXMYCSABKAQaKwoJVGFnc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiIAoNU3RhdHVzUmVxdWVzdBIPCgdkaWdlc3RzGAEgASgIIs8ECg5TdGF0dXNSZXNwb25zZRIMCgRuYW1lGAEgASgJEg8KB2NsdXN0ZXIYAiABKAkSDwoHdmVyc2lvbhgDIAEoCRIQCghzdGFydF9pZBgEIAEoCRIQCgh1cHRpbWVfcxgFIAEoARINCgVzdGF0ZRgGIAEoCRIRCglsaXN0ZW5lcnMYByADKAkSJgoFcGVlcnMYCCADKAsyFy5jcmR0bWVzaC52MS5QZWVyU3RhdHVzEioKB3N5c3RlbXMYCSADKAsyGS5jcmR0bWVzaC52MS5TeXN0ZW1TdGF0dXMSDQoFaG9zdHMYCiABKA0SDQoFY2FsbHMYCyABKAQSFAoMY2FsbHNfZmFpbGVkGAwgASgEEhAKCHdhcm5pbmdzGA0gAygJEjsKCGNvdW50ZXJzGA4gAygLMikuY3JkdG1lc2gudjEuU3RhdHVzUmVzcG9uc2UuQ291bnRlcnNFbnRyeRItCghzZWN1cml0eRgPIAEoCzIbLmNyZHRtZXNoLnYxLlNlY3VyaXR5U3RhdHVzEiIKBGxhZ3MYECADKAsyFC5jcmR0bWVzaC52MS5QZWVyTGFnEi0KCG1ham9yaXR5GBEgASgLMhsuY3JkdG1lc2gudjEuTWFqb3JpdHlTdGF0dXMSEAoIY29tcGlsZWQYEiABKAgSKwoHc3RvcmFnZRgYIAEoCzIaLmNyZHRtZXNoLnYxLlN0b3JhZ2VTdGF0dXMaLwoNQ291bnRlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAQ6AjgBIl0KDVN0b3JhZ2VTdGF0dXMSDQoFc3RvcmUYASABKAkSDAoEa2V5cxgCIAMoCRIXCg9yb3dzX3RvX2VuY3J5cHQYAyABKAQSFgoOcm93c19lbmNyeXB0ZWQYBCABKAQiMwoHUGVlckxhZxIMCgRuYW1lGAEgASgJEg4KBmV2ZW50cxgCIAEoBBIKCgJtcxgDIAEoBCJ7Cg5NYWpvcml0eVN0YXR1cxIMCgRsaXN0GAEgASgJEg4KBnZvdGVycxgCIAMoCRIPCgdtaXNzaW5nGAMgAygJEhMKC21heV9iZV9hd2F5GAQgASgNEg0KBXZvdGVzGAUgASgIEhYKDmV4cGVjdGVkX25vZGVzGAYgASgNInQKDlNlY3VyaXR5U3RhdHVzEhcKD2xpbmtzX2VuY3J5cHRlZBgBIAEoCBIYChBnb3NzaXBfZW5jcnlwdGVkGAIgASgIEhMKC2NlcnRpZmljYXRlGAMgASgJEhoKEmNlcnRpZmljYXRlX2VuZHNfcxgEIAEoAyJXCgpQZWVyU3RhdHVzEgwKBG5hbWUYASABKAkSDgoGbGlua2VkGAIgASgIEhUKDWF3YWl0c19yZXBhaXIYAyABKAgSFAoMcXVldWVkX2J5dGVzGAQgASgEIl8KDFN5c3RlbVN0YXR1cxIOCgZzeXN0ZW0YASABKAkSDwoHZW50cmllcxgCIAEoBBIOCgZldmVudHMYAyABKAQSDgoGZGlnZXN0GAQgASgJEg4KBnZvdGVycxgFIAMoCSIyChNSZW1vdmVNZW1iZXJSZXF1ZXN0EgwKBG5hbWUYASABKAkSDQoFZm9yY2UYAiABKAgiJwoUUmVtb3ZlTWVtYmVyUmVzcG9uc2USDwoHc3lzdGVtcxgBIAMoCSIOCgxMZWF2ZVJlcXVlc3QiDwoNTGVhdmVSZXNwb25zZSJCCg5FeHBsYWluUmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIMCgRwZWVyGAIgASgJIpUCCg9FeHBsYWluUmVzcG9uc2USIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSDQoFc2hhcmQYAiABKA0SDQoFZm91bmQYAyABKAgSDwoHdmVyc2lvbhgEIAEoBBIhCgV2YWx1ZRgFIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlEhIKCnNpemVfYnl0ZXMYBiABKAQSEwoLZmluZ2VycHJpbnQYByABKAkSKQoHd3JpdGVycxgIIAMoCzIYLmNyZHRtZXNoLnYxLkVudHJ5V3JpdGVyEgwKBG5vZGUYCSABKAkSKgoEcGVlchgKIAEoCzIcLmNyZHRtZXNoLnYxLkV4cGxhaW5SZXNwb25zZSLaAQoLRW50cnlXcml0ZXISEgoKcmVwbGljYV9pZBgBIAEoCRIMCgRub2RlGAIgASgJEiYKBGxpdmUYAyADKAsyGC5jcmR0bWVzaC52MS5Eb3RJbnRlcnZhbBISCgpsaXZlX2NvdW50GAQgASgEEgwKBGxhc3QYBSABKAQSKQoHYXBwbGllZBgGIAMoCzIYLmNyZHRtZXNoLnYxLkRvdEludGVydmFsEicKBWtub3duGAcgAygLMhguY3JkdG1lc2gudjEuRG90SW50ZXJ2YWwSCwoDbG93GAggASgEIioKC0RvdEludGVydmFsEg0KBWZpcnN0GAEgASgEEgwKBGxhc3QYAiABKAQiQwoOQ2hhbmdlc1JlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSDQoFbGltaXQYAiABKA0iigEKD0NoYW5nZXNSZXNwb25zZRIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIpCgdjaGFuZ2VzGAIgAygLMhguY3JkdG1lc2gudjEuRW50cnlDaGFuZ2USKAoJcmV2aXNpb25zGAMgAygLMhUuY3JkdG1lc2gudjEuUmV2aXNpb24ipgEKC0VudHJ5Q2hhbmdlEg0KBWF0X21zGAEgASgDEg0KBW5vZGVzGAIgAygJEiIKBmJlZm9yZRgDIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlEiEKBWFmdGVyGAQgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSEgoKaXNfdW5rbm93bhgFIAEoCBIOCgZhY3Rpb24YBiABKAkSDgoGY2FsbGVyGAcgASgJIj0KCFJldmlzaW9uEg4KBm51bWJlchgBIAEoBBIhCgV2YWx1ZRgCIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlMrMDCgdDbHVzdGVyEkQKB01lbWJlcnMSGy5jcmR0bWVzaC52MS5NZW1iZXJzUmVxdWVzdBocLmNyZHRtZXNoLnYxLk1lbWJlcnNSZXNwb25zZRJBCgZTdGF0dXMSGi5jcmR0bWVzaC52MS5TdGF0dXNSZXF1ZXN0GhsuY3JkdG1lc2gudjEuU3RhdHVzUmVzcG9uc2USUwoMUmVtb3ZlTWVtYmVyEiAuY3JkdG1lc2gudjEuUmVtb3ZlTWVtYmVyUmVxdWVzdBohLmNyZHRtZXNoLnYxLlJlbW92ZU1lbWJlclJlc3BvbnNlEkQKB0V4cGxhaW4SGy5jcmR0bWVzaC52MS5FeHBsYWluUmVxdWVzdBocLmNyZHRtZXNoLnYxLkV4cGxhaW5SZXNwb25zZRJECgdDaGFuZ2VzEhsuY3JkdG1lc2gudjEuQ2hhbmdlc1JlcXVlc3QaHC5jcmR0bWVzaC52MS5DaGFuZ2VzUmVzcG9uc2USPgoFTGVhdmUSGS5jcmR0bWVzaC52MS5MZWF2ZVJlcXVlc3QaGi5jcmR0bWVzaC52MS5MZWF2ZVJlc3BvbnNlYgZwcm90bzM", [file_crdtmesh_v1_state, file_crdtmesh_v1_values]);
+  fileDesc("ChljcmR0bWVzaC92MS9jbHVzdGVyLnByb3RvEgtjcmR0bWVzaC52MSIQCg5NZW1iZXJzUmVxdWVzdCI3Cg9NZW1iZXJzUmVzcG9uc2USJAoHbWVtYmVycxgBIAMoCzITLmNyZHRtZXNoLnYxLk1lbWJlciLuAQoGTWVtYmVyEgwKBG5hbWUYASABKAkSDQoFc3RhdGUYAiABKAkSDwoHYWRkcmVzcxgDIAEoCRITCgtpbmNhcm5hdGlvbhgEIAEoBBIrCgR0YWdzGAUgAygLMh0uY3JkdG1lc2gudjEuTWVtYmVyLlRhZ3NFbnRyeRIOCgZsaW5rZWQYBiABKAgSEAoIc3RhcnRfaWQYByABKAkSEAoIc3RhdGVfbXMYCCABKAQSEwoLaGVhcmRfYXRfbXMYCSABKAQaKwoJVGFnc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiIAoNU3RhdHVzUmVxdWVzdBIPCgdkaWdlc3RzGAEgASgIItYFCg5TdGF0dXNSZXNwb25zZRIMCgRuYW1lGAEgASgJEg8KB2NsdXN0ZXIYAiABKAkSDwoHdmVyc2lvbhgDIAEoCRIQCghzdGFydF9pZBgEIAEoCRIQCgh1cHRpbWVfcxgFIAEoARINCgVzdGF0ZRgGIAEoCRIRCglsaXN0ZW5lcnMYByADKAkSJgoFcGVlcnMYCCADKAsyFy5jcmR0bWVzaC52MS5QZWVyU3RhdHVzEioKB3N5c3RlbXMYCSADKAsyGS5jcmR0bWVzaC52MS5TeXN0ZW1TdGF0dXMSDQoFaG9zdHMYCiABKA0SDQoFY2FsbHMYCyABKAQSFAoMY2FsbHNfZmFpbGVkGAwgASgEEhAKCHdhcm5pbmdzGA0gAygJEjsKCGNvdW50ZXJzGA4gAygLMikuY3JkdG1lc2gudjEuU3RhdHVzUmVzcG9uc2UuQ291bnRlcnNFbnRyeRItCghzZWN1cml0eRgPIAEoCzIbLmNyZHRtZXNoLnYxLlNlY3VyaXR5U3RhdHVzEiIKBGxhZ3MYECADKAsyFC5jcmR0bWVzaC52MS5QZWVyTGFnEi0KCG1ham9yaXR5GBEgASgLMhsuY3JkdG1lc2gudjEuTWFqb3JpdHlTdGF0dXMSEAoIY29tcGlsZWQYEiABKAgSKwoHc3RvcmFnZRgYIAEoCzIaLmNyZHRtZXNoLnYxLlN0b3JhZ2VTdGF0dXMSJQoEd29yaxgeIAMoCzIXLmNyZHRtZXNoLnYxLldvcmtTdGF0dXMSLQoNY29uc3VtZXJfbGFncxgfIAMoCzIWLmNyZHRtZXNoLnYxLlNvdXJjZUxhZxIvCg9wcm9qZWN0aW9uX2xhZ3MYICADKAsyFi5jcmR0bWVzaC52MS5Tb3VyY2VMYWcaLwoNQ291bnRlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAQ6AjgBIl0KDVN0b3JhZ2VTdGF0dXMSDQoFc3RvcmUYASABKAkSDAoEa2V5cxgCIAMoCRIXCg9yb3dzX3RvX2VuY3J5cHQYAyABKAQSFgoOcm93c19lbmNyeXB0ZWQYBCABKAQiMwoHUGVlckxhZxIMCgRuYW1lGAEgASgJEg4KBmV2ZW50cxgCIAEoBBIKCgJtcxgDIAEoBCJ7Cg5NYWpvcml0eVN0YXR1cxIMCgRsaXN0GAEgASgJEg4KBnZvdGVycxgCIAMoCRIPCgdtaXNzaW5nGAMgAygJEhMKC21heV9iZV9hd2F5GAQgASgNEg0KBXZvdGVzGAUgASgIEhYKDmV4cGVjdGVkX25vZGVzGAYgASgNInQKDlNlY3VyaXR5U3RhdHVzEhcKD2xpbmtzX2VuY3J5cHRlZBgBIAEoCBIYChBnb3NzaXBfZW5jcnlwdGVkGAIgASgIEhMKC2NlcnRpZmljYXRlGAMgASgJEhoKEmNlcnRpZmljYXRlX2VuZHNfcxgEIAEoAyJXCgpQZWVyU3RhdHVzEgwKBG5hbWUYASABKAkSDgoGbGlua2VkGAIgASgIEhUKDWF3YWl0c19yZXBhaXIYAyABKAgSFAoMcXVldWVkX2J5dGVzGAQgASgEIl8KDFN5c3RlbVN0YXR1cxIOCgZzeXN0ZW0YASABKAkSDwoHZW50cmllcxgCIAEoBBIOCgZldmVudHMYAyABKAQSDgoGZGlnZXN0GAQgASgJEg4KBnZvdGVycxgFIAMoCSIyChNSZW1vdmVNZW1iZXJSZXF1ZXN0EgwKBG5hbWUYASABKAkSDQoFZm9yY2UYAiABKAgiJwoUUmVtb3ZlTWVtYmVyUmVzcG9uc2USDwoHc3lzdGVtcxgBIAMoCSIOCgxMZWF2ZVJlcXVlc3QiDwoNTGVhdmVSZXNwb25zZSJCCg5FeHBsYWluUmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIMCgRwZWVyGAIgASgJIpUCCg9FeHBsYWluUmVzcG9uc2USIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSDQoFc2hhcmQYAiABKA0SDQoFZm91bmQYAyABKAgSDwoHdmVyc2lvbhgEIAEoBBIhCgV2YWx1ZRgFIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlEhIKCnNpemVfYnl0ZXMYBiABKAQSEwoLZmluZ2VycHJpbnQYByABKAkSKQoHd3JpdGVycxgIIAMoCzIYLmNyZHRtZXNoLnYxLkVudHJ5V3JpdGVyEgwKBG5vZGUYCSABKAkSKgoEcGVlchgKIAEoCzIcLmNyZHRtZXNoLnYxLkV4cGxhaW5SZXNwb25zZSLaAQoLRW50cnlXcml0ZXISEgoKcmVwbGljYV9pZBgBIAEoCRIMCgRub2RlGAIgASgJEiYKBGxpdmUYAyADKAsyGC5jcmR0bWVzaC52MS5Eb3RJbnRlcnZhbBISCgpsaXZlX2NvdW50GAQgASgEEgwKBGxhc3QYBSABKAQSKQoHYXBwbGllZBgGIAMoCzIYLmNyZHRtZXNoLnYxLkRvdEludGVydmFsEicKBWtub3duGAcgAygLMhguY3JkdG1lc2gudjEuRG90SW50ZXJ2YWwSCwoDbG93GAggASgEIioKC0RvdEludGVydmFsEg0KBWZpcnN0GAEgASgEEgwKBGxhc3QYAiABKAQiQwoOQ2hhbmdlc1JlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSDQoFbGltaXQYAiABKA0iigEKD0NoYW5nZXNSZXNwb25zZRIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIpCgdjaGFuZ2VzGAIgAygLMhguY3JkdG1lc2gudjEuRW50cnlDaGFuZ2USKAoJcmV2aXNpb25zGAMgAygLMhUuY3JkdG1lc2gudjEuUmV2aXNpb24ipgEKC0VudHJ5Q2hhbmdlEg0KBWF0X21zGAEgASgDEg0KBW5vZGVzGAIgAygJEiIKBmJlZm9yZRgDIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlEiEKBWFmdGVyGAQgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSEgoKaXNfdW5rbm93bhgFIAEoCBIOCgZhY3Rpb24YBiABKAkSDgoGY2FsbGVyGAcgASgJIj0KCFJldmlzaW9uEg4KBm51bWJlchgBIAEoBBIhCgV2YWx1ZRgCIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlIpwBCgpXb3JrU3RhdHVzEgwKBGtpbmQYASABKAkSDgoGc3lzdGVtGAIgASgJEg0KBWFjdG9yGAMgASgJEg4KBmFjdGlvbhgEIAEoCRIPCgd3YWl0aW5nGAUgASgEEg8KB2RlbGF5ZWQYBiABKAQSDwoHcnVubmluZxgHIAEoBBIMCgRkZWFkGAggASgEEhAKCG9sZGVzdF9zGAkgASgBIm4KCVNvdXJjZUxhZxIOCgZzeXN0ZW0YASABKAkSDQoFYWN0b3IYAiABKAkSDgoGc291cmNlGAMgASgJEg8KB3BlbmRpbmcYBCABKAQSEAoIb2xkZXN0X3MYBSABKAESDwoHcHJvYmxlbRgGIAEoCTKzAwoHQ2x1c3RlchJECgdNZW1iZXJzEhsuY3JkdG1lc2gudjEuTWVtYmVyc1JlcXVlc3QaHC5jcmR0bWVzaC52MS5NZW1iZXJzUmVzcG9uc2USQQoGU3RhdHVzEhouY3JkdG1lc2gudjEuU3RhdHVzUmVxdWVzdBobLmNyZHRtZXNoLnYxLlN0YXR1c1Jlc3BvbnNlElMKDFJlbW92ZU1lbWJlchIgLmNyZHRtZXNoLnYxLlJlbW92ZU1lbWJlclJlcXVlc3QaIS5jcmR0bWVzaC52MS5SZW1vdmVNZW1iZXJSZXNwb25zZRJECgdFeHBsYWluEhsuY3JkdG1lc2gudjEuRXhwbGFpblJlcXVlc3QaHC5jcmR0bWVzaC52MS5FeHBsYWluUmVzcG9uc2USRAoHQ2hhbmdlcxIbLmNyZHRtZXNoLnYxLkNoYW5nZXNSZXF1ZXN0GhwuY3JkdG1lc2gudjEuQ2hhbmdlc1Jlc3BvbnNlEj4KBUxlYXZlEhkuY3JkdG1lc2gudjEuTGVhdmVSZXF1ZXN0GhouY3JkdG1lc2gudjEuTGVhdmVSZXNwb25zZWIGcHJvdG8z", [file_crdtmesh_v1_state, file_crdtmesh_v1_values]);
 
 /**
  * @generated from message crdtmesh.v1.MembersRequest
@@ -243,6 +243,24 @@ export type StatusResponse = Message<"crdtmesh.v1.StatusResponse"> & {
    * @generated from field: crdtmesh.v1.StorageStatus storage = 24;
    */
   storage?: StorageStatus | undefined;
+
+  /**
+   * The durable work of the whole mesh, as this node knows it. Each list names at most 100 actors; rows without an actor sum up
+   * the others.
+   *
+   * @generated from field: repeated crdtmesh.v1.WorkStatus work = 30;
+   */
+  work: WorkStatus[];
+
+  /**
+   * @generated from field: repeated crdtmesh.v1.SourceLag consumer_lags = 31;
+   */
+  consumerLags: SourceLag[];
+
+  /**
+   * @generated from field: repeated crdtmesh.v1.SourceLag projection_lags = 32;
+   */
+  projectionLags: SourceLag[];
 };
 
 /**
@@ -890,6 +908,129 @@ export type Revision = Message<"crdtmesh.v1.Revision"> & {
  */
 export const RevisionSchema: GenMessage<Revision> = /*@__PURE__*/
   messageDesc(file_crdtmesh_v1_cluster, 22);
+
+/**
+ * The durable work of one kind for one action.
+ *
+ * @generated from message crdtmesh.v1.WorkStatus
+ */
+export type WorkStatus = Message<"crdtmesh.v1.WorkStatus"> & {
+  /**
+   * "call", "job" or "message".
+   *
+   * @generated from field: string kind = 1;
+   */
+  kind: string;
+
+  /**
+   * @generated from field: string system = 2;
+   */
+  system: string;
+
+  /**
+   * Instances are counted under their template.
+   *
+   * @generated from field: string actor = 3;
+   */
+  actor: string;
+
+  /**
+   * @generated from field: string action = 4;
+   */
+  action: string;
+
+  /**
+   * Due, and not started.
+   *
+   * @generated from field: uint64 waiting = 5;
+   */
+  waiting: bigint;
+
+  /**
+   * Not due yet.
+   *
+   * @generated from field: uint64 delayed = 6;
+   */
+  delayed: bigint;
+
+  /**
+   * @generated from field: uint64 running = 7;
+   */
+  running: bigint;
+
+  /**
+   * Dead letters.
+   *
+   * @generated from field: uint64 dead = 8;
+   */
+  dead: bigint;
+
+  /**
+   * How long the oldest waiting item has been due, in seconds.
+   *
+   * @generated from field: double oldest_s = 9;
+   */
+  oldestS: number;
+};
+
+/**
+ * Describes the message crdtmesh.v1.WorkStatus.
+ * Use `create(WorkStatusSchema)` to create a new message.
+ */
+export const WorkStatusSchema: GenMessage<WorkStatus> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_cluster, 23);
+
+/**
+ * How far a consumer group or a projection is behind one source.
+ *
+ * @generated from message crdtmesh.v1.SourceLag
+ */
+export type SourceLag = Message<"crdtmesh.v1.SourceLag"> & {
+  /**
+   * @generated from field: string system = 1;
+   */
+  system: string;
+
+  /**
+   * @generated from field: string actor = 2;
+   */
+  actor: string;
+
+  /**
+   * The action that takes the group's messages, or the actor or template that the projection follows.
+   *
+   * @generated from field: string source = 3;
+   */
+  source: string;
+
+  /**
+   * Messages or events that it has not processed.
+   *
+   * @generated from field: uint64 pending = 4;
+   */
+  pending: bigint;
+
+  /**
+   * The age of the oldest of them in seconds; 0 if it is unknown.
+   *
+   * @generated from field: double oldest_s = 5;
+   */
+  oldestS: number;
+
+  /**
+   * Why it makes no progress; empty if no problem is known.
+   *
+   * @generated from field: string problem = 6;
+   */
+  problem: string;
+};
+
+/**
+ * Describes the message crdtmesh.v1.SourceLag.
+ * Use `create(SourceLagSchema)` to create a new message.
+ */
+export const SourceLagSchema: GenMessage<SourceLag> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_cluster, 24);
 
 /**
  * @generated from service crdtmesh.v1.Cluster

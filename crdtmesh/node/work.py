@@ -1,0 +1,138 @@
+"""The durable work of the mesh as one node sees it, for `status`, the gauges and the warnings."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Final, TypeVar
+
+from crdtmesh.node.warnings.table import Condition
+from crdtmesh.observability.work import LagRow, Work, WorkRow
+from crdtmesh.runtime.address import declared_as
+from crdtmesh.runtime.runtime import Runtime
+from crdtmesh.runtime.work_counts import Lag, WorkCount
+
+ROWS_MAX: Final = 100
+"""Rows of each table that name their actor. It bounds the size of a status, and the series of each gauge."""
+
+STUCK_S: Final = 300.0
+"""Work that has been due for this long while none of it runs is stuck. A restart or a deployment takes less."""
+
+MAYBE_RUNNING_S: Final = 900.0
+"""A node does not know which calls and messages run on other nodes. They run for ten minutes at most."""
+
+WARNINGS_MAX: Final = 5
+"""Of each condition. The tables have the others."""
+
+_NOUNS: Final = {"call": "durable call", "job": "job", "message": "durable message"}
+
+Row = TypeVar("Row", WorkRow, LagRow)
+
+
+def work_of(runtime: Runtime, *, wall_ms: int) -> Work:
+    """Collects the counts. Complexity: O(actions and subscribers with work), regardless of how much work they have."""
+    counts = [*runtime.calls.counts(), *runtime.jobs.counts()]
+    return summarize(counts, runtime.projection_lags(), wall_ms=wall_ms)
+
+
+def summarize(counts: Sequence[WorkCount], projections: Iterable[Lag], *, wall_ms: int) -> Work:
+    """Adds up the counts of each action and subscriber, and keeps the rows that most need attention."""
+
+    def age_s(since_ms: int) -> float:
+        return max(0, wall_ms - since_ms) / 1000 if since_ms else 0.0
+
+    def lag_rows(lags: Iterable[Lag]) -> list[LagRow]:
+        rows = (
+            LagRow(*declared_as(lag.actor)[:2], lag.source, lag.pending, age_s(lag.oldest_ms), lag.problem)
+            for lag in lags
+        )
+        return _bounded(rows, 3, lambda row: (bool(row.problem), row.oldest_s), lambda _: LagRow())
+
+    rows = (
+        WorkRow(
+            kind=each.kind,
+            system=each.actor.system,
+            actor=declared_as(each.actor).name,
+            action=each.action,
+            waiting=each.waiting,
+            delayed=each.delayed,
+            running=each.running,
+            dead=each.dead,
+            oldest_s=age_s(each.oldest_due_ms) if each.waiting else 0.0,
+        )
+        for each in counts
+        if each.waiting or each.delayed or each.running or each.dead
+    )
+    work = _bounded(rows, 4, lambda row: (_is_stuck(row), row.dead, row.waiting), lambda row: WorkRow(row.kind))
+    consumers = (
+        Lag(each.actor, each.action, each.waiting + each.running, each.oldest_due_ms)
+        for each in counts
+        if each.kind == "message" and (each.waiting or each.running)
+    )
+    return Work(work, lag_rows(consumers), lag_rows(projections))
+
+
+def _bounded(
+    rows: Iterable[Row], names: int, urgency: Callable[[Row], tuple[float, ...]], rest_of: Callable[[Row], Row]
+) -> list[Row]:
+    """Adds up rows whose first `names` fields are equal. Rows beyond `ROWS_MAX` are added to rows without an actor."""
+    ranked: list[Row] = sorted(_added(rows, names), key=urgency, reverse=True)
+    rest: list[Row] = [rest_of(row).plus(row) for row in ranked[ROWS_MAX:]]
+    named: list[Row] = sorted(ranked[:ROWS_MAX])
+    named.extend(_added(rest, names))
+    return named
+
+
+def _added(rows: Iterable[Row], names: int) -> list[Row]:
+    found: dict[tuple[object, ...], Row] = {}
+    for row in rows:
+        key = row[:names]
+        found[key] = found[key].plus(row) if key in found else row
+    return list(found.values())
+
+
+def _is_stuck(row: WorkRow) -> bool:
+    return bool(row.actor) and not row.running and row.oldest_s >= STUCK_S
+
+
+def work_warnings(work: Work, has_host: Callable[[str, str], bool]) -> Iterator[str]:
+    """Yields the warnings about dead letters, stuck work and stuck projections.
+
+    Args:
+        work: from `summarize`.
+        has_host: whether a live node has a host for an actor, given its system and name.
+    """
+    if failed := [row for row in work.rows if row.dead]:
+        most = max(failed, key=lambda row: (bool(row.actor), row.dead))
+        total = sum(row.dead for row in failed)
+        share = "" if most.dead == total else f", {most.dead:,} of them"
+        yield Condition.DEAD_LETTERS.says(count=_counted(total, "dead letter"), share=share, target=_target(most))
+    for row in _oldest([row for row in work.rows if _is_stuck(row)]):
+        is_hosted = has_host(row.system, row.actor)
+        if is_hosted and row.kind != "job" and row.oldest_s < MAYBE_RUNNING_S:
+            continue
+        if is_hosted or row.kind != "message":  # a subscriber without a host has a warning of its own
+            condition = Condition.WORK_STUCK if is_hosted else Condition.WORK_WITHOUT_HOST
+            count = _counted(row.waiting, _NOUNS.get(row.kind, row.kind))
+            yield condition.says(count=count, target=_target(row), age=_age(row.oldest_s))
+    for lag in _oldest([lag for lag in work.projections if lag.actor and (lag.problem or lag.oldest_s >= STUCK_S)]):
+        reason = lag.problem or f"the oldest is {_age(lag.oldest_s)} old"
+        count = _counted(lag.pending, "event")
+        yield Condition.PROJECTION_BEHIND.says(
+            actor=f"{lag.system}/{lag.actor}", count=count, source=lag.source, reason=reason
+        )
+
+
+def _oldest(rows: Sequence[Row]) -> list[Row]:
+    return sorted(rows, key=lambda row: -row.oldest_s)[:WARNINGS_MAX]
+
+
+def _target(row: WorkRow) -> str:
+    return f"{row.system}/{row.actor} {row.action}".strip()
+
+
+def _counted(count: int, noun: str) -> str:
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"
+
+
+def _age(seconds: float) -> str:
+    return f"{seconds // 60:.0f} min" if seconds < 7200 else f"{seconds // 3600:.0f} h"

@@ -1,0 +1,103 @@
+"""Gauges of durable work: what waits, runs and has failed, and how far consumers and projections are behind.
+
+Every node reports the whole mesh, so queries take the maximum over nodes instead of the sum.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from prometheus_client.core import GaugeMetricFamily
+
+if TYPE_CHECKING:
+    from prometheus_client.metrics_core import Metric
+
+
+class WorkRow(NamedTuple):
+    """The work of one kind for one action; `crdtmesh.v1.WorkStatus` describes the fields."""
+
+    kind: str
+    system: str = ""
+    actor: str = ""
+    action: str = ""
+    waiting: int = 0
+    delayed: int = 0
+    running: int = 0
+    dead: int = 0
+    oldest_s: float = 0.0
+
+    def plus(self, other: WorkRow) -> WorkRow:
+        """Returns this row with the work of another row added."""
+        return self._replace(
+            waiting=self.waiting + other.waiting,
+            delayed=self.delayed + other.delayed,
+            running=self.running + other.running,
+            dead=self.dead + other.dead,
+            oldest_s=max(self.oldest_s, other.oldest_s),
+        )
+
+
+class LagRow(NamedTuple):
+    """How far a subscriber or a projection is behind; `crdtmesh.v1.SourceLag` describes the fields."""
+
+    system: str = ""
+    actor: str = ""
+    source: str = ""
+    pending: int = 0
+    oldest_s: float = 0.0
+    problem: str = ""
+
+    def plus(self, other: LagRow) -> LagRow:
+        """Returns this row with the lag of another row added."""
+        return self._replace(
+            pending=self.pending + other.pending,
+            oldest_s=max(self.oldest_s, other.oldest_s),
+            problem=self.problem or other.problem,
+        )
+
+
+class Work(NamedTuple):
+    """The durable work of the mesh. A row without an actor is the sum of the rows that had no room."""
+
+    rows: Sequence[WorkRow] = ()
+    consumers: Sequence[LagRow] = ()
+    projections: Sequence[LagRow] = ()
+
+
+_KINDS: Final = ("call", "job", "message")
+
+_WORK: Final = (
+    ("waiting", "crdtmesh_work_waiting", "Jobs, durable calls and messages that are due and have not started."),
+    ("delayed", "crdtmesh_work_delayed", "Jobs and durable calls that are not due yet."),
+    ("running", "crdtmesh_work_running", "Jobs, durable calls and messages that are running."),
+    ("dead", "crdtmesh_work_dead_letters", "Dead letters that have not been retried or dropped."),
+    ("oldest_s", "crdtmesh_work_oldest_waiting_seconds", "Time for which the oldest waiting item has been due."),
+)
+_CONSUMERS: Final = (
+    ("pending", "crdtmesh_consumer_lag_messages", "Durable messages that a consumer group has not acknowledged."),
+    ("oldest_s", "crdtmesh_consumer_lag_seconds", "Age of the oldest unacknowledged message."),
+)
+_PROJECTIONS: Final = (
+    ("pending", "crdtmesh_projection_lag_events", "Events that a projection has not applied."),
+    ("oldest_s", "crdtmesh_projection_lag_seconds", "Age of the oldest event that a projection has not applied."),
+)
+
+
+def work_families(work: Work) -> Iterator[Metric]:
+    """Yields the gauges. The series without an actor always exist, so that an idle mesh reports 0."""
+    rows = [*map(WorkRow, _KINDS), *work.rows]
+    yield from _families(_WORK, ("kind", "system", "actor", "action"), rows)
+    yield from _families(_CONSUMERS, ("system", "actor", "action"), [LagRow(), *work.consumers])
+    yield from _families(_PROJECTIONS, ("system", "actor", "source"), [LagRow(), *work.projections])
+
+
+def _families(
+    gauges: Sequence[tuple[str, str, str]], labels: tuple[str, ...], rows: Sequence[WorkRow] | Sequence[LagRow]
+) -> Iterator[Metric]:
+    by_labels = {tuple(map(str, row[: len(labels)])): row for row in rows}
+    for field, name, documentation in gauges:
+        family = GaugeMetricFamily(name, documentation, labels=labels)
+        for values, row in by_labels.items():
+            family.add_metric(values, getattr(row, field))
+        yield family

@@ -1,0 +1,56 @@
+// Counts of durable work, from a node's status: totals, one row for each action, and the lag of projections.
+
+import { html } from "./vendor/preact.js";
+import { counted } from "./value.js";
+
+const SUMS = ["waiting", "delayed", "running", "dead"];
+// The list has one phase for calls that are due and calls that are not.
+const PHASES = { waiting: "waiting", delayed: "waiting", running: "running", dead: "given up" };
+const TITLES = { waiting: "waiting", delayed: "delayed", running: "running", dead: "dead letters" };
+
+export function age(seconds) {
+  if (seconds < 90) return `${Math.round(seconds)}\u00a0s`;
+  return seconds < 5400 ? `${Math.round(seconds / 60)}\u00a0min` : `${Math.round(seconds / 3600)}\u00a0h`;
+}
+
+const nameOf = (row) => (row.actor ? `${row.system}/${row.actor}` : "all others");
+
+function Totals({ work, filter }) {
+  const oldest = Math.max(0, ...work.map((row) => row.oldest_s));
+  return html`<div class="totals">
+    ${SUMS.map((field) => {
+      const total = work.reduce((sum, row) => sum + row[field], 0);
+      return html`<button class=${`card ${field === "dead" && total ? "bad" : ""}`} onClick=${() => filter({ phase: PHASES[field] })}>
+        <b>${counted(total)}</b> <span>${TITLES[field]}</span></button>`;
+    })}
+    <p class="card"><b>${oldest ? age(oldest) : "–"}</b> <span>longest wait</span></p></div>`;
+}
+
+function Actions({ work, filter }) {
+  const cell = (row, field) => {
+    if (!row[field]) return "–";
+    const choose = () => filter({ phase: PHASES[field], kind: row.kind, actor: row.actor && nameOf(row), action: row.action });
+    const label = `${counted(row[field])} ${TITLES[field]} of ${nameOf(row)} ${row.action}`;
+    return html`<button class=${field === "dead" ? "link bad" : "link"} aria-label=${label} onClick=${choose}>${counted(row[field])}</button>`;
+  };
+  return html`<section class="card counts" aria-label="Work by action" tabindex="0"><table class="rates">
+    <thead><tr><th>action</th><th>kind</th>${SUMS.map((field) => html`<th>${TITLES[field]}</th>`)}<th>longest wait</th></tr></thead>
+    <tbody>${work.map((row) => html`<tr key=${[row.kind, nameOf(row), row.action].join("\n")}><th scope="row">${nameOf(row)} ${row.action}</th><td>${row.kind}</td>
+      ${SUMS.map((field) => html`<td>${cell(row, field)}</td>`)}<td>${row.waiting ? age(row.oldest_s) : "–"}</td></tr>`)}</tbody></table></section>`;
+}
+
+function Lags({ lags }) {
+  return lags.length > 0 && html`<section class="card counts" aria-label="Projections" tabindex="0"><table class="rates">
+    <thead><tr><th>projection</th><th>source</th><th>events behind</th><th>oldest</th></tr></thead>
+    <tbody>${lags.map((lag) => html`<tr key=${`${nameOf(lag)}\n${lag.source}`}>
+      <th scope="row">${nameOf(lag)}${lag.problem && html`<p class="bad small">${lag.problem}</p>`}</th>
+      <td>${lag.source}</td><td>${counted(lag.pending)}</td><td>${lag.oldest_s ? age(lag.oldest_s) : "–"}</td></tr>`)}</tbody></table></section>`;
+}
+
+/** `filter` takes the filters of the list that show what was clicked. */
+export function Counts({ status, filter }) {
+  const { work = [], projection_lags: projections = [] } = status ?? {};
+  return html`<${Totals} work=${work} filter=${filter} />
+    ${work.length > 0 && html`<${Actions} work=${work} filter=${filter} />`}
+    <${Lags} lags=${projections} />`;
+}
