@@ -48,9 +48,10 @@ _SAME_PRESS_S: Final = 0.5
 def command(output: str, **options: object) -> None:
     """Run a node, with an actor host beside it if asked.
 
-    Ends with exit code 0 on Ctrl-C, SIGTERM or `crdtmesh leave`: running jobs and calls get the drain timeout to
-    finish, and the other nodes are told. A second SIGTERM stops waiting for them. A second Ctrl-C ends it at once.
-    SIGHUP reads certificates and keys again; they are also read when their files change.
+    Ctrl-C, SIGTERM and `crdtmesh leave` stop the node gracefully, with exit code 0: running jobs and calls get the
+    drain timeout to finish, and the other nodes are notified. A second SIGTERM stops waiting for them, and a second
+    Ctrl-C stops the node immediately. SIGHUP reloads certificates and keys, which are also reloaded when their files
+    change.
     """
     from crdtmesh.observability import logs, tracing
 
@@ -187,7 +188,7 @@ def _end_now(config: NodeConfig) -> NoReturn:
 
     is_lost = database_in_force(config) is None and goes_with_node(config.data_path.resolve())
     data = "what no other node has is lost" if is_lost else "what was acknowledged is on disk"
-    _say(f"ended at once: {data}; calls under way get no answer, and the others take this node for dead")
+    _say(f"ended at once: {data}; calls in flight get no reply, and the other nodes will consider this node dead")
     os._exit(INTERRUPTED)
 
 

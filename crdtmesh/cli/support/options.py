@@ -30,63 +30,69 @@ class _DataFolder(click.Path):
 
 
 _SETTINGS: Final[Mapping[str, str]] = {
-    "name": "This node's name, unique in the cluster. Default: the host's name.",
-    "cluster": "The cluster to belong to; others are ignored.",
-    "data_dir": "Where state is kept. Default: ~/.local/share/crdtmesh/NAME.",
+    "name": "This node's name, unique in the cluster. Default: the hostname.",
+    "cluster": "Name of the cluster. Nodes of other clusters are ignored.",
+    "data_dir": "Directory for the node's state. Default: ~/.local/share/crdtmesh/NAME.",
     "store": "A database in place of SQLite: postgresql://USER@HOST/NAME or mariadb://USER@HOST/NAME. Default: sqlite.",
     "store_password_file": "A file with the database's password. Default: the variable CRDTMESH_STORE_PASSWORD.",
     "store_claim": "For pods with random names: take over a store that no running node holds, with its node's name.",
     "store_pool": "Claim only stores of this pool. Default: --system.",
     "storage_key_file": "Encrypt the store with the first key of this file; see crdtmesh keys generate --storage.",
-    "system": "The actor system used when none is named.",
-    "bind": "Address of gossip and peer links.",
-    "advertise": "Address for others, when --bind is 0.0.0.0 or ::. Default: guessed.",
+    "system": "The system to use when a request names none.",
+    "bind": "Address to listen on for gossip and peer links.",
+    "advertise": "Address to announce to peers, if --bind is 0.0.0.0 or ::. Default: detected.",
     "api_bind": "Address of the gRPC and HTTP endpoints. Default: --bind if loopback, else 127.0.0.1.",
     "api_loopback": "Also serve both endpoints on 127.0.0.1, without TLS or a token, beside another --api-bind.",
-    "api_auth": "What clients show when --api-bind is beyond loopback.",
-    "api_rate_max": "Requests and calls a second of one client beyond this machine, 0 for any number.",
-    "gossip_port": "UDP and TCP; 0 takes a free one.",
-    "link_port": "TCP; 0 takes a free one.",
-    "grpc_port": "TCP; 0 takes a free one.",
+    "api_auth": "How clients authenticate if --api-bind is not a loopback address.",
+    "api_rate_max": "Requests and calls per second for each remote client; 0 means no limit.",
+    "gossip_port": "UDP and TCP port for gossip; 0 picks a free port.",
+    "link_port": "TCP port for peer links; 0 picks a free port.",
+    "grpc_port": "TCP port for gRPC; 0 picks a free port.",
     "socket": "Unix socket of the gRPC endpoint. Default: DATA_DIR/run/node.sock.",
-    "http_port": "TCP of Spawn's HTTP protocol; 0 takes a free one.",
-    "join_port": "TCP of invitations, where the authority's key is; 0 takes a free one.",
+    "http_port": "TCP port for HTTP; 0 picks a free port.",
+    "join_port": "TCP port for invitations, on the node with the CA key; 0 picks a free port.",
     "http_socket": "Unix socket of the HTTP endpoint. Default: DATA_DIR/run/http.sock.",
-    "user_function_host": "Where actors that were registered by HTTP are called.",
-    "user_function_port": "The port there.",
-    "protos": "Folder of .proto files whose services call actors, by gRPC and by HTTP with JSON.",
-    "callback_allow": "Where they may be called beside loopback, such as 10.0.0.0/8:8090-8099; may be repeated.",
-    "origin_allow": "Web pages that may call those services with a ticket, such as https://shop.example; "
-    "may be repeated.",
+    "user_function_host": "Hostname at which the node calls Spawn applications.",
+    "user_function_port": "Port at which the node calls Spawn applications.",
+    "protos": "Directory of .proto files whose services the node serves by gRPC and HTTP.",
+    "callback_allow": "Allow Spawn applications on this network, such as 10.0.0.0/8:8090-8099; may be repeated.",
+    "origin_allow": "Origin of web pages that may call with a ticket, such as https://shop.example; may be repeated.",
     "join": "Gossip address of a member; may be repeated.",
-    "discovery": "How to find others.",
-    "actors": "A Python actor system to host in a child process.",
-    "reload": "Follow the files of --actors below this folder: a changed one brings new actors, without a failed call.",
-    "identity_dir": "Where certificates and keys are. Default: ~/.config/crdtmesh/CLUSTER.",
-    "authority": "Certificates of who signs for this cluster, PEM. Default: IDENTITY_DIR/authority.pem.",
+    "discovery": "How to find other nodes.",
+    "actors": "A Python actor system to run in a child process.",
+    "reload": "Reload the actors when their files below the current directory change.",
+    "identity_dir": "Directory for certificates and keys. Default: ~/.config/crdtmesh/CLUSTER.",
+    "authority": "The cluster's CA certificates, PEM. Default: IDENTITY_DIR/authority.pem.",
     "certificate": "This node's certificate, PEM. Default: IDENTITY_DIR/nodes/NAME.pem.",
-    "certificate_key": "Its private key, PEM. Default: in the certificate's file.",
-    "gossip_keys": "Keys that seal gossip, base64, one a line. Default: IDENTITY_DIR/gossip.keys.",
-    "gossip_label": "Bound into sealed gossip. Default: the cluster's name; empty among Serf's own agents.",
-    "gossip_allow": "Where members may be, such as 10.0.0.0/8; others are not believed. May be repeated.",
-    "votes": "Count in majorities; false for a node that is often away.",
-    "insecure": "Accept unencrypted, unauthenticated peers beyond loopback.",
-    "expected_nodes": "Size of the finished cluster: a majority needs more than half of it, however few are known.",
-    "activations_max": "Actors in memory at once; beyond, idle ones give way, else calls are refused.",
-    "memory_mb_max": "Memory of the node's process above which idle actors give up theirs. "
-    "Default: 0, half of what there is.",
-    "ttl": "Each update of such a key (* any text, ? a character) lives so long: 'session/*=30m'; may be repeated.",
-    "ttl_wait_s": "Expired entries are hidden; nodes that are away hold their removal back for so long.",
-    "document_write": "Nodes that have a Yjs editor's change before it is told as saved: to(2), majority, all.",
-    "document_mb_max": "Changes that would make a Yjs document larger are refused; at most 64.",
-    "document_gc": "False: Yjs documents keep deleted text, for editors that show earlier versions. On all nodes.",
-    "types": "Such an actor (* any text, ? a character) has this state: 'stock-*=PNCounter'; may be repeated.",
-    "durability": "Updates of such a key wait for the disk (sync), may come interval(100) ms before it, "
-    "or any time (none).",
-    "push_interval_ms": "Pass updates on from node to node, at most this often: the fewest bytes. "
-    "Default: 0, to all at once.",
+    "certificate_key": "This node's private key, PEM. Default: in the certificate's file.",
+    "gossip_keys": "File of gossip encryption keys, base64, one per line. Default: IDENTITY_DIR/gossip.keys.",
+    "gossip_label": (
+        "Label that encrypted gossip must carry; set it empty to join Serf agents. Default: the cluster's name."
+    ),
+    "gossip_allow": "Accept only members on this network, such as 10.0.0.0/8; may be repeated.",
+    "votes": "Count toward majorities. Set to false for a node that is often offline.",
+    "insecure": "Allow unencrypted, unauthenticated connections from other machines.",
+    "expected_nodes": "Planned cluster size. A majority always needs more than half of this number.",
+    "activations_max": "Maximum number of actors in memory. Idle actors are evicted first, then calls are rejected.",
+    "memory_mb_max": (
+        "Memory use of the node above which idle actors are evicted. Default: 0, half of the available memory."
+    ),
+    "ttl": "Time to live for keys that match a pattern (wildcards * and ?): 'session/*=30m'; may be repeated.",
+    "ttl_wait_s": "How long an unreachable voter can delay the deletion of expired entries, in seconds.",
+    "document_write": "Consistency level at which a Yjs edit counts as saved: local, to(2), majority or all.",
+    "document_mb_max": "Maximum size of a Yjs document in MiB; at most 64.",
+    "document_gc": "Discard deleted text in Yjs documents. Set to false on all nodes for version history.",
+    "types": "CRDT type for actors that match a pattern (wildcards * and ?): 'stock-*=PNCounter'; may be repeated.",
+    "durability": (
+        "When updates of matching keys reach the disk: before the reply (sync), within some milliseconds "
+        "(interval(100)), or eventually (none)."
+    ),
+    "push_interval_ms": (
+        "Batch updates for this long and relay them from node to node, to save bandwidth. Default: "
+        "0, to all nodes immediately."
+    ),
     "drain_timeout_s": "How long a shutdown waits for running jobs and calls, in seconds.",
-    "log_level": "How much is logged.",
+    "log_level": "Minimum level of log messages.",
 }
 """Help texts of the settings. A default that is a plain value stands in `NodeConfig` alone."""
 
@@ -142,7 +148,7 @@ def _option(setting: str) -> Callable[[F], F]:
 
 
 _HINTS: Final = get_type_hints(NodeConfig)
-file_option: Final = click.option("--config", "file", type=click.Path(path_type=Path), help="A TOML file.")
+file_option: Final = click.option("--config", "file", type=click.Path(path_type=Path), help="TOML file with settings.")
 
 
 def _remember_output(ctx: click.Context, _: click.Parameter, value: str) -> str:
@@ -158,7 +164,7 @@ format_option = click.option(
     show_default=True,
     is_eager=True,
     callback=_remember_output,
-    help="How to print.",
+    help="Output format.",
 )
 
 
