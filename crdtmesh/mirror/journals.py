@@ -7,11 +7,13 @@ events behind the last one that it has. Calls have no such sign; the node lists 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine
+import base64
+from collections.abc import Awaitable, Callable, Coroutine
 from datetime import UTC, datetime
 from typing import Any, Final
 
 from crdtmesh.common.entry_keys import split_entry_key
+from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.mirror.tables import CALLS, EVENTS, Tables
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.client.kept_calls import KeptCall
@@ -28,7 +30,9 @@ READERS: Final = 16
 PAUSE_S: Final = 0.5
 """After a node was away."""
 
-_AWAY: Final = (CallTimeout, ConnectionLost, NodeDraining, NotConnected, PeerLost)
+AWAY: Final = (CallTimeout, ConnectionLost, NodeDraining, NotConnected, PeerLost)
+
+_YEAR_9999_MS: Final = 253_402_300_799_000
 
 CALLS_MAX: Final = 10_000
 """As many as a node lists."""
@@ -40,19 +44,27 @@ class Journals:
     Args:
         tables: that have those of events and calls where they are wanted.
         start: runs work of the mirror.
+        lock: waits for the write lock.
 
     Attributes:
         is_patient: waits for nodes that are away.
     """
 
     def __init__(
-        self, client: Client, system: str, tables: Tables, *, start: Callable[[Coroutine[Any, Any, object]], object]
+        self,
+        client: Client,
+        system: str,
+        tables: Tables,
+        *,
+        start: Callable[[Coroutine[Any, Any, object]], object],
+        lock: Callable[[], Awaitable[None]],
     ) -> None:
         self.is_patient = False
         self._client = client
         self._system = system
         self._tables = tables
         self._start = start
+        self._lock = lock
         # States that have changed since their history was read; a dict for its order.
         self._changed: dict[str, None] = {}
         self._reading: set[str] = set()
@@ -71,6 +83,14 @@ class Journals:
         if len(self._reading) < READERS and key not in self._reading:
             self._start(self._read_changed())
 
+    def deleted(self, key: str) -> None:
+        """Removes the events of an actor that was deleted. The caller holds the write lock."""
+        if EVENTS in self._tables.journals:
+            self._places.pop(key, None)
+            self._tables.forget_events(*split_entry_key(key))
+            if key in self._reading:  # a page of the deleted history may still arrive
+                self.changed(key)
+
     async def are_read(self) -> None:
         """Returns when the tables have all that is known of."""
         if CALLS in self._tables.journals:
@@ -83,12 +103,13 @@ class Journals:
             return
         try:
             found = await self._client.kept_calls(limit=CALLS_MAX)
-        except _AWAY:
+        except AWAY:
             if not self.is_patient:
                 raise
             return
         calls = [_call_row(call) for call in found if call.system == self._system]
         if calls != self._calls:
+            await self._lock()
             self._calls = calls
             self._tables.replace(CALLS, calls)
 
@@ -98,7 +119,7 @@ class Journals:
             self._reading.add(key)
             try:
                 await self._read_history(key)
-            except _AWAY:
+            except AWAY:
                 if not self.is_patient:
                     raise
                 self._changed[key] = None
@@ -119,12 +140,15 @@ class Journals:
             timeout_s=self._client.timeout,
         )
         async for page in pages:
+            await self._lock()
             if page.life != life:
                 self._tables.forget_events(name, template)
                 self._places.pop(key, None)
                 if after:  # another history, which begins anew
                     return await self._read_history(key)
             life = page.life
+            if page.beginning.place:
+                self._tables.forget_events(name, template, page.beginning.place)
             if page.events:
                 self._tables.add(EVENTS, [_event_row(name, template, event) for event in page.events])
                 self._places[key] = life, page.events[-1].place
@@ -138,11 +162,14 @@ def _call_row(call: KeptCall) -> tuple[Any, ...]:
 
 
 def _event_row(name: str, template: str, event: actors_pb2.HistoryEvent) -> tuple[Any, ...]:
-    value = payload_json(payloads.decode(event.value.type_url, event.value.value))
-    told = event.caller, event.action, event.name, shown(value)
-    return name, template, event.place, _at(event.at_ms), *told
+    try:
+        value = shown(payload_json(payloads.decode(event.value.type_url, event.value.value)))
+    except (payloads.PayloadError, CrdtError, RecursionError):
+        value = shown({"@type": event.value.type_url, "base64": base64.b64encode(event.value.value).decode()})
+    return name, template, event.place, _at(event.at_ms), event.caller, event.action, event.name, value
 
 
 def _at(unix_ms: int) -> str:
     """A time as SQLite's functions read it, in UTC."""
+    unix_ms = min(max(unix_ms, 0), _YEAR_9999_MS)
     return datetime.fromtimestamp(unix_ms / 1_000, UTC).replace(tzinfo=None).isoformat(" ", "milliseconds")

@@ -9,17 +9,19 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
+import sqlite3
 import sys
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from crdtmesh.common.entry_keys import page_token, split_entry_key
-from crdtmesh.mirror.journals import Journals
-from crdtmesh.mirror.tables import Entry, Tables
+from crdtmesh.mirror.journals import AWAY, Journals
+from crdtmesh.mirror.tables import Entry, Tables, is_locked
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.client.watch import WatchEvent
 from crdtmesh.sdk.errors import LimitReached
+from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
 COMMIT_INTERVAL_S: Final = 0.1
 """The rows that others read of the mirror are so old at most, and thousands of changes a second share ten commits."""
@@ -33,10 +35,32 @@ _SPLIT_MIN: Final = 1_000
 # Of states that nodes don't read. Only actors with such a state have a history.
 _OPAQUE_TYPE: Final = "LWWRegister"
 
+# The pause between two attempts to get the write lock from a reader.
+LOCK_PAUSE_S: Final = 0.05
+
+_REPLICATED: Final = "crdtmesh.v1."
+
 _SURROGATES: Final = range(0xD800, 0xE000)
 
 _Part = tuple[str, bool]
 """A prefix; or a whole key, when the second is true."""
+
+T = TypeVar("T")
+
+
+async def when_unlocked(write: Callable[[], T], waiting: Callable[[], None] = lambda: None) -> T:
+    """Calls `write` until no other connection holds the lock. Calls `waiting` once if that takes over a second."""
+    notice_s = time.monotonic() + 1
+    while True:
+        try:
+            return write()
+        except sqlite3.OperationalError as error:
+            if not is_locked(error):
+                raise
+        if time.monotonic() > notice_s:
+            notice_s = math.inf
+            waiting()
+        await asyncio.sleep(LOCK_PAUSE_S)
 
 
 class Mirror:
@@ -49,6 +73,7 @@ class Mirror:
     Attributes:
         whole: set when the tables show all that there was.
         entries: how many there are.
+        waiting: is called when a reader has held the write lock for a second.
     """
 
     def __init__(
@@ -74,7 +99,13 @@ class Mirror:
         self._looked_s = -math.inf
         self._patience: float | None = None
         self._tasks: set[asyncio.Task[object]] = set()
-        self._journals = Journals(client, system, tables, start=self._start)
+        self._declared: set[str] = set()
+        self.waiting: Callable[[], None] = lambda: None
+        self._journals = Journals(client, system, tables, start=self._start, lock=self._lock)
+
+    async def _lock(self) -> None:
+        """Returns with the write lock, which is held at least until the caller next waits for something."""
+        await when_unlocked(self.tables.begin, self.waiting)
 
     async def fill(self) -> None:
         """Returns when the tables are whole, and shows them to others.
@@ -101,6 +132,7 @@ class Mirror:
 
     async def _fill(self) -> None:
         await self.whole.wait()
+        await self._read_actors()
         await self._journals.are_read()
 
     async def _commit(self, is_whole: Callable[[], None]) -> None:
@@ -116,6 +148,8 @@ class Mirror:
         while True:
             await asyncio.sleep(LOOK_INTERVAL_S)
             await self._journals.look_for_calls()
+            with contextlib.suppress(*AWAY):
+                await self._read_actors()
 
     async def _watching(self, end: Coroutine[Any, Any, object]) -> None:
         """Watches until something else has ended, or a watch has failed."""
@@ -164,6 +198,7 @@ class Mirror:
                     if event.kind == "snapshot":
                         before, self._shown[part] = self._shown[part], {}
                     elif event.kind == "complete":
+                        await self._lock()
                         for entry in before.keys() - self._shown[part].keys():
                             self._remove(entry, before[entry])
                         before = {}
@@ -222,6 +257,7 @@ class Mirror:
         entry = event.key, event.type_name
         if event.kind in ("deleted", "absent"):
             if entry in shown:
+                await self._lock()
                 self._remove(entry, shown.pop(entry))
             return
         is_actor = shown.get(entry, before.get(entry))
@@ -232,6 +268,7 @@ class Mirror:
         value = event.value
         if type(value) in (list, tuple):
             value = await self._readable(value)
+        await self._lock()
         self.tables.put(entry, value, is_actor=is_actor)
         if event.type_name == _OPAQUE_TYPE and (is_actor or split_entry_key(event.key)[1]):
             self._journals.changed(event.key)
@@ -239,6 +276,8 @@ class Mirror:
     def _remove(self, entry: Entry, is_actor: bool) -> None:
         self.entries -= 1
         self.tables.remove(entry, is_actor=is_actor)
+        if entry[1] == _OPAQUE_TYPE:
+            self._journals.deleted(entry[0])
 
     async def _is_actor(self, key: str) -> bool:
         """Whether an entry is the state of a named actor. One that is declared later is asked for now and then."""
@@ -247,9 +286,31 @@ class Mirror:
             and not split_entry_key(key)[1]
             and time.monotonic() > self._looked_s + LOOK_INTERVAL_S
         ):
-            self._looked_s = time.monotonic()
-            self._actors = {actor.name for actor in await self._client.actors(self._system)}
+            await self._read_actors()
         return key in self._actors
+
+    async def _read_actors(self) -> None:
+        """Reads the declared actors, and creates the tables of those with a state."""
+        self._looked_s = time.monotonic()
+        found = await self._client.unary("Actors.List", actors_pb2.ListActorsRequest(system=self._system))
+        self._actors = {actor.id.name for actor in found.actors}
+        for actor in found.actors:
+            if actor.state_type and actor.id.name not in self._declared:
+                fields = await self._declared_fields(actor)
+                await self._lock()
+                self.tables.declare(actor.id.name, fields)
+                self._declared.add(actor.id.name)
+
+    async def _declared_fields(self, actor: actors_pb2.ActorInfo) -> list[str]:
+        if actor.state_type.startswith(_REPLICATED):
+            is_single = "Map" not in actor.state_type and any(
+                map(actor.state_type.__contains__, ("Counter", "Set", "Flag"))
+            )
+            return ["value"] if is_single else []
+        if actor.state_fields or "." not in actor.state_type:
+            return list(actor.state_fields)
+        message = await self._decoded(f"type.googleapis.com/{actor.state_type.lstrip('.')}", b"")
+        return [] if message is None else [field.name for field in message.DESCRIPTOR.fields]
 
     async def _readable(self, value: Any) -> Any:
         """A state as its fields, though only the node may know the class of its message."""

@@ -20,14 +20,15 @@ if TYPE_CHECKING:
 
 @click.command(name="history")
 @click.argument("actor", metavar="[SYSTEM/]ACTOR")
-@click.option("--parent", default="", metavar="TEMPLATE", help="Of an instance that was not spawned.")
-@click.option("--after", type=click.IntRange(min=0), default=0, help="Only events behind this place.")
-@click.option("--follow", "-f", is_flag=True, help="Go on with what happens next, until interrupted.")
+@click.option("--parent", default="", metavar="TEMPLATE", help="The template of an instance that was not spawned.")
+@click.option("--after", type=click.IntRange(min=0), default=0, help="Show only events after this sequence number.")
+@click.option("--follow", "-f", is_flag=True, help="Keep showing new events until interrupted.")
 @client_command
 async def command(client: Client, *, output: str, actor: str, parent: str, after: int, follow: bool) -> None:
-    """Show what an actor did, and who called it.
+    """Show an actor's event history.
 
-    One line for each event: place, time, caller, action and event. For actors that are declared with history=.
+    Prints one line for each event: sequence number, time, caller, action and event. Only actors that are declared with
+    history= have events.
     """
     system, name = split_name(actor)
     is_empty = True
@@ -36,7 +37,7 @@ async def command(client: Client, *, output: str, actor: str, parent: str, after
             is_empty = False
             _echo(event, as_json=output == "json")
     if is_empty and output != "json":
-        where = f" behind place {after}" if after else ""
+        where = f" after number {after}" if after else ""
         click.echo(f"{visible(system)}/{visible(name)} has no events{where}; actors with history= keep them", err=True)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import sqlite3
@@ -23,37 +24,46 @@ if TYPE_CHECKING:
 @click.command(name="mirror")
 @click.argument("prefix", metavar="[SYSTEM/][PREFIX]")
 @click.argument("file", type=click.Path(path_type=Path, dir_okay=False))
-@click.option("--events", is_flag=True, help="With a table of what actors with a history did; asks for each of them.")
-@click.option("--calls", is_flag=True, help="With a table of the calls that wait, as crdtmesh calls lists them.")
-@click.option("--follow", is_flag=True, help="Keep it as the state is, until interrupted.")
+@click.option("--events", is_flag=True, help="Add the table `events` with the histories of all actors.")
+@click.option("--calls", is_flag=True, help="Add the table `calls` with what `crdtmesh calls` lists.")
+@click.option("--follow", is_flag=True, help="Keep the file up to date until interrupted.")
 @client_command
 async def command(
     client: Client, *, output: str, prefix: str, file: Path, events: bool, calls: bool, follow: bool
 ) -> None:
-    """Write the state of a system into a file of SQLite, for programs that read SQL.
+    """Copy a system's state into an SQLite file.
 
-    There is a table for each template and each named actor, with a column for each field of the state, and one called
-    `entries` for everything else. Lists are JSON. Other programs may read the file meanwhile.
+    Each template and each named actor gets a table, with a column for each field of its state. All other entries are in
+    the table `entries`. Lists and objects are stored as JSON. Other programs may read the file at any time.
 
     crdtmesh mirror shop/ shop.sqlite --follow
     """
-    from crdtmesh.mirror.tables import CALLS, EVENTS, NoMirror
+    from crdtmesh.mirror.mirror import when_unlocked
+    from crdtmesh.mirror.tables import CALLS, EVENTS, NoMirror, require_mirror
 
+    def waiting() -> None:
+        echo(f"waiting for another program to release its lock on {file}", err=True)
+
+    def start() -> Mirror:
+        require_mirror(database)
+        database.execute("PRAGMA journal_mode = WAL")  # readers and the writer do not wait for each other
+        return mirror_of(client, prefix, database, journals)
+
+    journals = [name for name, is_wanted in ((EVENTS, events), (CALLS, calls)) if is_wanted]
     try:
-        # Users' data in actors: readable for the owner alone unless the file was there with another mode.
+        # The file holds users' data, so a new one is readable only by its owner.
         os.close(os.open(file, os.O_RDWR | os.O_CREAT, 0o600))
-        database = sqlite3.connect(file, isolation_level=None)
-        database.execute("PRAGMA journal_mode = WAL")  # readers and the writer don't wait for each other
-        journals = [name for name, is_wanted in ((EVENTS, events), (CALLS, calls)) if is_wanted]
-        found = mirror_of(client, prefix, database, journals)
-        if follow:
-            await found.follow(lambda: _tell(found, output, file))
-        await found.fill()
+        with contextlib.closing(sqlite3.connect(file, isolation_level=None, timeout=0)) as database:
+            found = await when_unlocked(start, waiting)
+            found.waiting = waiting
+            if follow:
+                await found.follow(lambda: _tell(found, output, file))
+            await found.fill()
         _tell(found, output, file)
     except NoMirror as error:
         fail(f"{file}: {error}", output=output)
     except (sqlite3.Error, OSError) as error:
-        fail(f"{file}: {error}; the next start makes it anew", output=output)
+        fail(f"{file}: {error}; the file is not up to date", output=output)
 
 
 def _tell(found: Mirror, output: str, file: Path) -> None:

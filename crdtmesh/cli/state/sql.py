@@ -1,21 +1,40 @@
-"""`crdtmesh sql`: replicated state as tables of SQLite, in this process."""
+"""`crdtmesh sql`: runs a query on a temporary mirror in this process."""
 
 from __future__ import annotations
 
+import asyncio
+import base64
+import contextlib
+import csv
+import io
 import json
 import re
 import sqlite3
-from typing import TYPE_CHECKING
+import sys
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
 from crdtmesh.cli.state.mirror import mirror_of
 from crdtmesh.cli.support.client import client_command, fail
-from crdtmesh.cli.support.tables import echo_table
+from crdtmesh.cli.support.tables import echo, echo_table
+from crdtmesh.common.sqlite_values import only_reads
+from crdtmesh.common.terminal_text import visible
 from crdtmesh.sdk.entries.json_values import plain_json, shown
 
 if TYPE_CHECKING:
+    from crdtmesh.mirror.tables import Tables
     from crdtmesh.sdk.client.client import Client
+
+# Where a spreadsheet may see the beginning of a formula: at the start of a cell, and after a character at which it
+# splits cells if it expects another delimiter than the comma. Some accept full-width signs, and skip leading spaces.
+# A longer run of such spaces is escaped unread, which keeps the search linear.
+_SKIPPED: Final = r'[\s\x00-\x1f\ufeff"]'
+_FORMULA: Final = re.compile(rf"(^|[;\t\r\n])(?={_SKIPPED}{{0,64}}+(?:[-=+@\uff0d\uff1d\uff0b\uff20]|{_SKIPPED}))")
+
+# String literals and comments, in which a word is not a name.
+_NO_NAMES: Final = re.compile(r"'[^']*'|--.*|/\*(?s:.*?)\*/")
 
 
 @click.command(name="sql")
@@ -23,24 +42,95 @@ if TYPE_CHECKING:
 @click.argument("query")
 @client_command
 async def command(client: Client, *, output: str, prefix: str, query: str) -> None:
-    """Ask a system's state by SQL.
+    """Query a system's state with SQL.
 
-    The tables are those of `crdtmesh mirror`, in this process.
+    The query runs on a temporary copy with the tables of `crdtmesh mirror`, and can only read.
 
     crdtmesh sql shop/ "select name, total from cart where total > 10"
     """
     from crdtmesh.mirror.tables import JOURNALS
 
-    database = sqlite3.connect(":memory:", isolation_level=None)
     journals = [name for name in JOURNALS if re.search(rf"\b{name}\b", query, re.IGNORECASE)]
-    found = mirror_of(client, prefix, database, journals)
-    await found.fill()
-    try:
-        rows = database.execute(query)
-        head, cells = [name for name, *_ in rows.description or ()], rows.fetchall()
-    except (sqlite3.Error, sqlite3.Warning) as error:
-        fail(f"{error}; the tables are {', '.join(found.tables.names)}", output=output)
+    with contextlib.closing(sqlite3.connect(":memory:", isolation_level=None, check_same_thread=False)) as database:
+        found = mirror_of(client, prefix, database, journals)
+        await found.fill()
+        hints = _hints(found.tables, query)
+        try:
+            head, rows = await _run(database, query)
+        except (sqlite3.Error, sqlite3.Warning, ValueError) as error:
+            if getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_AUTH or "may not be modified" in str(error):
+                fail("crdtmesh sql only reads; change state with crdtmesh invoke or crdtmesh state", output=output)
+            fail("; ".join((str(error), f"the tables are {', '.join(found.tables.names)}", *hints)), output=output)
+    for hint in hints:
+        echo(f"hint: {visible(hint)}", err=True)
     if output == "json":
-        click.echo(json.dumps({"rows": [dict(zip(head, map(plain_json, row), strict=True)) for row in cells]}))
+        names = distinct(head)
+        click.echo(json.dumps({"rows": [dict(zip(names, map(plain_json, row), strict=True)) for row in rows]}))
+    elif output == "csv":
+        click.echo(csv_text(head, rows, is_terminal=sys.stdout.isatty()).encode(), nl=False)
     elif head:
-        echo_table(head, [[each if isinstance(each, str) else shown(each) for each in row] for row in cells])
+        echo_table(head, [[each if isinstance(each, str) else shown(each) for each in row] for row in rows])
+
+
+for _option in command.params:
+    if _option.name == "output":  # `client_command` gives every command the two other formats
+        _option.type = click.Choice(["text", "json", "csv"])
+
+
+async def _run(database: sqlite3.Connection, query: str) -> tuple[list[str], list[Any]]:
+    """Returns the column names and rows of a query. It runs in a thread, so that Ctrl-C can interrupt it."""
+
+    def run() -> tuple[list[str], list[Any]]:
+        cursor = database.execute(query)
+        return [name for name, *_ in cursor.description or ()], cursor.fetchall()
+
+    database.text_factory = lambda data: data.decode(errors="replace")
+    database.set_authorizer(only_reads)
+    running = asyncio.ensure_future(asyncio.to_thread(run))
+    try:
+        return await asyncio.shield(running)
+    finally:
+        while not running.done():
+            database.interrupt()
+            await asyncio.wait((running,), timeout=0.05)
+        running.exception()
+
+
+def _hints(tables: Tables, query: str) -> list[str]:
+    """Returns a hint for each renamed field that a query names without naming its column."""
+    text = _NO_NAMES.sub(" ", query)
+
+    def names(word: str) -> bool:
+        return bool(word) and re.search(rf"(?<!\w){re.escape(word)}(?!\w)", text, re.IGNORECASE) is not None
+
+    return [
+        f"in the table {table}, the state's field {field} is the column {column}"
+        for table, field, column in tables.renamed_fields
+        if names(table) and names(str(field)) and not names(column)
+    ]
+
+
+def distinct(head: Sequence[str]) -> list[str]:
+    """Returns column names for JSON keys. Repeated names are numbered as SQLite does in a subquery: `name:1`."""
+    names: dict[str, None] = {}
+    for name in head:
+        key, number = name, 0
+        while key in names or (number and key in head):
+            number += 1
+            key = f"{name}:{number}"
+        names[key] = None
+    return list(names)
+
+
+def csv_text(head: Sequence[str], rows: Sequence[Sequence[Any]], *, is_terminal: bool) -> str:
+    """Returns CSV as in RFC 4180. An apostrophe precedes text that a spreadsheet could take for a formula."""
+
+    def cell(value: Any) -> Any:
+        text = base64.b64encode(value).decode() if isinstance(value, bytes) else value
+        if not isinstance(text, str):
+            return text
+        return _FORMULA.sub(r"\1'", visible(text) if is_terminal else text)
+
+    written = io.StringIO()
+    csv.writer(written).writerows([*map(cell, row)] for row in (head, *rows) if head)
+    return written.getvalue()

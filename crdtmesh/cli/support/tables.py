@@ -26,7 +26,7 @@ def echo_table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
 
 def table_lines(head: Sequence[str], rows: Sequence[Sequence[str]]) -> list[str]:
     """Rows under a head, in columns."""
-    rows = [[visible(cell) for cell in row] for row in rows]
+    head, *rows = [[visible(cell) for cell in row] for row in (head, *rows)]
     widths = [max(map(_width, column)) for column in zip(head, *rows, strict=True)]
     return [
         "  ".join(cell + " " * (width - _width(cell)) for cell, width in zip(row, widths, strict=True)).rstrip()

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import sqlite3
+from contextlib import closing
 from typing import Any
 
 import pytest
@@ -11,7 +13,8 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from google.protobuf.type_pb2 import Field
 
 from crdtmesh.common.entry_keys import entry_key
-from crdtmesh.mirror.tables import COLUMNS_MAX, NoMirror, Tables
+from crdtmesh.mirror.mirror import when_unlocked
+from crdtmesh.mirror.tables import APPLICATION_ID, COLUMNS_MAX, JOURNALS, NoMirror, Tables
 
 
 @pytest.fixture
@@ -86,3 +89,68 @@ def test_a_mirror_is_made_anew_and_no_other_database_is_touched(database: sqlite
     with pytest.raises(NoMirror, match="another program"):
         Tables(other)
     assert [("notes",)] == other.execute("SELECT name FROM sqlite_schema").fetchall()
+
+
+def test_objects_that_a_reader_has_added_survive_a_restart_and_stay_correct(database):
+    tables = Tables(database)
+    tables.put((entry_key("u1", "user"), "Opaque"), {"email": "old"})
+    tables.commit()
+    database.executescript("""
+        CREATE TABLE notes (text); INSERT INTO notes VALUES ('mine');
+        CREATE INDEX by_email ON user (email);
+        CREATE VIRTUAL TABLE search USING fts5(email, content=user); INSERT INTO search (search) VALUES ('rebuild');
+        CREATE TRIGGER ai AFTER INSERT ON user BEGIN
+            INSERT INTO search (rowid, email) VALUES (new.rowid, new.email); END;
+        CREATE TRIGGER ad AFTER DELETE ON user BEGIN
+            INSERT INTO search (search, rowid, email) VALUES ('delete', old.rowid, old.email); END;
+    """)
+    tables = Tables(database)
+    tables.put((entry_key("u2", "user"), "Opaque"), {"email": "new"})
+    tables.put((entry_key("n1", "notes"), "Opaque"), {"text": "theirs"})
+    assert ([{"text": "mine"}], [{"name": "n1", "text": "theirs"}]) == (
+        rows(database, "notes"),
+        rows(database, "notes_"),
+    )
+    assert ["new"] == [row["email"] for row in database.execute("SELECT email FROM search('old OR new')")]
+    assert database.execute("SELECT 1 FROM sqlite_schema WHERE name = 'by_email'").fetchall()
+
+
+def test_tables_of_the_previous_release_are_recognised(database):
+    database.executescript(f"""
+        PRAGMA application_id = {APPLICATION_ID};
+        CREATE TABLE "entries" (name TEXT NOT NULL, type TEXT NOT NULL, PRIMARY KEY (name, type));
+        CREATE TABLE "cart" (name TEXT NOT NULL, PRIMARY KEY (name)); ALTER TABLE "cart" ADD COLUMN "total";
+        CREATE TABLE events ({JOURNALS["events"]}); CREATE TABLE calls ({JOURNALS["calls"]});
+        CREATE TABLE notes (name TEXT NOT NULL, PRIMARY KEY (name));
+    """)
+    Tables(database)
+    assert {"entries", "notes"} == {
+        row[0] for row in database.execute("SELECT name FROM sqlite_schema WHERE type = 'table'")
+    }
+
+
+def test_any_state_can_be_stored(database):
+    deep = []
+    for _ in range(5_000):
+        deep = [deep]
+    state = {"cut \ud83d": "hello \ud83d", "list": ["\ud83d", float("nan")], "big": -(10**30), "deep": deep}
+    Tables(database).put((entry_key("x", "note"), "Opaque"), state)
+    (row,) = rows(database, "note")
+    assert ("hello \ufffd", str(-(10**30)), "\ud83d") == (row["cut \ufffd"], row["big"], json.loads(row["list"])[0])
+
+
+def test_declared_actor_has_a_table_without_rows(database):
+    Tables(database).declare("user", ["email", "name"])
+    assert 0 == database.execute("SELECT count(email || name_) FROM user").fetchone()[0]
+
+
+async def test_mirror_waits_for_a_lock_that_a_reader_holds(tmp_path):
+    with (
+        closing(sqlite3.connect(tmp_path / "m", timeout=0, isolation_level=None)) as own,
+        closing(sqlite3.connect(tmp_path / "m")) as reader,
+    ):
+        reader.execute("BEGIN EXCLUSIVE")
+        starting = asyncio.ensure_future(when_unlocked(lambda: Tables(own)))
+        assert not (await asyncio.wait([starting], timeout=0.1))[0]
+        reader.commit()
+        assert ["entries"] == (await starting).names
