@@ -26,6 +26,7 @@ from crdtmesh.edge.contracts.transcoding import Transcoding, Unreadable
 from crdtmesh.edge.grpc_api.action_schemas import ActionSchemas
 from crdtmesh.edge.grpc_api.call_guard import GuardedServer
 from crdtmesh.edge.spawn_api import TIMEOUT_MS_MAX, SpawnApi
+from crdtmesh.edge.views.service import Views
 from crdtmesh.engine.engine import Engine
 from crdtmesh.observability import logs
 from crdtmesh.observability.tracing import TRACEPARENT
@@ -87,6 +88,7 @@ class Contracts:
         self.fault = ""
         self._files: tuple[Path, FilesState] = Path(), ()
         self._guard: Callable[[str, Any], Any] = lambda _, handler: handler
+        self._views = Views(engine, system)
         self.adopt(transcoding)
 
     @classmethod
@@ -111,6 +113,7 @@ class Contracts:
             logs.event(_LOG, logging.WARNING, "method.not_served", method=method, part=part)
         services = served(transcoding)
         googles = [each for each in transcoding.services if each.full_name.startswith(_GOOGLES)]
+        self._views.declare(transcoding.views, transcoding.pool, transcoding.files)
         self.transcoding = transcoding
         self.fault = ""
         self.names = [service.full_name for service in services]
@@ -122,8 +125,12 @@ class Contracts:
         self._handlers = self._guarded_handlers()
 
     def watch(self, changed: Callable[[], Awaitable[None]]) -> asyncio.Task[None]:
-        """Follows the files; see `reloading`. To be cancelled by the caller."""
-        return asyncio.get_running_loop().create_task(watch(self, *self._files, changed), name="contracts")
+        """Follows the files (see `reloading`) and runs the query process for views. To be cancelled by the caller."""
+
+        async def run() -> None:
+            await asyncio.gather(watch(self, *self._files, changed), self._views.run())
+
+        return asyncio.get_running_loop().create_task(run(), name="contracts")
 
     @property
     def pool(self) -> DescriptorPool:
@@ -134,8 +141,11 @@ class Contracts:
     def warnings(self) -> list[str]:
         """Warnings for an operator."""
         if self.fault:
-            return [f"the .proto files changed and can't be used, so the old ones are served: {self.fault}"]
-        return [] if self.names else ["the .proto files have no service that this node could serve"]
+            return [
+                f"the .proto files changed and can't be used, so the old ones are served: {self.fault}",
+                *self._views.warnings,
+            ]
+        return self._views.warnings if self.names else ["the .proto files have no service that this node could serve"]
 
     def add_to(self, server: GuardedServer) -> None:
         """Serves the services by gRPC; those that are in force at each call."""

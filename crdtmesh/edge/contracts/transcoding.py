@@ -23,13 +23,13 @@ from google.protobuf.message_factory import GetMessageClass
 from crdtmesh.edge.contracts.contract_call import ERROR_INFO
 from crdtmesh.edge.contracts.fields import GOOGLES, put_text
 from crdtmesh.edge.contracts.path_templates import Template, normalized, read_template
+from crdtmesh.edge.views.declarations import VIEW_OPTION, declarations_of
 from crdtmesh.errors import ConfigError
 from crdtmesh.runtime.definition import Kind
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 from crdtmesh.wire.payloads import decode, is_json
 
 _HTTP: Final = "google.api.http"
-_VIEW: Final = "spawn.actors.view"
 _ACTOR: Final = "spawn.actors.actor"
 # Spawn's name for it now, and that of its SDKs before 2.0.
 _ACTOR_ID: Final = ("spawn.actors.actor_id", "eigr.functions.protocol.actors.actor_id")
@@ -125,10 +125,12 @@ class Transcoding:
     Attributes:
         pool: of all their types.
         bindings: the ways to call them; those that fit fewer requests come first.
+        files: the serialized descriptors.
+        views: the SQL views that they declare.
         unserved: methods of which a part is not served, and which part that is.
 
     Raises:
-        ConfigError: the files contradict each other, or an option has an impossible field or path.
+        ConfigError: the files contradict each other, or an option has an impossible field, path or query.
     """
 
     def __init__(self, files: FileDescriptorSet) -> None:
@@ -152,6 +154,8 @@ class Transcoding:
             if not method.client_streaming
             for binding in self._bindings(method)
         ]
+        self.files = [file.SerializeToString() for file in files.file]
+        self.views = declarations_of(self.pool, self.services, self._option)
         self.unserved = dict(self._unserved(bindings))
         others = (binding for binding in bindings if not binding.is_nodes)
         self.bindings = sorted(others, key=lambda each: (each.template.generality, _ORDER.get(each.verb, 1)))
@@ -359,8 +363,10 @@ class Transcoding:
             actor = self._option(service, _ACTOR)
             follows_nobody = actor is not None and actor.kind == Kind.PROJECTION and not actor.subjects
             for method in service.methods:
-                if self._option(method, _VIEW) is not None:
-                    yield method.full_name, "its view: the actor is called instead"
+                if any(view.method == method.full_name for view in self.views.views):
+                    continue
+                if self._option(method, VIEW_OPTION) is not None:
+                    yield method.full_name, "its view: the service is not a PROJECTION with a state_type"
                 elif follows_nobody:
                     yield method.full_name, "its projection: the actor is called instead"
                 elif method.client_streaming and self._option(method, _HTTP) is not None:

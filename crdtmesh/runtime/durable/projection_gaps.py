@@ -73,6 +73,15 @@ class Gap(NamedTuple):
         return f"missed {self.missed} events between {self.first} and {self.last} of {source}: {self.cause}"
 
 
+class GapTotal(NamedTuple):
+    """How many events of an actor or template a projection has missed, and the description of the latest gap."""
+
+    actor: ActorAddress
+    source: str
+    missed: int
+    latest: str
+
+
 def gaps_key(actor: ActorAddress) -> EntryKey:
     """Returns the entry of a projection's gaps."""
     return EntryKey(actor.system, f"{state_key(actor)}{GAPS_MARK}", MAP_TYPE)
@@ -163,6 +172,16 @@ class Gaps:
                     offset = place_in(self._replica, following.state, places, name, gap.life)[0]
                     if offset:
                         self.applied(following, EntryKey(actor.system, gap.source, OPAQUE_TYPE), gap.life, 1, offset)
+
+    def totals(self) -> list[GapTotal]:
+        """Returns the missed events by projection and followed actor or template. Complexity: O(gaps)."""
+        found: dict[tuple[ActorAddress, str], GapTotal] = {}
+        for actor, gaps in self.by_actor.items():
+            for gap in sorted(gaps.values(), key=lambda each: each.at_ms):
+                before = found.get((actor, gap.followed))
+                missed = gap.missed + (0 if before is None else before.missed)
+                found[actor, gap.followed] = GapTotal(actor, gap.followed, missed, gap.describe(actor.system))
+        return list(found.values())
 
     def find(self, name: str) -> ActorAddress | None:
         """Returns the projection that has a gap with this id."""

@@ -9,7 +9,7 @@ from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import CallTuple, Turn
-from crdtmesh.runtime.state.history.rows import RowLog, ViewTable
+from crdtmesh.runtime.state.history.rows import ViewTable
 from crdtmesh.runtime.state.linearizable_registers import standing_history
 from crdtmesh.runtime.turns.replies import Replies
 
@@ -18,7 +18,7 @@ class ViewCalls:
     """Calls of views that wait for the query service.
 
     Attributes:
-        on_query: gets the number of a turn and its call. It must lead to `answer` or `fail`, but not call them itself.
+        on_query: gets the number of a turn and its call. It must lead to `answer` or `fail`.
         on_change: gets each changed opaque state and companion entry while there are tables.
     """
 
@@ -37,10 +37,6 @@ class ViewCalls:
         """Takes a change of an opaque state or a companion entry."""
         if self._kernel.view_tables:
             self.on_change(key)
-
-    def row_log(self, actor: ActorAddress) -> RowLog | None:
-        """Returns the part of a projection's table that is embedded in its state."""
-        return standing_history(self._kernel.replica.written(state_of(actor))).rows
 
     def is_partial(self, actor: ActorAddress) -> bool:
         """Returns True if a projection has returned states that its table lacks."""
@@ -61,11 +57,6 @@ class ViewCalls:
         del now_ns
         turn.kind, turn.phase = TurnKind.READ, TurnPhase.HELD
         self.on_query(turn.number, turn.call)
-
-    def is_awaited(self, number: int) -> bool:
-        """Returns True if the caller of a view is still waiting."""
-        turn = self._kernel.live.get(number)
-        return turn is not None and turn.caller is not None
 
     def answer(self, number: int, type_url: str, payload: bytes) -> None:
         """Replies once the rows that the result may show are on disk."""

@@ -25,6 +25,7 @@ from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress, address_of
 from crdtmesh.runtime.definition import OPAQUE_TYPE
+from crdtmesh.runtime.durable.dispatcher import IN_FLIGHT_PER_ACTOR_MAX
 from crdtmesh.runtime.durable.projection_adoption import UNKNOWN
 from crdtmesh.runtime.durable.projection_gaps import GAPS_MARK, SKIPPED, TOO_LARGE, Gaps
 from crdtmesh.runtime.durable.projection_lag import LagMeter, start_of
@@ -43,8 +44,6 @@ from crdtmesh.runtime.state.history.offsets import EventDelivery, beside, place_
 from crdtmesh.runtime.state.history.reading import Page, events_after, tail_in
 from crdtmesh.runtime.state.linearizable_registers import current, standing_history
 from crdtmesh.runtime.work_counts import Lag
-
-IN_FLIGHT_PER_PROJECTION_MAX: Final = 256
 
 # An event never becomes a dead letter, because the later events of its source depend on it.
 EVENT_DEFAULTS: Final = Defaults(RetryPolicy(ATTEMPTS_MAX, 1_000, 5_000, 0.0), retries_errors=True)
@@ -176,7 +175,7 @@ class Projections:
         self._activations = activations
         self._arm = arm
         self._lanes: dict[ActorAddress, _Lane] = {}
-        self._in_flight_max = min(IN_FLIGHT_PER_PROJECTION_MAX, kernel.options.mailbox_max)
+        self._in_flight_max = min(IN_FLIGHT_PER_ACTOR_MAX, kernel.options.mailbox_max)
         # For handlers of some actions only: the generation and sequence number up to which they want no event.
         self._passed: dict[Task, tuple[int, int]] = {}
         self._problems: dict[Task, _Problem] = {}
@@ -261,7 +260,7 @@ class Projections:
         """Returns the next events for a handler that follows only some actions of its source."""
         passed = self._passed.get(task, (life, 0))
         after = max(after, passed[1]) if passed[0] == life else after
-        found = events_after(self._replica, task.source, after, most=IN_FLIGHT_PER_PROJECTION_MAX)
+        found = events_after(self._replica, task.source, after, most=IN_FLIGHT_PER_ACTOR_MAX)
         wanted = [each for each in found.events if task.following.follow.action_for(each[1].action)]
         if found.events and not wanted:
             # An event that is not settled may still be replaced by another, so it is read again.

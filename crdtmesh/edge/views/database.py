@@ -1,0 +1,172 @@
+"""The in-memory database of the query process: applies changes of rows, and answers one query at a time."""
+
+from __future__ import annotations
+
+import sqlite3
+import time
+from collections.abc import Iterable, Sequence
+from typing import Any, Final
+
+from google.protobuf.descriptor_pool import DescriptorPool
+from google.protobuf.message_factory import GetMessageClass
+
+from crdtmesh.common.sqlite_values import only_reads
+from crdtmesh.edge.views.schema import (
+    CONVERSION_ERRORS,
+    LIMIT_PARAMETER,
+    OFFSET_PARAMETER,
+    Table,
+    TableSpec,
+    ViewSpec,
+    cell_of,
+    parse_message,
+    set_field,
+    snake_case,
+)
+
+ROWS_MAX: Final = 10_000
+
+RESULT_BYTES_MAX: Final = 1024 * 1024
+"""The most that a node converts to JSON for one response."""
+
+# Of one text or blob while a query runs. A state has at most 3 MiB, and its JSON may be several times as large.
+_VALUE_BYTES_MAX: Final = 32 * 1024 * 1024
+
+# SQLite instructions between two checks of the time: about 50 µs.
+_CHECK_EVERY: Final = 2_000
+
+
+class QueryFailed(Exception):
+    """A query has no result. `code` is the name of a `crdtmesh.runtime.errors.ErrorCode`."""
+
+    def __init__(self, code: str, message: str) -> None:
+        super().__init__(message)
+        self.code = code
+
+
+class OutOfTime(Exception):
+    """A query was interrupted at its deadline."""
+
+
+class Database:
+    """The tables and views of one set of `.proto` files."""
+
+    def __init__(self, files: Iterable[bytes], tables: Iterable[TableSpec], views: Iterable[ViewSpec]) -> None:
+        self._pool = DescriptorPool()
+        for file in files:
+            self._pool.AddSerializedFile(file)
+        self._connection = connection = sqlite3.connect(":memory:", isolation_level=None, cached_statements=1_024)
+        connection.execute("PRAGMA temp_store = MEMORY")  # the node's store may be encrypted, so no row goes to a file
+        connection.setlimit(sqlite3.SQLITE_LIMIT_LENGTH, _VALUE_BYTES_MAX)
+        self._tables = {spec.actor: Table(connection, self._pool, spec) for spec in tables}
+        self._views = {(view.actor, view.action): view for view in views}
+        self._mappings: dict[str, list[tuple[int, Any]]] = {}
+        self._deadline_s: float | None = None
+        connection.set_authorizer(lambda *asked: sqlite3.SQLITE_OK if self._deadline_s is None else only_reads(*asked))
+        connection.set_progress_handler(self._is_late, _CHECK_EVERY)
+
+    def close(self) -> None:
+        """Frees the database."""
+        self._connection.close()
+
+    def _is_late(self) -> bool:
+        return self._deadline_s is not None and time.monotonic() > self._deadline_s
+
+    def limit_memory(self, extra_bytes: int) -> None:
+        """Makes queries fail that need more than this in addition to a copy of the tables. It cannot be undone."""
+        ((size_bytes,),) = self._connection.execute(
+            "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size"
+        )
+        self._connection.execute(f"PRAGMA hard_heap_limit = {3 * size_bytes + extra_bytes}")
+
+    def change(self, actor: str, rows: Sequence[Sequence[Any]], *, is_cleared: bool) -> None:
+        """Applies changes to a table. Each is a `history.rows.Row`, or only the id of a row that is gone."""
+        table = self._tables[actor]
+        self._connection.execute("BEGIN")
+        if is_cleared:
+            table.clear()
+        for row_id, *row in rows:
+            if row:
+                _, serial, created_ms, updated_ms, type_url, data = row
+                table.put(row_id, serial, (created_ms, updated_ms), type_url, data)
+            else:
+                table.remove(row_id)
+        self._connection.execute("COMMIT")
+
+    def query(
+        self, view_name: tuple[str, str], request: tuple[str, bytes], page: tuple[int, int], deadline_s: float
+    ) -> bytes:
+        """Returns the serialized response of a view.
+
+        Args:
+            view_name: actor and action.
+            request: type URL and bytes.
+            page: its number, from 1, and its size; 0 for the view's size.
+            deadline_s: by the monotonic clock.
+
+        Raises:
+            QueryFailed, OutOfTime: see there.
+        """
+        view = self._views[view_name]
+        for actor in view.reads:
+            for reason in self._tables[actor].unreadable.values():
+                raise QueryFailed("HANDLER_ERROR", f"the table of {actor} is incomplete, because {reason}")
+        method = self._pool.FindMethodByName(view.method)
+        try:
+            message = parse_message(method.input_type, *request)
+            fields = method.input_type.fields_by_name
+            # As in Spawn, an empty string is NULL, so that `:name IS NULL OR name = :name` is an optional filter.
+            bound = {
+                name: None if (cell := cell_of(message, fields[field])) == "" else cell
+                for name, field in view.parameters
+            }
+        except CONVERSION_ERRORS as error:
+            raise QueryFailed("INVALID_REQUEST", f"expected a {method.input_type.full_name}: {error!s:.200}") from None
+        size = page[1] or view.page_size
+        bound |= {LIMIT_PARAMETER: size, OFFSET_PARAMETER: (page[0] - 1) * size}
+        self._deadline_s, cursor = deadline_s, self._connection.cursor()
+        try:
+            return self._response(view, GetMessageClass(method.output_type)(), cursor.execute(view.sql, bound))
+        except (sqlite3.DataError, MemoryError):
+            raise QueryFailed("LIMIT_REACHED", f"the query of {view.action} needs too much memory") from None
+        except sqlite3.Error as error:
+            if self._is_late():
+                raise OutOfTime from None
+            raise QueryFailed("HANDLER_ERROR", f"the query of {view.action} failed: {error!s:.200}") from None
+        finally:
+            self._deadline_s = None
+            cursor.close()
+
+    def _response(self, view: ViewSpec, response: Any, cursor: sqlite3.Cursor) -> bytes:
+        rows = getattr(response, view.map_to)
+        kind = response.DESCRIPTOR.fields_by_name[view.map_to].message_type
+        columns = self._columns(view, kind, cursor)
+        size_bytes = 0
+        for cells in cursor:
+            row = rows.add()
+            for index, field in columns:
+                if cells[index] is not None:
+                    try:
+                        set_field(row, field, cells[index])
+                    except CONVERSION_ERRORS as error:
+                        reason = f"a value does not fit the field {field.full_name}: {error!s:.200}"
+                        raise QueryFailed("HANDLER_ERROR", reason) from None
+            size_bytes += row.ByteSize() + 8
+            if len(rows) > ROWS_MAX or size_bytes > RESULT_BYTES_MAX:
+                limit = f"{ROWS_MAX} rows and {RESULT_BYTES_MAX} bytes"
+                raise QueryFailed("LIMIT_REACHED", f"a view returns at most {limit}; ask for smaller pages")
+            if self._is_late():
+                raise OutOfTime
+        return bytes(response.SerializePartialToString())
+
+    def _columns(self, view: ViewSpec, kind: Any, cursor: sqlite3.Cursor) -> list[tuple[int, Any]]:
+        """Returns the position and the field of each column that has a field of its name."""
+        if view.method not in self._mappings:
+            fields = {
+                name.lower(): each
+                for each in kind.fields
+                for name in (each.json_name, snake_case(each.name), each.name)
+            }
+            names = [column[0].lower() for column in cursor.description]
+            self._mappings[view.method] = [(index, fields[name]) for index, name in enumerate(names) if name in fields]
+        return self._mappings[view.method]
