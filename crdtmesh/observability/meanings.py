@@ -246,6 +246,11 @@ contract.left_out
     `.proto` files below a folder named `google` cannot be compiled. The other files are served.
   > See `reason`. You can delete copies of Google's own files.
 
+views.process_ended
+    The process that answers [views](guides/sql.md#views) has ended. The node starts it again, and views are
+    unavailable until then.
+  > If it repeats, check `reason` and whether the machine has run out of memory.
+
 method.not_served
     A method of a `.proto` file cannot be called in this way.
   > See [streams](guides/contracts.md#streams).

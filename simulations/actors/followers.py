@@ -13,7 +13,7 @@ from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.sdk.actors.context import Context
-from crdtmesh.sdk.actors.decorators import follows
+from crdtmesh.sdk.actors.decorators import action, follows
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.wire import payloads
 from simulations.actors.actors import CART, NUMBERS
@@ -45,6 +45,8 @@ class FollowerWork(Workload):
         del node, clock
 
         class Reader:
+            # Hosts of two releases run side by side, and one of them has renamed the method.
+            @action(name=rng.choice(("hear", "listen")))
             @follows(CART, LEDGER, from_start=True)
             def hear(self, ctx: Context[Any], event: int) -> None:
                 assert ctx.caller is not None

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
+from crdtmesh.runtime.durable import projection_tracks
 from crdtmesh.runtime.turns.state_access import StateAccess
 from simulations.planted.actors import busy
 from simulations.planted.patching import Patch
@@ -22,6 +23,12 @@ def take_events_as_they_come(patch: Patch) -> None:
     patch.setattr(StateAccess, "_has_taken", has_taken)
 
 
+def store_offsets_under_method_names(patch: Patch) -> None:
+    """A renamed handler continues its track."""
+    patch.setattr(projection_tracks, "_RULES", projection_tracks._RULES[:1])
+    patch.setattr(projection_tracks, "_overlap", lambda _track, _handler: False)
+
+
 def carts_are_followed(plan: RunPlan) -> RunPlan:
     """Clients that hardly pause, and some nodes that end or are cut off."""
     faults = FaultPlan(kills=5, partitions=3, partition_ns_max=4 * SECOND_NS, disk_losses=0.0, down_ns_max=SECOND_NS)
@@ -29,5 +36,8 @@ def carts_are_followed(plan: RunPlan) -> RunPlan:
     return busy(plan, later=0.0, turns_waiting=0.0, clients=8, follows=True)
 
 
-PLANTED: Sequence[Planted] = (Planted(take_events_as_they_come, carts_are_followed),)
+PLANTED: Sequence[Planted] = (
+    Planted(store_offsets_under_method_names, carts_are_followed),
+    Planted(take_events_as_they_come, carts_are_followed),
+)
 """Those that a reader of carts catches."""

@@ -1,0 +1,156 @@
+"""Declarations of views, and their results."""
+
+import contextlib
+import math
+import time
+
+import pytest
+from google.protobuf.json_format import MessageToDict
+
+from crdtmesh.edge.views.database import Database, OutOfTime, QueryFailed
+from crdtmesh.edge.views.declarations import paged
+from crdtmesh.errors import ConfigError
+from crdtmesh.wire import payloads
+from tests.unit.crdtmesh.edge.views.depot import compiled
+
+COUNTING = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) "
+FULL = {
+    "sku": "full",
+    "count": 7,
+    "name": "'; DROP TABLE stock_list; --",
+    "size": "LARGE",
+    "place": {"rowName": "A"},
+    "tags": ["x", "é"],
+    "limit": 0,
+    "inStock": True,
+    "code": "AP8=",
+    "big": str(2**64 - 1),
+    "weight": 0.1,
+    "due": "2026-01-02T03:04:05Z",
+}
+
+
+@pytest.fixture(scope="module")
+def files(tmp_path_factory):
+    return compiled(
+        tmp_path_factory.mktemp("protos"),
+        One="SELECT * FROM stock_list WHERE sku = :sku",
+        Optional="SELECT sku FROM stock_list WHERE (:sku IS NULL OR sku = :sku) AND size = :size; -- all",
+        Paged=(
+            "SELECT count FROM (SELECT * FROM stock_list LIMIT 99) WHERE count >= :least ORDER BY 1",
+            "Items",
+            "items",
+            3,
+        ),
+        Columns="SELECT sku FROM stock_list, json_each(tags) WHERE value = 'x' AND in_stock AND weight = 0.1 AND "
+        "json_extract(place, '$.row_name') = 'A' AND due < '2027'",
+        Unset=(
+            "SELECT count(*) AS total, min(created_at) AS created_at FROM stock_list WHERE [limit] IS NULL",
+            "Totals",
+            "totals",
+            0,
+        ),
+        Endless=f"{COUNTING} SELECT count(*) AS count FROM n",
+        Many=f"{COUNTING} SELECT i AS count FROM n LIMIT -1",
+        Large="SELECT zeroblob(2000000) AS code",
+        Misfit="SELECT 'many' AS count",
+    )
+
+
+@pytest.fixture
+def ask(files):
+    def query(action, request=None, page=(1, 0), seconds=math.inf):
+        data = database.query(("StockList", action), payloads.encode(request), page, time.monotonic() + seconds)
+        kind = files.pool.FindMethodByName(f"depot.StockList.{action}").output_type
+        response = files.message(kind, {})
+        response.ParseFromString(data)
+        return next(iter(MessageToDict(response).values()), [])
+
+    item = files.pool.FindMessageTypeByName("depot.Item")
+    items = [FULL, *({"sku": f"s{count:02}", "count": count} for count in range(10, 25))]
+    states = [("x/depot.Item", files.message(item, each).SerializeToString()) for each in items]
+    with contextlib.closing(Database(files.files, *files.views)) as database:
+        database.change(
+            "StockList", [(str(n), n, n, 1_000, 2_000, *each) for n, each in enumerate(states, 1)], is_cleared=False
+        )
+        query.database = database
+        yield query
+
+
+def test_every_kind_of_field_is_returned_as_it_was_stored(ask):
+    assert [FULL] == ask("One", {"sku": "full"})
+
+
+def test_columns_have_spawns_names_and_types(ask):
+    assert [{"sku": "full"}] == ask("Columns")
+    assert [{"total": "15", "createdAt": "1970-01-01T00:00:01Z"}] == ask("Unset")
+
+
+def test_parameters_are_bound_and_an_empty_string_is_null(ask):
+    assert [] == ask("One", {"sku": "' OR 1 --"})
+    assert [{"sku": f"s{count}"} for count in range(10, 20)] == ask("Optional")
+    assert [{"sku": "full"}] == ask("Optional", {"size": "LARGE"})
+
+
+def test_pages_count_from_one(ask):
+    pages = [ask("Paged", {"least": 20}, page) for page in ((1, 0), (2, 0), (3, 2))]
+    assert [[20, 21, 22], [23, 24], [24]] == [[row["count"] for row in page] for page in pages]
+
+
+@pytest.mark.parametrize(
+    ("query", "is_paged"),
+    [
+        ("SELECT 1 limit 2", False),
+        ("SELECT 'LIMIT', :limit, t.limit /* LIMIT */", True),
+        ("SELECT (SELECT 1 LIMIT 1);", True),
+    ],
+)
+def test_only_a_limit_outside_of_parentheses_turns_paging_off(query, is_paged):
+    assert is_paged is paged(query)[1]
+
+
+@pytest.mark.parametrize(
+    ("action", "argument", "code"),
+    [
+        ("Many", None, "LIMIT_REACHED"),
+        ("Large", None, "LIMIT_REACHED"),
+        ("Misfit", None, "HANDLER_ERROR"),
+        ("One", {"least": "x"}, "INVALID_REQUEST"),
+        ("One", [1], "INVALID_REQUEST"),
+    ],
+)
+def test_bad_query_fails_alone(ask, action, argument, code):
+    with pytest.raises(QueryFailed) as failure:
+        ask(action, argument)
+    assert (code, 1) == (failure.value.code, len(ask("One", {"sku": "s10"})))
+
+
+def test_query_is_interrupted_at_its_deadline(ask):
+    with pytest.raises(OutOfTime):
+        ask("Endless", seconds=0.01)
+
+
+def test_views_fail_while_a_state_has_another_type(ask):
+    ask.database.change("StockList", [("bad", 99, 99, 0, 0, "x/other.Thing", b"")], is_cleared=False)
+    with pytest.raises(QueryFailed, match=r"incomplete.*other\.Thing"):
+        ask("One")
+    ask.database.change("StockList", [("bad",), ("1",)], is_cleared=False)
+    assert [] == ask("One", {"sku": "full"})
+
+
+@pytest.mark.parametrize(
+    ("query", "reason"),
+    [
+        ("SELECT * FROM stock", "no such table: stock; the tables are stock_list"),
+        ("SELECT sku::text FROM stock_list", "cannot compile"),
+        ("SELECT 1; SELECT 2", "one statement"),
+        ("DELETE FROM stock_list", "must be a SELECT"),
+        ("WITH t AS (SELECT 1) INSERT INTO stock_list (sku) SELECT * FROM t", "not authorized"),
+        ("", "must be a SELECT"),
+        ("SELECT :colour", "parameter :colour"),
+        (("SELECT 1", "Items", "rows", 0), "map_to"),
+    ],
+)
+def test_invalid_view_is_refused_with_file_method_and_reason(tmp_path, query, reason):
+    with pytest.raises(ConfigError, match=rf"depot\.proto: view depot\.StockList\.Bad: .*{reason}"):
+        compiled(tmp_path, Bad=query)

@@ -1,0 +1,103 @@
+"""The rows of a projection, from its turns to the messages for the query process."""
+
+from crdtmesh.edge.views.feed import TableFeed
+from crdtmesh.runtime.messages import TurnEffects
+from crdtmesh.runtime.state.history.rows import Row, ViewTable
+from crdtmesh.runtime.state.opaque_state import OpaqueState
+from tests.unit.crdtmesh.runtime.durable.test_projections import SALES, SALES_KEY, agreeing
+from tests.unit.crdtmesh.runtime.mesh import TYPE_URL, definition
+from tests.unit.crdtmesh.runtime.test_agreed_actors import TILL, Cluster
+
+# The first byte of a state is its key.
+TABLE = ViewTable(frozenset({"View"}), "sku", lambda _, data: data[:1])
+
+
+class Copy:
+    """What the query process of a node holds."""
+
+    def __init__(self, node, actor, table=TABLE):
+        node.runtime.record_owners(is_enabled=True)
+        node.runtime.views.declare({actor: table})
+        self.feed = TableFeed(node.replica, actor)
+        node.runtime.views.on_change = self.feed.changed
+        self._rows = {}
+
+    def states(self):
+        while self.feed.has_changes:
+            is_cleared, rows = self.feed.take()
+            self._rows = {} if is_cleared else self._rows
+            for row in rows:
+                self._rows[row[0]] = Row(*row) if row[1:] else None
+        return [row.data for row in sorted(filter(None, self._rows.values()), key=lambda row: row.serial)]
+
+
+def write(node, host, actor, *states):
+    for state in states:
+        node.call(actor, "add")
+        (turn,) = host.take()
+        host.answer([(turn.number, TYPE_URL, b"", TurnEffects(state=OpaqueState("t", state)))], [])
+
+
+def projection():
+    node = agreeing()
+    return node, node.connect(definition(SALES, is_stateful=True))
+
+
+def test_states_are_upserted_by_key_whatever_the_clock_says():
+    node, host = projection()
+    copy = Copy(node, SALES)
+    write(node, host, SALES, b"a1", b"b1", b"c1")
+    node.wall_ms -= 3_600_000
+    write(node, host, SALES, b"a2", b"c2")
+    assert [b"a2", b"b1", b"c2"] == copy.states() == Copy(node, SALES).states()
+    assert (1, 6) == (len(node.history(SALES_KEY).rows.pending), node.format)
+    assert not node.runtime.views.is_partial(SALES)
+
+
+def test_without_a_key_field_every_state_is_a_row():
+    node, host = projection()
+    copy = Copy(node, SALES, TABLE._replace(key_field=""))
+    write(node, host, SALES, b"a1", b"a2", b"a1")
+    assert [b"a1", b"a2", b"a1"] == copy.states()
+
+
+def test_deleting_the_state_empties_the_table():
+    node, host = projection()
+    copy = Copy(node, SALES)
+    write(node, host, SALES, b"a1", b"b1", b"c1")
+    assert 3 == len(copy.states())
+    node.update(SALES_KEY, "clear")
+    assert [] == copy.states()
+    write(node, host, SALES, b"b2")
+    assert [b"b2"] == copy.states() == Copy(node, SALES).states()
+
+
+def test_table_of_a_projection_that_ran_before_its_views_is_partial():
+    node, host = projection()
+    write(node, host, SALES, b"a1")
+    Copy(node, SALES)
+    write(node, host, SALES, b"b1")
+    assert node.runtime.views.is_partial(SALES)
+
+
+def test_rows_of_a_preempted_write_disappear_with_it():
+    mesh = Cluster(definition(TILL, is_stateful=True, state_type="shop.Till"))
+    copies = {name: Copy(node, TILL) for name, node in mesh.nodes.items()}
+
+    def turn(name, state):
+        mesh.call(name)
+        (seen,) = mesh.hosts[name].take()
+        mesh.hosts[name].answer([(seen.number, TYPE_URL, b"", TurnEffects(state=OpaqueState("t", state)))], [])
+        mesh.advance(1)
+
+    for state in (b"a1", b"b1"):
+        turn("a", state)
+    mesh.cut("ab", "ac")
+    for state in (b"a2", b"x1"):
+        turn("a", state)
+    assert [b"a2", b"b1", b"x1"] == copies["a"].states()
+    turn("b", b"y1")
+    mesh.join("ab", "ac")
+    for _ in range(4):
+        mesh.advance(500)
+    assert 3 * [[b"a1", b"b1", b"y1"]] == [copy.states() for copy in copies.values()]
