@@ -19,11 +19,11 @@ if TYPE_CHECKING:
 
 @click.command()
 @click.option(
-    "--digests", is_flag=True, help="Also compute the digest of each system: equal where the bytes are equal."
+    "--digests", is_flag=True, help="Also compute a digest of each system. Equal digests mean identical state."
 )
 @client_command
 async def command(client: Client, *, output: str, digests: bool) -> None:
-    """Show this node's health, peers and lags."""
+    """Show a node's health, peers and warnings."""
     status = await client.status(digests=digests)
     if output == "json":
         click.echo(json.dumps(dataclasses.asdict(status)))
