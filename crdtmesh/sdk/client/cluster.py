@@ -16,9 +16,9 @@ from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, cluster_pb2, state_pb2
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ActionTimes:
-    """How often an action has run at the hosts of the node that was asked, how often it failed, and its seconds in all.
+    """The number of runs and failures of an action on this node's hosts, and their total time in seconds.
 
-    Measured while somebody asks for actors at least every 15 seconds; the numbers grow, so two answers give a rate.
+    Measured only while some client lists the actors at least every 15 seconds. The numbers are cumulative.
     """
 
     action: str
@@ -29,7 +29,7 @@ class ActionTimes:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ActionSchema:
-    """An action's argument and answer, each as the text of a JSON Schema, empty for none; and its summary."""
+    """The JSON Schemas of an action's argument and result, as text that is empty if there is none, and its summary."""
 
     action: str
     argument: str
@@ -39,10 +39,10 @@ class ActionSchema:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ActorInfo:
-    """An actor that some live node offers; `nodes` names those with a host for it.
+    """An actor that some live node hosts; `nodes` names the nodes that have a host for it.
 
-    `lost` names those that had one when they went out of reach. There are schemas for actions whose host at the node
-    that was asked has told them.
+    `lost` names the nodes that had a host when they became unreachable. Schemas are available for actions whose host on
+    the queried node has reported them.
     """
 
     system: str
@@ -61,11 +61,11 @@ class OpenCall:
 
     Attributes:
         system, actor, action: the target of the call; without an action, an update of the state from outside.
-        phase: "waiting" for its turn, "running" at a host, "passed on" to another node, or "confirming", until disks
-            have its changes.
-        node: that it was passed on to; empty for none.
+        phase: "waiting" for its turn, "running" in a host, "passed on" (forwarded) to another node, or "confirming"
+            until its changes are on disk.
+        node: the node that it was forwarded to, if any.
         caller: role and name, an actor, or `node/NAME` for a call that was passed on; empty for nobody.
-        left_ms: until it is given up.
+        left_ms: the time until its deadline.
     """
 
     system: str
@@ -82,14 +82,14 @@ class Member:
     """One entry of the membership table.
 
     Attributes:
-        name: of the node.
+        name: the node's name.
         state: "alive", "suspect", "dead" or "left".
         address: `HOST:PORT` of its gossip port.
         incarnation: raised by the member to refute a suspicion.
         tags: the names and values that the member announces about itself.
-        is_linked: whether a peer link to it is up; true for the node that was asked.
+        is_linked: whether a peer link to it is up; true for the queried node.
         start_id: hex; fresh each time its process starts.
-        state_ms: for how long it has been in this state, as the node that was asked saw it; 0 from older nodes.
+        state_ms: for how long it has been in this state, as the queried node saw it; 0 from older nodes.
         heard_at_ms: when that node last heard it, in milliseconds since 1970; 0 for never, and from older nodes.
     """
 
@@ -116,12 +116,12 @@ class PeerStatus:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PeerLag:
-    """The events that another node lacks, as it last said, of those that the node that was asked has applied.
+    """The replication events that the queried node has applied and a peer lacks, as of the peer's last report.
 
     Attributes:
-        name: of the other node. While it can't be reached the figures are the least that they can be.
-        events: how many.
-        ms: for how long the oldest of them has been here, in milliseconds, as far as somebody has looked.
+        name: the peer's name. While it is unreachable, the figures are lower bounds.
+        events: the number of missing events.
+        ms: the observed age of the oldest missing event, in milliseconds.
     """
 
     name: str
@@ -135,9 +135,9 @@ class SystemStatus:
 
     Attributes:
         system: its name.
-        entries: states in it.
-        events: applied so far.
-        digest: equal where the bytes are; empty unless asked for.
+        entries: the number of entries.
+        events: the number of replication events applied so far.
+        digest: equal on nodes with identical state; empty unless requested.
         voters: the nodes that count in majorities.
     """
 
@@ -150,13 +150,13 @@ class SystemStatus:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SecurityStatus:
-    """How a node's peers are kept apart from strangers.
+    """How the traffic between nodes is protected.
 
     Attributes:
         are_links_encrypted: peer links run over TLS 1.3 with certificates on both sides.
-        is_gossip_encrypted: gossip is sealed with the cluster's key.
+        is_gossip_encrypted: gossip is encrypted with the cluster's key.
         certificate: the name that its certificate proves; empty without one.
-        certificate_ends_s: when that ends, in seconds since 1970; 0 without one.
+        certificate_ends_s: when the certificate expires, in seconds since 1970; 0 without a certificate.
     """
 
     are_links_encrypted: bool
@@ -170,10 +170,11 @@ class MajorityStatus:
     """The nodes that count in majorities.
 
     Attributes:
-        list: names the voter list; equal on nodes that count by the same one, empty while nobody votes.
+        list: the id of the voter list, equal on nodes that use the same list; empty while there are no voters.
         voters: names of the nodes that count.
-        missing: those of them that are out of reach.
-        may_be_away: so many may be away at once, the missing ones included, before calls that need a majority wait.
+        missing: the voters that are unreachable.
+        may_be_away: how many voters may be unavailable at once, including the missing ones, without losing the
+            majority.
     """
 
     list: str = ""
@@ -261,9 +262,9 @@ class NodeStatus:
         warnings: problems that an operator should know of.
         counters: by name.
         security: of its links and its gossip.
-        lags: how far other nodes are behind it, of those that say so.
+        lags: the replication lag of the peers that report it.
         majority: the nodes that count in majorities.
-        is_compiled: whether its cores are, as those of a released wheel; plain ones take 1.5 to 1.8 times as long.
+        is_compiled: whether the node is a compiled build. An uncompiled build needs 1.5 to 1.8 times the CPU time.
         storage: its store and its encryption.
         work: the jobs, durable calls, durable messages and dead letters of the whole mesh.
         consumer_lags, projection_lags: how far consumer groups and projections are behind.
