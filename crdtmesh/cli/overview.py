@@ -11,7 +11,7 @@ SUMMARY: Final = "A leaderless, replicated state store and actor runtime, built 
 
 GROUPS: Final = {
     "Run a node": {
-        "up": ("node.up", "Run a node, with an actor host beside it if asked."),
+        "up": ("node.up", "Run a node, and optionally a host process for your actors."),
         "trial": ("node.trial", "Run a local cluster with a web UI for injecting faults."),
         "demo": ("node.demo", "Run a scripted three-node demo with a partition and a crash."),
         "config": ("node.config", "Show the effective settings."),
@@ -34,7 +34,7 @@ GROUPS: Final = {
         "once": ("state.once", "Run a command at most once in the whole cluster."),
     },
     "Operate a cluster": {
-        "status": ("node.status", "Show this node's health, peers and lags."),
+        "status": ("node.status", "Show a node's health, peers and warnings."),
         "members": ("node.members", "List the cluster's members, or remove a member permanently."),
         "warnings": ("node.warnings", "Explain a warning from the log, and what to do about it."),
         "ui": ("node.ui", "Open the web UI of a local or remote node."),
