@@ -46,7 +46,7 @@ _SAME_PRESS_S: Final = 0.5
 @config_options
 @format_option
 def command(output: str, **options: object) -> None:
-    """Run a node, with an actor host beside it if asked.
+    """Run a node, and optionally a host process for your actors.
 
     Ctrl-C, SIGTERM and `crdtmesh leave` stop the node gracefully, with exit code 0: running jobs and calls get the
     drain timeout to finish, and the other nodes are notified. A second SIGTERM stops waiting for them, and a second
