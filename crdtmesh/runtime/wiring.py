@@ -96,6 +96,7 @@ class Parts:
         self.publishing = Publishing(
             kernel,
             channels=self.channels,
+            remote_offers=self.remote_offers,
             router=self.router,
             routes=self.routes,
             replies=self.replies,

@@ -38,7 +38,7 @@ LARGE_RUNS: Final = 0.01
 LARGE_NODES: Final = (16, 32, 64)
 LARGE_NS_MAX: Final = 15 * SECOND_NS
 STATE_RUNS: Final = 0.6
-MESSAGE_RUNS: Final = 0.25
+MESSAGE_RUNS: Final = 0.4
 JOB_RUNS: Final = 0.25
 FLOW_RUNS: Final = 0.4
 BLACKBOX_RUNS: Final = 0.4
@@ -291,9 +291,11 @@ def _jobs(rng: random.Random) -> JobPlan | None:
 
 
 def _messages(rng: random.Random) -> MessagePlan | None:
-    """Kept messages, in one run of four."""
+    """Two of the workloads of messages and schedules, in two runs of five."""
     is_on = rng.random() < MESSAGE_RUNS
     plan = MessagePlan(think_ns_mean=rng.choice((1, 3)) * SECOND_NS, stickiness=rng.choice((0.0, 0.5, 1.0)))
+    parts = tuple(sorted(rng.sample(("listeners", "outbox", "subscriptions", "schedules"), 2)))
+    plan = replace(plan, parts=parts, backlog_max=rng.choice((8, 200_000)), has_stuck_reader=rng.random() < 0.3)
     return plan if is_on else None
 
 

@@ -356,19 +356,25 @@ class JobPlan:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MessagePlan:
-    """Who publishes kept messages.
+    """The workloads of `simulations.messages`.
 
     Attributes:
         clients: how many, each with one message at a time.
         think_ns_mean: mean pause between two messages of a client.
         stickiness: probability that a client stays with its node.
         rejections: how often a message is rejected on each node, if it is at all.
+        parts: which workloads run: "listeners", "outbox", "subscriptions", "schedules".
+        backlog_max: the limit of each backlog, in runs with subscriptions.
+        has_stuck_reader: one reader of the shared group never acknowledges.
     """
 
     clients: int = 1
     think_ns_mean: int = SECOND_NS
     stickiness: float = 0.5
     rejections: int = 1
+    parts: tuple[str, ...] = ("listeners",)
+    backlog_max: int = 200_000
+    has_stuck_reader: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

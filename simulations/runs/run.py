@@ -34,8 +34,8 @@ from simulations.clients.state_clients import StateClient
 from simulations.clients.watchers import Reader
 from simulations.clients.workload import Client
 from simulations.flows.jobs import JobWork
-from simulations.flows.kept_messages import MessageWork
 from simulations.flows.workload import FlowWork
+from simulations.messages.workloads import message_workloads
 from simulations.runs.drawing import draw_plan
 from simulations.runs.marks import watching
 from simulations.runs.plan import RunPlan, WorkloadPlan
@@ -157,7 +157,7 @@ class Run:
         if plan.flows is not None:
             found.append(FlowWork(plan.flows, self.cluster, **shared))
         if plan.messages is not None:
-            found.append(MessageWork(plan.messages, self.cluster, **shared))
+            found += message_workloads(plan, plan.messages, self.cluster, **shared)
         if plan.jobs is not None:
             found.append(JobWork(plan.jobs, self.cluster, **shared))
         if plan.blackbox is not None:

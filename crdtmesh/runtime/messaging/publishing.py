@@ -30,6 +30,7 @@ from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TimedTask, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Host, Turn
+from crdtmesh.runtime.registry.remote_offers import RemoteOffers
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
 from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.routing.router import Router
@@ -53,11 +54,12 @@ Failure: TypeAlias = tuple[int, str, int]
 class Publishing:
     """Durable publishing and named subscriptions at one node."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - the parts, by name
         self,
         kernel: Kernel,
         *,
         channels: Channels,
+        remote_offers: RemoteOffers,
         router: Router,
         routes: PeerCalls,
         replies: Replies,
@@ -67,6 +69,7 @@ class Publishing:
     ) -> None:
         self._kernel = kernel
         self._channels = channels
+        self._remote_offers = remote_offers
         self._router = router
         self._routes = routes
         self._replies = replies
@@ -74,6 +77,9 @@ class Publishing:
         self._lifecycle = lifecycle
         self._workflows = workflows
         self._links_until_ns = kernel.now_ns + LINKS_NS
+        # The peers that were linked when the latest catch-up round began.
+        self._met: frozenset[str] = frozenset()
+        self._round = 0
         # When this node noticed that its lease is missing; None while it has the lease.
         self._doubted_ns: int | None = None
         # Requests of clients and peers that wait, each with the step that returns True when it is done.
@@ -87,13 +93,24 @@ class Publishing:
         """Whether this node knows all acknowledged subscriptions, or has no way to learn of more now."""
         lease, now_ns = self._kernel.lease, self._kernel.now_ns
         if lease.state is not LeaseState.WAITING:
-            return bool(lease.voters) or now_ns >= self._links_until_ns
+            return now_ns >= self._links_until_ns or (bool(lease.voters) and self._has_met_all())
         if self._doubted_ns is None or self._doubted_ns + WANTED_NS <= now_ns:
             self._doubted_ns = now_ns
         if now_ns < max(self._links_until_ns, self._kernel.replica.lease.until_ns):
             return False  # it has just started, or a majority has answered and it is catching up
         linked = sum(voter in self._routes.reachable or voter == self._kernel.placement.node for voter in lease.voters)
         return linked < self._kernel.replica.lease.majority or self._doubted_ns + FRESH_NS <= now_ns
+
+    def _has_met_all(self) -> bool:
+        """Returns whether this node is linked to all live nodes, and has caught up with them since the last new link.
+
+        A majority is not enough just after a start: a node without a link to this one does not wait for it to confirm
+        a new subscription.
+        """
+        linked = frozenset(self._routes.reachable)
+        if not linked <= self._met:
+            self._met, self._round = linked, self._kernel.lease.begin_catch_up()
+        return self._remote_offers.live <= linked and self._kernel.lease.has_caught_up_with(self._round, linked)
 
     def _lease_changed(self) -> None:
         if self._kernel.replica.lease.state is not LeaseState.WAITING:
@@ -134,8 +151,12 @@ class Publishing:
 
     def subscribe(self, caller: CallerId, call_id: int, actor: ActorAddress, topic: str) -> None:
         """Stores a named subscription, and replies when the linked nodes have it: `STATE_CHANGED` if it is new."""
-        if (turn := self._admit(caller, call_id, actor.system)) is None:
-            return
+        if (turn := self._admit(caller, call_id, actor.system)) is not None:
+            self._run(turn, partial(self._subscribe, turn, actor, topic))
+
+    def _subscribe(self, turn: Turn, actor: ActorAddress, topic: str) -> bool:
+        if self._kernel.now_ns < self._links_until_ns and not self.is_ready:
+            return False
         is_new = Channel(topic, DEFAULT_ACTION) not in self._channels.durable.of_actor(actor)
         try:
             # Also if it exists, so that it survives an earlier removal that has not arrived here yet.
@@ -143,7 +164,7 @@ class Publishing:
         except ReplicationError as error:
             code, words = refusal(error)
             self._replies.fail(turn, code, Outcome.NOT_APPLIED, words)
-            return
+            return True
         turn.phase, turn.has_written = TurnPhase.HELD, True
         awaited = {self._kernel.placement.node, *self._routes.reachable}
 
@@ -156,6 +177,7 @@ class Publishing:
             done, now_ns = partial(confirmed, node), self._kernel.now_ns
             self._workflows.ask(node, actor, SUBSCRIBED, topic, now_ns=now_ns, done=done, timeout_ms=CONFIRM_MS)
         confirmed(self._kernel.placement.node, "")
+        return True
 
     def confirm(self, turn: Turn, actor: ActorAddress, now_ns: int) -> None:
         """Replies to a peer when the subscription that it has stored is on this node's disk."""

@@ -66,6 +66,11 @@ class RemoteOffers:
         offers = [offer for node in self.nodes(actor) for offer in self._by_node[node]]
         return [offer.actions for offer in offers if offer.address == actor]
 
+    @property
+    def live(self) -> frozenset[str]:
+        """The other nodes that are known to live."""
+        return self._live
+
     def is_live(self, node: str) -> bool:
         """Whether another node is known to live; one that never had a host may not be."""
         return node in self._live

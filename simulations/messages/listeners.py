@@ -1,13 +1,13 @@
-"""Kept messages under faults: each that was published for good reaches every listening actor, in order if it asks so.
+"""Actors that listen: each durable message whose turn took effect reaches every listener, in order if it asks for that.
 
 | actor | state | does |
 |---|---|---|
-| `desk` | replicated | publishes a number, and keeps it in its state |
-| `bills` | replicated | listens in order, and keeps the numbers |
-| `post` | none | listens |
+| `desk` | replicated | publishes a number, and adds it to its state |
+| `bills` | replicated | listens in order, and adds each number to its state |
+| `post` | none | listens; its hosts share the messages |
 
-Some numbers are rejected at their first try. What counts is the desk's state at the end: the message was written in the
-same event.
+Some numbers are rejected at their first attempt. The desk's final state says which messages were published, because
+each message was written in the same event.
 """
 
 import random

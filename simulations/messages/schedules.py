@@ -1,0 +1,81 @@
+"""Cron schedules under wrong clocks: one wrong clock neither runs an occurrence early nor silences the schedule."""
+
+import random
+from datetime import datetime
+from typing import Any, Final
+
+from crdtmesh.common.call_metadata import TICK_METADATA
+from crdtmesh.sdk.actors.context import Context
+from crdtmesh.sdk.actors.decorators import timer
+from crdtmesh.sdk.actors.system import System
+from simulations.actors.actors import MINUTES_MAX, ticks_of
+from simulations.messages.conditions import Conditions
+from simulations.world.clocks import WALL_BASE_MS, MachineClock
+from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
+from simulations.world.workloads import Workload
+
+ALARM: Final = "alarm"
+
+# The schedule ends this long after the faults, so that the nodes can converge.
+HEALED_NS: Final = 10 * SECOND_NS
+
+# A clock that is further off counts as wrong. The median of the others may be ahead by twice as much, and by the
+# tolerance within which a node uses its own clock.
+WRONG_MS: Final = 1_000
+EARLY_MS_MAX: Final = 5_000
+
+
+class ScheduleWork(Workload):
+    """A stateless actor with an occurrence every two seconds, and the checks."""
+
+    def __init__(self, conditions: Conditions) -> None:
+        self._conditions = conditions
+        self._until_ns = conditions.run.faulty_ns + HEALED_NS
+        # When each run began, and the occurrence that it was for, both in Unix milliseconds.
+        self._runs: list[tuple[int, int]] = []
+        self._wrong: set[str] = set()
+        self._healed_ms: int | None = None
+        conditions.sample(self._note_wrong_clocks)
+
+    @property
+    def _true_ms(self) -> int:
+        return WALL_BASE_MS + self._conditions.scheduler.now_ns // MILLISECOND_NS
+
+    def _note_wrong_clocks(self) -> None:
+        nodes = self._conditions.mesh.nodes.values()
+        self._wrong.update(node.name for node in nodes if abs(node.wall_ms() - self._true_ms) > WRONG_MS)
+
+    def declare(self, system: System, node: str, *, rng: random.Random, clock: MachineClock) -> None:
+        """Adds the actor to a host."""
+        work = self
+
+        class Alarm:
+            def ring(self, ctx: Context[Any]) -> None:
+                due_ms = int(datetime.fromisoformat(ctx.metadata[TICK_METADATA]).timestamp()) * 1_000
+                work._runs.append((work._true_ms, due_ms))
+
+        for expression in ticks_of(self._until_ns):
+            timer(cron=expression)(Alarm.ring)
+        system.actor(ALARM)(Alarm)
+
+    def stop(self) -> None:
+        """Records when the faults ended."""
+        self._healed_ms = self._true_ms
+
+    @property
+    def _is_checked(self) -> bool:
+        """Whether most clocks were right, the mesh had formed before the first run, and no disk was lost since."""
+        if not self._runs or len(self._wrong) > 1 or len(self._conditions.mesh.names) < 3:
+            return False
+        return self._conditions.formed_ns is not None and not self._conditions.history.wipes
+
+    def unfinished(self) -> list[str]:
+        """Reports a schedule that has not run since the faults ended."""
+        if not self._is_checked or self._healed_ms is None or self._until_ns > MINUTES_MAX * 60 * SECOND_NS:
+            return []
+        return [] if self._runs[-1][0] > self._healed_ms + EARLY_MS_MAX else ["the schedule has fallen silent"]
+
+    def verdict(self, *, was_peaceful: bool) -> list[str]:
+        """Returns the broken guarantees."""
+        found = [f"the occurrence of {due} ran at {at}" for at, due in self._runs if due > at + EARLY_MS_MAX]
+        return [f"schedules: {text}" for text in (*found[:3], *self.unfinished())] if self._is_checked else []
