@@ -23,7 +23,7 @@ from crdtmesh.observability.metrics import VoterGauges
 from crdtmesh.observability.stalls import StallWatch
 from crdtmesh.replication.outputs import EntryKey, Explanation
 from crdtmesh.replication.replica import Replica
-from crdtmesh.runtime.durable.durable_messages import COUNT_MAX
+from crdtmesh.runtime.durable.messages.limits import COUNT_MAX
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import MajorityStatus, PeerStatus, SystemStatus
 
 EXPLAIN_TIMEOUT_NS: Final = 5_000_000_000
@@ -147,7 +147,7 @@ def warnings_of(
     if used >= DESCRIPTORS_SHARE_MAX * most:
         yield Condition.DESCRIPTORS_USED.says(used=used, most=most)
     yield from engine.replica.audit_warnings()
-    for actor, messages, since_ms in engine.runtime.backlogs():
+    for actor, _, messages, since_ms, _ in engine.runtime.backlogs():
         hours = (wall_clock_ms() - since_ms) // _HOUR_MS
         if hours or messages > COUNT_MAX // 2:  # longer than a restart takes, or soon too many
             yield Condition.LISTENER_AWAY.says(actor=str(actor), messages=messages, hours=hours)

@@ -16,7 +16,6 @@ from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE, ActorDefinition, check_definitions
-from crdtmesh.runtime.durable.durable_messages import Backlog
 from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, ShuttingDown
 from crdtmesh.runtime.events import Event, OffersChanged, PeerRejected
 from crdtmesh.runtime.messages import (
@@ -308,11 +307,13 @@ class Runtime:
         actor = ActorAddress(system, name)
         return self._hosts.has_host(actor) or bool(self._remote_offers.nodes(actor))
 
-    def backlogs(self) -> list[Backlog]:
-        """Messages that wait for actors of which no live node has a host."""
-        return self._messages.backlogs(
-            lambda actor: self._hosts.has_host(actor) or bool(self._remote_offers.nodes(actor))
-        )
+    def consumer_lags(self) -> list[Lag]:
+        """Returns how many messages wait for each consumer group. Complexity: O(groups + blocks)."""
+        return self._messages.lags()
+
+    def backlogs(self) -> list[Lag]:
+        """Returns the lags of the groups that no live node has a host of."""
+        return [lag for lag in self._messages.lags() if not self._messages.has_host(lag.actor)]
 
     def projection_lags(self) -> list[Lag]:
         """Returns how far each projection is behind each actor or template that it follows."""

@@ -3,10 +3,10 @@
 from collections.abc import Callable, Mapping
 
 from crdtmesh.runtime.durable.call_commands import CallCommands
-from crdtmesh.runtime.durable.durable_messages import DurableMessages
 from crdtmesh.runtime.durable.jobs.jobs import Jobs
 from crdtmesh.runtime.durable.jobs.store import JobStore
 from crdtmesh.runtime.durable.jobs.submissions import Submissions
+from crdtmesh.runtime.durable.messages.source import DurableMessages
 from crdtmesh.runtime.durable.outbox_relay import OutboxRelay
 from crdtmesh.runtime.durable.projection_views import ViewCalls
 from crdtmesh.runtime.durable.scheduler import Scheduler
@@ -67,11 +67,12 @@ class Parts:
         self.remote_offers = RemoteOffers()
         self.instances = Instances(kernel.replica, self.hosts, self.remote_offers)
         self.channels = Channels(kernel, self.instances)
-        self.messages = DurableMessages(kernel, self.channels, self.hosts)
+        self.messages = DurableMessages(kernel, self.channels, self.instances)
         self.left = OutboxCalls(kernel, self.instances, self.messages)
         self.turns = Turns(kernel, self.replies, self.left, encode_state)
         self.in_doubt_writes = InDoubtWrites(kernel, self.replies, self.left, self.turns.own_work.activations)
         self.routes = PeerCalls(kernel, self.replies)
+        self.messages.linked = self.routes.reachable
         self.lifecycle = Lifecycle(kernel, self.replies, self.turns, self.instances)
         self.router = Router(
             kernel,

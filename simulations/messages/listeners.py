@@ -19,7 +19,7 @@ from typing import Any, Final
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.durable.durable_messages import MISSING_NS_MAX
+from crdtmesh.runtime.durable.messages.order import MISSING_NS_MAX
 from crdtmesh.runtime.messaging.message_blocks import head_of
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.decorators import action, listens

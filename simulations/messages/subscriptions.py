@@ -142,8 +142,11 @@ class SubscriptionWork(Workload):
 
     def start(self) -> None:
         """Starts the clients and the readers."""
-        for each in (*self._clients, *self._readers, *filter(None, [self._stuck])):
+        for each in self._programs():
             each.start()
+
+    def _programs(self) -> list[NodeClient | Reader]:
+        return [*self._clients, *self._readers, *([] if self._stuck is None else [self._stuck])]
 
     def stop(self) -> None:
         """Stops the clients, and starts the readers of the late subscriptions."""
@@ -157,7 +160,7 @@ class SubscriptionWork(Workload):
 
     def lost(self, node: SimulatedNode) -> None:
         """Ends the calls and streams at a node that has crashed."""
-        for each in (*self._clients, *self._readers, *filter(None, [self._stuck])):
+        for each in self._programs():
             each.lost(node)
 
     def unfinished(self) -> list[str]:

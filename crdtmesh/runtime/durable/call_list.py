@@ -19,8 +19,8 @@ from crdtmesh.runtime.durable.call_queue import CallQueue
 from crdtmesh.runtime.durable.cron_schedules import CronSchedule, CronSchedules
 from crdtmesh.runtime.durable.dead_letters import DeadLetters
 from crdtmesh.runtime.durable.dispatcher import Dispatcher
-from crdtmesh.runtime.durable.durable_messages import DurableMessages
 from crdtmesh.runtime.durable.jobs.records import job_in
+from crdtmesh.runtime.durable.messages.source import DurableMessages
 from crdtmesh.runtime.durable.projections import Projections
 from crdtmesh.runtime.durable.projections import id_of as stuck_id
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls

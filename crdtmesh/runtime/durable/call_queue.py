@@ -1,7 +1,7 @@
 """The source of durable and delayed calls: the calls that are due, in one ready queue for each target."""
 
 from collections import OrderedDict
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from heapq import heapify, heappop, heappush
 from typing import Final
 
@@ -11,6 +11,7 @@ from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.durable.own_work import is_own
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.durable.task import Partition, ScheduledCall
+from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.state.durable_calls import CallKind
 
@@ -127,6 +128,13 @@ class CallQueue:
                 self._taken.add(key)
                 found.append(call)
         return found
+
+    def started(self, partition: Partition, task: ScheduledCall) -> Mapping[str, str]:
+        """See `Source`. Calls go wherever their actor runs."""
+        return {}
+
+    def ended(self, partition: Partition, task: ScheduledCall, failure: CallFailure | None) -> None:
+        """See `Source`."""
 
     def put_back(self, partition: Partition, task: ScheduledCall) -> None:
         """See `Source`."""

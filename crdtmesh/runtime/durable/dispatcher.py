@@ -302,6 +302,8 @@ class Dispatcher:
         self._in_flight += 1
         self._lanes.setdefault(task.actor, _Lane()).count += 1
         metadata, failures, guard = task.metadata, self.attempts.find(task.key), None
+        if routing := self._sources[run.partition.kind].started(run.partition, task):
+            metadata = {**metadata, **routing}
         if failures is not None and failures.attempts:
             metadata = {**metadata, ATTEMPT_METADATA: str(failures.attempts + 1)}
         if run.queue.needs_majority and kernel.records_owners and OPERATION_METADATA in metadata:
@@ -346,7 +348,7 @@ class Dispatcher:
     # --- ending
 
     def _ended(self, run: _Run, answer: CallFailure | str) -> None:
-        self._leave(run)
+        self._leave(run, answer if isinstance(answer, CallFailure) else None)
         if not isinstance(answer, CallFailure):
             self._forget(run.task)
             try:
@@ -360,8 +362,9 @@ class Dispatcher:
             is_excused = answer.outcome is Outcome.UNKNOWN and run.queue.needs_majority
             self._failed(run, answer, is_charged=not is_excused or self._kernel.lease.is_current)
 
-    def _leave(self, run: _Run) -> None:
+    def _leave(self, run: _Run, failure: CallFailure | None = None) -> None:
         """Frees the capacity that a task used while it was in flight."""
+        self._sources[run.partition.kind].ended(run.partition, run.task, failure)
         run.number, self._has_news = 0, True
         self._in_flight -= 1
         lane = self._lanes[run.task.actor]

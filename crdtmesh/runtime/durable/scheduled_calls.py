@@ -20,7 +20,7 @@ from crdtmesh.replication.state.durable_calls import is_block
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM
-from crdtmesh.runtime.durable.durable_messages import DurableMessages, call_of
+from crdtmesh.runtime.durable.messages.source import DurableMessages
 from crdtmesh.runtime.durable.task import PREFIX, TIME_MS_MAX, ScheduledCall, time_of
 from crdtmesh.runtime.state.durable_calls import about_in
 
@@ -128,8 +128,7 @@ class ScheduledCalls:
     def find(self, key: EntryKey) -> ScheduledCall | None:
         """Returns the task under a key, or None if it was removed."""
         if is_block(key):
-            message = None if self._messages is None else self._messages.find(key)
-            return None if message is None else call_of(message)
+            return None if self._messages is None else self._messages.find(key)
         view = self._replica.read(key)
         return None if view is None else schedule_in(key, view.value())
 

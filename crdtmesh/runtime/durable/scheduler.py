@@ -26,8 +26,8 @@ from crdtmesh.runtime.durable.completions import Completions
 from crdtmesh.runtime.durable.cron_schedules import CronSchedules, is_cron
 from crdtmesh.runtime.durable.dead_letters import DeadLetters
 from crdtmesh.runtime.durable.dispatcher import Dispatcher, Terms
-from crdtmesh.runtime.durable.durable_messages import DurableMessages
 from crdtmesh.runtime.durable.jobs.records import job_in
+from crdtmesh.runtime.durable.messages.source import DurableMessages
 from crdtmesh.runtime.durable.projection_sources import is_followed
 from crdtmesh.runtime.durable.projections import Projections
 from crdtmesh.runtime.durable.retention import RetentionSweep, is_ageing
@@ -110,6 +110,7 @@ class Scheduler:
             completions=self._completions,
         )
         self.cancellation = Cancellation(kernel, self.schedules, self.index, self._dispatcher)
+        messages.limits.give_up = self.give_up
         left.calls_named = self.index.named
         self._timed = TimerRegistry(kernel.replica)
         self._timers = Timers()

@@ -1,6 +1,6 @@
 """The terms of the delivery core: a task, the partition in which it waits, and the source that stores it."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple, Protocol
 
 from crdtmesh.common.call_metadata import CALL_ID_METADATA
@@ -10,6 +10,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.durable_calls import CALLS_MARK
 from crdtmesh.replication.update import Part
 from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.state.durable_calls import ASKED_NOTE, NOTHING, CallDetails, CallKind, plain
 
 PREFIX: Final = "schedule\x1f"
@@ -96,6 +97,12 @@ class Source(Protocol):
         Args:
             only_own: leave out the tasks that were not submitted at this node.
         """
+
+    def started(self, partition: Partition, task: ScheduledCall) -> Mapping[str, str]:
+        """Records that an attempt begins. Returns metadata for this attempt only, which may choose its host."""
+
+    def ended(self, partition: Partition, task: ScheduledCall, failure: CallFailure | None) -> None:
+        """Records that an attempt has ended or was recalled."""
 
     def put_back(self, partition: Partition, task: ScheduledCall) -> None:
         """Makes a task that was taken available again, unless it has been removed."""

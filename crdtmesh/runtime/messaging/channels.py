@@ -113,6 +113,11 @@ class Channels:
         candidates = candidates & successors or candidates
         return candidates.pop() if len(candidates) == 1 else action
 
+    def topics_of(self, group: Group) -> list[str]:
+        """Returns the topics whose durable messages run a group's action."""
+        channels = (*self.durable.of_actor(group.actor), *self._of_instances.of_actor(group.actor))
+        return sorted({topic for topic, action in channels if (action or DEFAULT_ACTION) == group.action})
+
     # --- changes
 
     def names_changed(self) -> None:

@@ -31,6 +31,9 @@ WINDOW_MEAN: Final = 32
 """Messages in flight for each consumer of a group that has several. This is less than `WINDOW_MAX`, so that a consumer
 on another node, whose round trip is longer, can hold more and still get an equal share."""
 
+GROUP_WINDOW_MAX: Final = 256
+"""Messages that the dispatcher has in flight for one actor. It is divided, so that stuck consumers cannot fill it."""
+
 STALLED_NS: Final = 1_000_000_000
 
 
@@ -66,50 +69,68 @@ def with_consumers(offer: ActorOffer, hosts: Hosts) -> ActorOffer:
 
 
 def consumers_of(
-    group: Group, node: str, hosts: Hosts, remote_offers: RemoteOffers, reachable: Collection[str]
-) -> list[Consumer] | None:
-    """Returns the reachable consumers of a group, or None if the group is not shared."""
+    group: Group, node: str, hosts: Hosts, remote_offers: RemoteOffers, linked: Collection[str]
+) -> list[Consumer]:
+    """Returns the reachable consumers of a group; none if the group is not shared."""
     definition = hosts.definition(group.actor)
     if definition is None or group.action not in shared_actions(definition):
-        return None
-    remote = [Consumer(name, host) for name, host in remote_offers.consumers(*group) if name in reachable]
+        return []
+    remote = [
+        Consumer(name, host) for name, host in remote_offers.consumers(group.actor, group.action) if name in linked
+    ]
     return [*(Consumer(node, host.id) for host in hosts.equals(group.actor)), *remote]
 
 
 class Balancer:
-    """Chooses consumers for one shared group, at the owner of its queue."""
+    """Chooses consumers for one shared group, at the owner of its queue. It is true while it has messages in flight."""
 
     def __init__(self) -> None:
         self._position = 0
         self._held: dict[Consumer, int] = {}
-        # By consumer: when it counts as stalled unless it answers.
-        self._stalls_ns: dict[Consumer, int] = {}
+        # By consumer: from when it counts as stalled, and until when it is avoided after a failure.
+        self._stalled_ns: dict[Consumer, int] = {}
+        self._avoided_ns: dict[Consumer, int] = {}
+        # Set by `offer`: the consumers that get messages, the window of each, and the room in their common window.
+        self._active: list[Consumer] = []
+        self._window = self._spare = 0
 
-    def choose(self, consumers: Sequence[Consumer], count: int, *, now_ns: int) -> list[Consumer]:
-        """Returns the consumers of up to `count` more messages, without reserving them. Complexity: O(consumers)."""
-        live = [each for each in consumers if self._stalls_ns.get(each, now_ns + 1) > now_ns] or list(consumers)
-        held = [self._held.get(each, 0) for each in live]
-        spare = max(WINDOW_MAX, WINDOW_MEAN * len(live)) - sum(held)
-        chosen: list[Consumer] = []
-        position, skipped = self._position, 0
-        while len(chosen) < count and skipped < len(live):
-            index, position = position % len(live), position + 1
-            skipped += 1
-            if held[index] < (WINDOW_MAX if spare > len(chosen) else WINDOW_MIN):
-                held[index], skipped = held[index] + 1, 0
-                chosen.append(live[index])
-        return chosen
+    def __bool__(self) -> bool:
+        return bool(self._held)
 
-    def sent(self, consumer: Consumer, *, now_ns: int) -> None:
-        """Records that a consumer was given a message."""
-        self._position += 1
+    def offer(self, consumers: Sequence[Consumer], *, now_ns: int) -> int:
+        """Takes the present consumers, and returns how many more messages they accept. Complexity: O(consumers)."""
+        self._avoided_ns = {each: until_ns for each, until_ns in self._avoided_ns.items() if until_ns > now_ns}
+        working = [each for each in consumers if self._stalled_ns.get(each, now_ns + 1) > now_ns]
+        self._active = [each for each in working if each not in self._avoided_ns] or list(consumers)
+        self._window = max(1, min(WINDOW_MAX, GROUP_WINDOW_MAX // max(1, len(consumers))))
+        held = [self._held.get(each, 0) for each in self._active]
+        self._spare = max(WINDOW_MAX, WINDOW_MEAN * len(held)) - sum(held)
+        free, assured = (sum(max(0, most - each) for each in held) for most in (self._window, WINDOW_MIN))
+        return min(free, max(self._spare, assured))
+
+    def assign(self, *, now_ns: int) -> Consumer | None:
+        """Returns the consumer of the next message, or None if `offer` got no consumers."""
+        active = self._active
+        if not active:
+            return None
+        most = self._window if self._spare > 0 else min(self._window, WINDOW_MIN)
+        consumer = active[0]
+        for _ in active:
+            self._position += 1
+            consumer = active[self._position % len(active)]
+            if self._held.get(consumer, 0) < most:
+                break
+        self._spare -= 1
         self._held[consumer] = self._held.get(consumer, 0) + 1
-        self._stalls_ns.setdefault(consumer, now_ns + STALLED_NS)
+        self._stalled_ns.setdefault(consumer, now_ns + STALLED_NS)
+        return consumer
 
     def ended(self, consumer: Consumer, *, has_answered: bool, now_ns: int) -> None:
         """Records the end of an attempt. `has_answered` is False if the consumer timed out or was not available."""
         self._held[consumer] -= 1
+        if not has_answered:
+            self._avoided_ns[consumer] = now_ns + STALLED_NS
         if not self._held[consumer]:
-            del self._held[consumer], self._stalls_ns[consumer]
+            del self._held[consumer], self._stalled_ns[consumer]
         elif has_answered:
-            self._stalls_ns[consumer] = now_ns + STALLED_NS
+            self._stalled_ns[consumer] = now_ns + STALLED_NS

@@ -31,7 +31,7 @@ from crdtmesh.replication.state.durable_calls import BLOCK_TYPE, CALLS_MARK
 from crdtmesh.runtime.address import ActorAddress
 
 MESSAGES_MAX: Final = 64
-"""A block is read as a whole when its first message is due: 0.1 ms. Larger ones take as much memory."""
+"""A block is read as a whole when its first message is due, which takes 0.1 ms. Larger blocks save no memory."""
 
 BYTES_MAX: Final = 64 << 10
 
@@ -42,12 +42,12 @@ _SEPARATOR: Final = "\x1f"
 # is much faster than building a decoder.
 _HEAD: Final = re.compile(rb"(?:\xc7.|\xc8..|\xc9....)\x01\xcf(.{8})\xc4\x14(.{20})", re.DOTALL)
 
-# Blocks that this node goes on with, at about 500 bytes each. Where one is forgotten the next message begins another.
+# Open blocks that this node remembers, at about 500 bytes each. If one is forgotten, the next message opens another.
 _OPEN_MAX: Final = 4_096
 
 
 class Group(NamedTuple):
-    """The recipient that gets a message once: an actor, wherever its hosts are, and the action that takes it."""
+    """A consumer group: an actor with all its hosts, and the action that takes the messages."""
 
     actor: ActorAddress
     action: str
@@ -57,7 +57,7 @@ class Message(NamedTuple):
     """A message that waits for a group.
 
     Attributes:
-        place: its time, and its place among those of one millisecond.
+        place: its position: the time, and a counter within the millisecond.
         name: its operation id, in bytes.
         type_url, payload: the parts of an Any.
         publisher: the actor that sent it; None for a client.
@@ -77,13 +77,13 @@ class Message(NamedTuple):
         return {OPERATION_METADATA: self.name.hex()}
 
     def to_plain(self) -> PlainValue:
-        """The element that stands in a block."""
+        """Returns the element that is stored in a block."""
         publisher = None if self.publisher is None else list(self.publisher)
         return [self.place, self.name, self.type_url, self.payload, publisher, self.answers]
 
 
 def message_in(element: bytes) -> Message | None:
-    """The message of an element in its canonical bytes; None for one that no node has written."""
+    """Decodes an element of a block. Returns None if it is not a message."""
     match decode(element):
         case (int(place), bytes(name), str(type_url), bytes(payload), publisher, str(answers)):
             return Message(place, name, type_url, payload, _address(publisher), answers)
@@ -113,7 +113,7 @@ def time_ms(place: int) -> int:
 
 
 def group_of(block: EntryKey) -> Group | None:
-    """Whose messages a block has; None for an entry that is none."""
+    """Returns the group whose messages a block holds, or None if the entry is not a block."""
     parts = block.key.partition(CALLS_MARK)[2].split(_SEPARATOR)
     if len(parts) != 4:
         return None
@@ -122,7 +122,7 @@ def group_of(block: EntryKey) -> Group | None:
 
 
 def began_at(block: EntryKey) -> int:
-    """A place before or at those of all its messages."""
+    """Returns a position that is not above that of any message in the block."""
     text = block.key.partition(CALLS_MARK)[2].partition(_SEPARATOR)[0]
     try:
         return int(text[:16], 16) << _NUMBER_BITS | int(text[16:], 16)
@@ -131,46 +131,42 @@ def began_at(block: EntryKey) -> int:
 
 
 def message_key(block: EntryKey, name: bytes) -> EntryKey:
-    """The key of one message among all kept calls."""
+    """Returns the key that identifies one message as a task."""
     return block._replace(key=f"{block.key}{_SEPARATOR}{name.hex()}")
 
 
 def block_of(message: EntryKey) -> tuple[EntryKey, bytes]:
-    """Where a message of this name lies, and its operation id; the inverse of `message_key`."""
+    """Returns the block and the operation id of a message; the inverse of `message_key`."""
     block, _, name = message.key.rpartition(_SEPARATOR)
     return message._replace(key=block), bytes.fromhex(name)
 
 
 class Blocks:
-    """Puts messages into blocks: those that this node writes.
+    """Assigns positions and blocks to the messages that this node writes.
 
     Args:
-        shard_of: the number of the shard that a key lies in.
+        shard_of: returns the number of the shard that a key belongs to.
     """
 
     def __init__(self, shard_of: Callable[[EntryKey], int]) -> None:
         self._shard_of = shard_of
         self._anchors: dict[int, str] = {}
         self._place = 0
-        # By shard and group: the block, and what is in it so far.
+        # By shard and group: the open block, and the number and size of the messages that were put into it.
         self._open: dict[tuple[int, Group], tuple[EntryKey, int, int]] = {}
 
-    def is_own(self, block: EntryKey) -> bool:
-        """Whether this node puts messages into a block."""
-        return any(block == each for each, _, _ in self._open.values())
-
-    def saw(self, place: int, *, wall_ms: int) -> None:
-        """A message of another node is here: those that follow from it stand behind it, unless its clock is wrong."""
-        if self._place < place and time_ms(place) <= wall_ms + DRIFT_MS_MAX:
+    def saw(self, place: int, *, wall_ms: int | None) -> None:
+        """Makes later positions exceed that of a stored message, unless it is far ahead of `wall_ms`."""
+        if self._place < place and (wall_ms is None or time_ms(place) <= wall_ms + DRIFT_MS_MAX):
             self._place = place
 
     def next_place(self, *, wall_ms: int) -> int:
-        """The place of the next message."""
+        """Returns the position of the next message."""
         self._place = max(self._place + 1, wall_ms << _NUMBER_BITS)
         return self._place
 
     def block(self, group: Group, message: Message, shard: int) -> EntryKey:
-        """Where a message for a group goes that a change in this shard brings along."""
+        """Returns the block for a message that is written in this shard."""
         size = len(message.payload) + len(message.type_url)
         block, messages, size_bytes = self._open.pop((shard, group), (None, 0, 0))
         if block is None or messages >= MESSAGES_MAX or (messages and size_bytes + size > BYTES_MAX):

@@ -53,7 +53,7 @@ _UPGRADE_NEEDED: Final = (
 
 
 class Publisher(Protocol):
-    """Turns durable messages into outbox calls; see `durable.durable_messages`."""
+    """Turns durable messages into outbox calls; see `durable.messages.source`."""
 
     def refusal(self, system: str, broadcast: Broadcast) -> tuple[ErrorCode, str] | None:
         """Returns why a message cannot be accepted now, or None if it can."""

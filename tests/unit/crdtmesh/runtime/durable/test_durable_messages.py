@@ -9,7 +9,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.options import KEYS_PER_EVENT_MAX
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Channel
-from crdtmesh.runtime.durable import durable_messages
+from crdtmesh.runtime.durable.messages import limits
 from crdtmesh.runtime.durable.retry import MESSAGE_DEFAULTS
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import TurnEffects
@@ -273,7 +273,7 @@ def test_a_publisher_is_told_what_each_listener_answered_or_why_it_was_given_up(
 @pytest.mark.parametrize("source", [STOCK, ECHO, TILL])
 @pytest.mark.parametrize(("limit", "value"), [("COUNT_MAX", 3), ("SIZE_BYTES_MAX", 3_500)])
 def test_full_backlog_refuses_the_message_for_all_subscribers(monkeypatch, source, limit, value):
-    monkeypatch.setattr(durable_messages, limit, value)
+    monkeypatch.setattr(limits, limit, value)
     node = keeping()
     shop, _, lists = node.connect(*SHOP), node.connect(listening()), node.connect(listening(LIST))
     for number in range(3):

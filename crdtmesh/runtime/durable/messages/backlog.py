@@ -1,0 +1,144 @@
+"""The backlog of one consumer group: the sizes of its blocks, and which of its messages is next.
+
+Every node counts the blocks. Only a node that delivers the group reads them, and it reads a block only when the block's
+first message could be the next.
+"""
+
+from collections.abc import Iterable, Mapping
+from heapq import heapify, heappop, heappush
+from typing import Any, NamedTuple
+
+from crdtmesh.crdts.core.dots import Dot
+from crdtmesh.crdts.core.stores import dots_of
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.replica import Replica
+from crdtmesh.runtime.messaging.message_blocks import Group, began_at, head_of, time_ms
+
+
+class Stored(NamedTuple):
+    """A message in its block. The order of the fields is the order of delivery."""
+
+    place: int
+    name: bytes
+    block: EntryKey
+    element: bytes
+
+
+class Backlog:
+    """The messages that wait for one group.
+
+    Attributes:
+        blocks: for each block, its first possible position, its number of messages and its size in bytes.
+        count, size_bytes: the totals.
+        taken: the messages that the dispatcher has, by operation id.
+        hosted_ns: when the group was last seen to have a host, or when its backlog began.
+    """
+
+    def __init__(self, replica: Replica, group: Group, *, now_ns: int) -> None:
+        self._replica = replica
+        self.group = group
+        self.blocks: dict[EntryKey, tuple[int, int, int]] = {}
+        self.count = self.size_bytes = 0
+        self.taken: dict[bytes, Stored] = {}
+        self.hosted_ns = now_ns
+        # Two heaps, which may have removed items: the blocks that were not read, and the messages of the others.
+        self._unread: list[tuple[int, EntryKey]] = []
+        self._read: set[EntryKey] = set()
+        self._next: list[Stored] = []
+        self._skipped: list[Stored] = []
+        # Repeated messages, which wait until the taken message with their operation id has ended.
+        self._repeated: dict[bytes, list[Stored]] = {}
+
+    def elements(self, block: EntryKey) -> Mapping[bytes, Any]:
+        """Returns the encoded messages of a block, each with its dots."""
+        view = self._replica.read(block)
+        return {} if view is None else view.store.keys
+
+    def dot_of(self, stored: Stored) -> Dot:
+        """Returns the event that wrote a message."""
+        return min(dots_of(self.elements(stored.block)[stored.element]))
+
+    def changed(self, block: EntryKey, elements: Mapping[bytes, Any], added: Iterable[bytes]) -> None:
+        """Takes the present messages of a block, and those that may be new."""
+        is_new = block not in self.blocks
+        began, count, size_bytes = (began_at(block), 0, 0) if is_new else self.blocks.pop(block)
+        self.count += len(elements) - count
+        self.size_bytes += (size_now := sum(map(len, elements))) - size_bytes
+        if not elements:
+            self._read.discard(block)
+            return
+        self.blocks[block] = began, len(elements), size_now
+        if block in self._read:
+            self._push(block, added)
+        elif is_new:
+            heappush(self._unread, (began, block))
+        if len(self._next) + len(self._skipped) + len(self._unread) > 2 * self.count + 1_024:
+            self._rebuild()  # another node has delivered these
+
+    def _rebuild(self) -> None:
+        self._unread = [(began, block) for block, (began, _, _) in self.blocks.items()]
+        heapify(self._unread)
+        self._read, self._next, self._skipped, self._repeated = set(), [], [], {}
+
+    def _push(self, block: EntryKey, elements: Iterable[bytes]) -> None:
+        for element in elements:
+            place, name = head_of(element)
+            heappush(self._next, Stored(place, name, block, element))
+
+    def peek(self) -> Stored | None:
+        """Returns the message with the lowest position that is neither taken nor skipped. Complexity: O(log n)."""
+        unread, heap = self._unread, self._next
+        while unread or heap:
+            if unread and (not heap or unread[0][0] <= heap[0].place):
+                block = heappop(unread)[1]
+                if block in self.blocks and block not in self._read:
+                    self._read.add(block)
+                    self._push(block, self.elements(block))
+            elif heap[0].element not in self.elements(heap[0].block) or heap[0] == self.taken.get(heap[0].name):
+                heappop(heap)
+            elif heap[0].name in self.taken:
+                self._repeated.setdefault(heap[0].name, []).append(heap[0])
+                heappop(heap)
+            else:
+                return heap[0]
+        return None
+
+    def take(self) -> None:
+        """Marks the message that `peek` returned as taken."""
+        stored = heappop(self._next)
+        self.taken[stored.name] = stored
+
+    def skip(self) -> None:
+        """Sets the message that `peek` returned aside until `unskip`."""
+        self._skipped.append(heappop(self._next))
+
+    def unskip(self) -> None:
+        """Makes the skipped messages available again."""
+        while self._skipped:
+            heappush(self._next, self._skipped.pop())
+
+    def release(self, name: bytes) -> None:
+        """Makes a taken message available again. `peek` ignores it if it was removed."""
+        if (stored := self.taken.pop(name, None)) is not None:
+            for each in (stored, *self._repeated.pop(name, ())):
+                heappush(self._next, each)
+
+    def removed(self, name: bytes, element: bytes) -> None:
+        """Forgets a message that has left its block."""
+        if (stored := self.taken.get(name)) is not None and stored.element == element:
+            del self.taken[name]
+            for each in self._repeated.pop(name, ()):
+                heappush(self._next, each)
+
+    def oldest_blocks(self) -> list[EntryKey]:
+        """Returns the blocks in the order in which they began."""
+        return sorted(self.blocks, key=self.blocks.__getitem__)
+
+    def oldest_ms(self) -> int:
+        """Returns when the oldest message was published, in Unix milliseconds. Complexity: O(blocks)."""
+        places: list[int] = []
+        for block in self.oldest_blocks():
+            if places and min(places) < self.blocks[block][0]:
+                break
+            places += [head_of(element)[0] for element in self.elements(block)]
+        return time_ms(min(places, default=0))

@@ -1,0 +1,140 @@
+"""The limits of a backlog. A full backlog refuses new messages, so an acknowledged message is not dropped to make room.
+
+The exception is a subscriber that has had no host for an hour. It may be gone permanently, and must not block the topic
+for the others. Its oldest messages are dropped when its backlog is full or they are too old, and each drop leaves a
+dead letter with the count.
+"""
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import VALUE_SIZE_BYTES_MAX, decode
+from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.replication.options import ENTRY_BYTES_MAX
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.durable.messages.backlog import Backlog
+from crdtmesh.runtime.durable.messages.tasks import task_of
+from crdtmesh.runtime.durable.task import ScheduledCall
+from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.messages import CallFailure
+from crdtmesh.runtime.messaging.message_blocks import head_of, time_ms
+from crdtmesh.runtime.registry.kernel import Kernel
+
+# Every node holds all backlogs in memory.
+COUNT_MAX: Final = 200_000
+SIZE_BYTES_MAX: Final = 64 << 20
+AGE_MS_MAX: Final = 30 * 24 * 3_600_000
+
+SWEEP_NS: Final = 60_000_000_000
+"""How often each backlog is checked for a host and for its age."""
+
+ABANDONED_NS: Final = 3_600_000_000_000 + SWEEP_NS
+"""An hour, plus the time for which a host may have stayed after it was last seen."""
+
+# A full backlog is reduced by this fraction at once, so that a busy topic does not flood the dead letters.
+_DROPPED_PART: Final = 10
+
+
+def size_refusal(size_bytes: int, groups: int) -> tuple[ErrorCode, str] | None:
+    """Returns why a message is too large, or None. All of its copies are written in one event."""
+    if size_bytes <= VALUE_SIZE_BYTES_MAX and size_bytes * groups <= ENTRY_BYTES_MAX:
+        return None
+    return ErrorCode.INVALID_OPERATION, (
+        f"a durable message of {size_bytes} bytes for {groups} subscribers is too large: one copy may take "
+        f"{VALUE_SIZE_BYTES_MAX} bytes, and the copies of all subscribers {ENTRY_BYTES_MAX}"
+    )
+
+
+class BacklogLimits:
+    """Enforces the limits at one node.
+
+    Args:
+        has_host: returns whether any live node has a host of an actor.
+
+    Attributes:
+        give_up: makes a task a dead letter.
+    """
+
+    def __init__(self, kernel: Kernel, has_host: Callable[[ActorAddress], bool]) -> None:
+        self._kernel = kernel
+        self._has_host = has_host
+        self.count_max = COUNT_MAX
+        self.size_bytes_max = SIZE_BYTES_MAX
+        self.give_up: Callable[[ScheduledCall, CallFailure], None] | None = None
+
+    def refusal(self, backlogs: Sequence[Backlog], size_bytes: int) -> tuple[ErrorCode, str] | None:
+        """Returns why a message cannot be added to all of these backlogs, or None after making room for it."""
+        full = [
+            each
+            for each in backlogs
+            if each.count >= self.count_max or each.size_bytes + size_bytes > self.size_bytes_max
+        ]
+        for backlog in full:
+            if not self._is_abandoned(backlog):
+                return ErrorCode.LIMIT_REACHED, (
+                    f"the backlog of subscriber {backlog.group.actor} is full: it has {backlog.count} messages in "
+                    f"{backlog.size_bytes} bytes; publish later, or add consumers"
+                )
+        for backlog in full:
+            self._drop(backlog, self._oldest_part(backlog, size_bytes), "its backlog was full")
+        return None
+
+    def note_host(self, backlog: Backlog) -> None:
+        """Records whether the group has a host now."""
+        if self._has_host(backlog.group.actor):
+            backlog.hosted_ns = self._kernel.now_ns
+
+    def sweep(self, backlog: Backlog) -> None:
+        """Drops the messages of an abandoned group that are older than `AGE_MS_MAX`."""
+        self.note_host(backlog)
+        until_ms = self._kernel.agreed_ms - AGE_MS_MAX
+        old = [block for block, (began, _, _) in backlog.blocks.items() if time_ms(began) < until_ms]
+        if old and self._is_abandoned(backlog):
+            found = [(block, each) for block in old for each in backlog.elements(block)]
+            self._drop(
+                backlog, [pair for pair in found if time_ms(head_of(pair[1])[0]) < until_ms], "30 days had passed"
+            )
+
+    def _is_abandoned(self, backlog: Backlog) -> bool:
+        """Returns whether a group has had no host for an hour, in a view of the members that can be trusted."""
+        self.note_host(backlog)
+        return backlog.hosted_ns + ABANDONED_NS <= self._kernel.now_ns and self._kernel.lease.may_take_over
+
+    def _oldest_part(self, backlog: Backlog, size_bytes: int) -> list[tuple[EntryKey, bytes]]:
+        count = backlog.count - self.count_max + max(1, self.count_max // _DROPPED_PART)
+        excess = backlog.size_bytes + size_bytes - self.size_bytes_max + self.size_bytes_max // _DROPPED_PART
+        found: list[tuple[EntryKey, bytes]] = []
+        for block in backlog.oldest_blocks():
+            for element in sorted(backlog.elements(block), key=head_of):
+                if len(found) >= count and excess <= 0:
+                    return found
+                found.append((block, element))
+                excess -= len(element)
+        return found
+
+    def _drop(self, backlog: Backlog, dropped: Sequence[tuple[EntryKey, bytes]], why: str) -> None:
+        """Removes messages. The first becomes a dead letter that counts them all."""
+        task = task_of(backlog.group, *dropped[0]) if dropped else None
+        if task is None or self.give_up is None:
+            return
+        by_block: dict[EntryKey, list[bytes]] = {}
+        for block, element in dropped[1:]:
+            by_block.setdefault(block, []).append(element)
+        words = (
+            f"{len(dropped)} messages, beginning with this one, were dropped because the subscriber had had no host "
+            f"for an hour and {why}"
+        )
+        try:
+            self.give_up(task, CallFailure(0, ErrorCode.LIMIT_REACHED, Outcome.NOT_APPLIED, words))
+            for block, elements in by_block.items():
+                is_all = len(elements) == len(backlog.elements(block))
+                removals = (
+                    [Operation("clear")] if is_all else [Operation("remove", (decode(each),)) for each in elements]
+                )
+                self._kernel.replica.update(block, removals, ticket=None, wall_ms=self._kernel.wall_ms)
+        except ReplicationError:
+            return  # the node is read-only, so the message that needs the room is refused too
+        for block in dict.fromkeys(block for block, _ in dropped):  # now, so that the next message drops no more
+            backlog.changed(block, backlog.elements(block), ())

@@ -1,0 +1,106 @@
+"""When an ordered listener has to wait, because an earlier message of the same node may not have arrived yet.
+
+A message may arrive by a push while the message before it waits for a repair. Two checks detect that:
+
+- Within one run of the publishing node, its events in a shard are numbered, so a gap is visible.
+- A gap before a new run is not visible. Before the first message of each run, this node therefore catches up with all
+  linked peers.
+
+A message waits as long as a linked peer has what is missing. Otherwise it waits for `MISSING_NS_MAX` from its arrival,
+because a node that has lost its disk may have written events that exist nowhere.
+"""
+
+from collections import deque
+from collections.abc import Callable, Collection
+from typing import Final
+
+from crdtmesh.crdts.core.dots import DOT_BITS, Dot
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.remote_offers import RemoteOffers
+
+GAP_RECHECK_NS: Final = 100_000_000
+"""How often a waiting message is checked again."""
+
+MISSING_NS_MAX: Final = 15_000_000_000
+
+# How many runs, and runs within shards, are remembered, at about 200 bytes each. Forgetting only causes another wait.
+_SOURCES_MAX: Final = 16_384
+
+
+class MessageOrder:
+    """Tracks up to where the messages of each publishing node are complete.
+
+    Args:
+        linked: returns the peers that this node has links to.
+    """
+
+    def __init__(self, kernel: Kernel, remote_offers: RemoteOffers, linked: Callable[[], Collection[str]]) -> None:
+        self._kernel = kernel
+        self._replica = kernel.replica
+        self._remote_offers = remote_offers
+        self._linked = linked
+        # By shard and run: up to where its events are here or were waited for, and when later events arrived.
+        self._complete: dict[tuple[str, int, int], Dot] = {}
+        self._late: dict[tuple[str, int, int], deque[tuple[int, Dot]]] = {}
+        # By replica id: when its first message arrived. A run is `_cleared` once its earlier runs' messages are here.
+        self._arrived_ns: dict[bytes, int] = {}
+        self._cleared: set[bytes] = set()
+        # The latest catch-up round, and the runs that had arrived when it began.
+        self._round = 0
+        self._covered: set[bytes] = set()
+
+    def arrived(self, block: EntryKey, dot: Dot) -> None:
+        """Starts the waiting times of a message, so that they also run while earlier messages are delivered."""
+        if len(self._arrived_ns) >= _SOURCES_MAX:
+            self._arrived_ns, self._cleared, self._covered = {}, set(), set()
+        self._arrived_ns.setdefault(self._replica.writer_of(block, dot), self._kernel.now_ns)
+        self._has_gap(block, dot)
+
+    def must_wait(self, block: EntryKey, dot: Dot) -> bool:
+        """Returns whether the message that this event wrote may be preceded by a message that is not here."""
+        return self._lacks_earlier_run(self._replica.writer_of(block, dot)) or self._has_gap(block, dot)
+
+    def _lacks_earlier_run(self, run: bytes) -> bool:
+        kernel = self._kernel
+        if run in self._cleared or run == self._replica.replica_id or run in kernel.earlier_runs:
+            return False
+        arrived_ns = self._arrived_ns.setdefault(run, kernel.now_ns)
+        if run not in self._covered:
+            self._round, self._covered = kernel.lease.begin_catch_up(), set(self._arrived_ns)
+        linked = self._linked()
+        # A node that is read-only answers no catch-up, and neither does a voter that does not count toward quorum.
+        working = [peer for peer in linked if peer not in self._remote_offers.read_only]
+        if not kernel.lease.has_caught_up_with(self._round, working):
+            return kernel.lease.is_current or kernel.now_ns < arrived_ns + MISSING_NS_MAX
+        others = (kernel.lease.voters | self._remote_offers.live) - {kernel.placement.node}
+        if any(node not in linked for node in others) and kernel.now_ns < arrived_ns + MISSING_NS_MAX:
+            return True  # the node without a link may be the publisher
+        self._cleared.add(run)
+        return False
+
+    def _has_gap(self, block: EntryKey, dot: Dot) -> bool:
+        """Returns whether to wait for an event that the same run made before this event, in the same shard."""
+        now_ns = self._kernel.now_ns
+        source = block.system, self._replica.shard_of(block), dot >> DOT_BITS
+        before = self._complete.get(source, dot >> DOT_BITS << DOT_BITS)
+        if dot > before and self._replica.has_all_between(block, before + 1, dot):
+            before = dot
+            if source in self._late and self._late[source][-1][1] <= dot:
+                del self._late[source]
+        elif dot > before:
+            late = self._late.setdefault(source, deque())
+            if not late or (late[-1][1] < dot and now_ns > late[-1][0] + GAP_RECHECK_NS):
+                late.append((now_ns, dot))
+            elif late[-1][1] < dot:
+                late[-1] = late[-1][0], dot
+            while late and late[0][0] + GAP_RECHECK_NS + MISSING_NS_MAX <= now_ns:
+                if self._replica.awaits_between(block, before + 1, late[0][1]):
+                    break
+                before = max(before, late.popleft()[1])
+            if not late:
+                del self._late[source]
+        if len(self._complete) >= _SOURCES_MAX:
+            self._complete.clear()
+        self._complete[source] = before
+        return dot > before

@@ -1,0 +1,347 @@
+"""Durable messages: stores a message for each consumer group, and hands the waiting messages to the dispatcher.
+
+Each listening action of an actor is one partition. It has one backlog, or several if the action was renamed while
+messages were stored under its former name (`Channels.current_action`). Messages are handed out by position: one at a
+time for an ordered listener, and within the consumers' windows for a shared group (`messaging.consumers`).
+"""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from contextlib import suppress
+from typing import Final
+
+from crdtmesh.crdts.core.base import WHOLE, Touched
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.stores import dots_of
+from crdtmesh.crdts.core.values import decode, encode
+from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.runtime.address import ActorAddress, state_key
+from crdtmesh.runtime.durable.messages.backlog import Backlog, Stored
+from crdtmesh.runtime.durable.messages.limits import SWEEP_NS, BacklogLimits, size_refusal
+from crdtmesh.runtime.durable.messages.order import GAP_RECHECK_NS, MessageOrder
+from crdtmesh.runtime.durable.messages.tasks import task_of
+from crdtmesh.runtime.durable.own_work import is_own
+from crdtmesh.runtime.durable.task import Partition, ScheduledCall
+from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.messages import CallFailure
+from crdtmesh.runtime.messaging.channels import Channels
+from crdtmesh.runtime.messaging.consumers import Balancer, Consumer, consumers_of
+from crdtmesh.runtime.messaging.message_blocks import (
+    Blocks,
+    Group,
+    Message,
+    block_of,
+    group_of,
+    head_of,
+    message_key,
+    time_ms,
+)
+from crdtmesh.runtime.registry.instances import Instances
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.state.durable_calls import CallKind, DurableCall, call_name
+from crdtmesh.runtime.work_counts import Lag
+from crdtmesh.runtime.workflow import Broadcast
+
+TAKEN_MAX: Final = 1_024
+"""Messages of one group that are in flight or wait for a retry. More failing messages than this hold up the others."""
+
+# The bytes of an operation id that name the publishing turn, and for how many turns a copy is remembered.
+_TURN_BYTES: Final = 12
+_COPIES_MAX: Final = 4_096
+
+
+class DurableMessages:
+    """All messages that wait for consumer groups, as far as this node knows. Implements `Source` and `Publisher`.
+
+    Attributes:
+        limits: of each backlog.
+        linked: the peers that this node has links to.
+    """
+
+    def __init__(self, kernel: Kernel, channels: Channels, instances: Instances) -> None:
+        self._kernel = kernel
+        self._replica = kernel.replica
+        self._channels = channels
+        self._hosts = instances.hosts
+        self._remote_offers = instances.remote_offers
+        self._blocks = Blocks(kernel.replica.shard_of)
+        self.linked: Collection[str] = ()
+        self.limits = BacklogLimits(kernel, self.has_host)
+        self._order = MessageOrder(kernel, instances.remote_offers, lambda: self.linked)
+        # Backlogs by the group in their keys; that group under its current action; and the backlogs by the latter.
+        self._backlogs: dict[Group, Backlog] = {}
+        self._current: dict[Group, Group] = {}
+        self._merged: dict[Group, list[Backlog]] = {}
+        self._balancers: dict[Group, Balancer] = {}
+        self._assigned: dict[EntryKey, Consumer] = {}
+        self._copies: dict[tuple[ActorAddress, bytes], Stored] = {}
+        # Groups to wake now, and groups that wait for an earlier message.
+        self._ready: dict[Group, None] = {}
+        self._gaps: dict[Group, None] = {}
+        self._gaps_ns = 0
+        self._sweep_ns = kernel.now_ns + SWEEP_NS
+        channels.has_backlog = self._backlogs.__contains__
+        for block in kernel.replica.message_blocks():
+            self.changed(block, WHOLE, is_loaded=True)
+
+    def has_host(self, actor: ActorAddress) -> bool:
+        """Returns whether any live node has a host of an actor."""
+        return self._hosts.has_host(actor) or bool(self._remote_offers.nodes(actor))
+
+    # --- publishing
+
+    def refusal(self, system: str, broadcast: Broadcast) -> tuple[ErrorCode, str] | None:
+        """Returns why a message cannot be accepted: it is too large, or the backlog of a subscriber is full."""
+        groups, size_bytes = self._channels.groups(system, broadcast.channel, broadcast.action), len(broadcast.payload)
+        backlogs = [self._backlogs[group] for group in groups if group in self._backlogs]
+        return size_refusal(size_bytes, len(groups)) or self.limits.refusal(backlogs, size_bytes)
+
+    def calls(self, broadcast: Broadcast, source: ActorAddress, turn: str, state: EntryKey) -> Iterator[DurableCall]:
+        """Yields a message as outbox calls, one for each group.
+
+        Args:
+            source: the publisher; without a name for a client.
+            turn: the prefix of the names of all outbox calls of the turn.
+            state: the entry in whose shard the calls are stored.
+        """
+        shard, now_ms = self._replica.shard_of(state), self._kernel.agreed_ms
+        publisher = source if source.name else None
+        _, _, type_url, payload, _, answers = broadcast
+        for group in self._channels.groups(source.system, broadcast.channel, broadcast.action):
+            name = call_name(turn, -1, group.actor, group.action, payload)
+            place = self._blocks.next_place(wall_ms=now_ms)
+            message = Message(place, bytes.fromhex(name.replace("-", "")), type_url, payload, publisher, answers)
+            yield DurableCall(0, name, [self._blocks.block(group, message, shard).key, message.to_plain()])
+
+    # --- changes
+
+    def changed(self, block: EntryKey, touched: Touched, *, is_loaded: bool = False) -> None:
+        """Takes a change of a block. `is_loaded` is True for the blocks that were on disk at the start."""
+        if (group := group_of(block)) is None:
+            return
+        backlog = self._backlogs.get(group) or self._open(group)
+        elements = backlog.elements(block)
+        if touched is WHOLE:
+            added, removed = list(elements), [each.element for each in backlog.taken.values() if each.block == block]
+        else:
+            added, removed = [each for each in touched if each in elements], list(touched)
+        for element in removed if backlog.taken else ():
+            if element not in elements:
+                backlog.removed(head_of(element)[1], element)
+        for element in added:
+            self._order.arrived(block, min(dots_of(elements[element])))
+        if added:
+            # This node's earlier run may have had a clock that was ahead, and its positions must not decrease.
+            self._blocks.saw(max(map(head_of, added))[0], wall_ms=None if is_loaded else self._kernel.agreed_ms)
+        backlog.changed(block, elements, added)
+        self._ready[self._current[group]] = None
+        if not backlog.blocks:
+            self._close(backlog)
+
+    def _open(self, group: Group) -> Backlog:
+        backlog = self._backlogs[group] = Backlog(self._replica, group, now_ns=self._kernel.now_ns)
+        self._merge(backlog)
+        return backlog
+
+    def _merge(self, backlog: Backlog) -> None:
+        current = self._current[backlog.group] = Group(
+            backlog.group.actor, self._channels.current_action(backlog.group)
+        )
+        self._merged.setdefault(current, []).append(backlog)
+
+    def _close(self, backlog: Backlog) -> None:
+        del self._backlogs[backlog.group]
+        current = self._current.pop(backlog.group)
+        self._merged[current].remove(backlog)
+        if not self._merged[current]:
+            del self._merged[current]
+
+    def owners_changed(self) -> None:
+        """Takes a change of the hosts here or elsewhere, or of the former names of actions. Complexity: O(groups)."""
+        self._ready.update(dict.fromkeys(self._merged))
+        self._merged = {}
+        for backlog in self._backlogs.values():
+            self._merge(backlog)
+            self.limits.note_host(backlog)
+        self._ready.update(dict.fromkeys(self._merged))
+        self._balancers = {group: each for group, each in self._balancers.items() if each or self.has_host(group.actor)}
+
+    def drop(self, actor: ActorAddress) -> None:
+        """Drops all messages that wait for an actor.
+
+        Raises:
+            ReplicationError: some of them are still stored.
+        """
+        for backlog in [each for each in self._backlogs.values() if each.group.actor == actor]:
+            for block in list(backlog.blocks):
+                self._replica.update(block, [Operation("clear")], ticket=None, wall_ms=self._kernel.wall_ms)
+
+    # --- `Source`
+
+    def take_woken(self) -> Iterable[Partition]:
+        """See `Source`."""
+        now_ns = self._kernel.now_ns
+        if self._sweep_ns <= now_ns:
+            self._sweep_ns = now_ns + SWEEP_NS
+            for backlog in self._backlogs.values():
+                self.limits.sweep(backlog)
+        if self._gaps and self._gaps_ns <= now_ns:
+            self._ready.update(self._gaps)
+            self._gaps.clear()
+        ready, self._ready = self._ready, {}
+        return [Partition(CallKind.MESSAGE, group.actor, group.action) for group in ready]
+
+    def next_ns(self) -> int | None:
+        """See `Source`."""
+        if self._ready:
+            return self._kernel.now_ns
+        return self._gaps_ns if self._gaps else self._sweep_ns if self._backlogs else None
+
+    def has_tasks(self, partition: Partition) -> bool:
+        """See `Source`."""
+        return Group(partition.actor, partition.action) in self._merged
+
+    def take(self, partition: Partition, most: int, *, only_own: bool) -> list[ScheduledCall]:
+        """See `Source`."""
+        group = Group(partition.actor, partition.action)
+        backlogs, definition = self._merged[group], self._hosts.definition(group.actor)
+        # Without the definition this node cannot tell, and order is always safe.
+        is_ordered = definition is None or group.action in definition.in_order
+        room = (1 if is_ordered else TAKEN_MAX) - sum(len(backlog.taken) for backlog in backlogs)
+        if room > 0 and (consumers := self._consumers(group)):
+            room = min(room, self._balancers.setdefault(group, Balancer()).offer(consumers, now_ns=self._kernel.now_ns))
+        elif group in self._balancers:
+            self._balancers[group].offer((), now_ns=self._kernel.now_ns)
+        for backlog in () if only_own else backlogs:
+            backlog.unskip()
+        tasks: list[ScheduledCall] = []
+        while len(tasks) < min(most, room) and (found := _first(backlogs)) is not None:
+            backlog, stored = found
+            task = task_of(group, stored.block, stored.element)
+            if task is None or (only_own and not self._is_own(task, stored.block, backlog.dot_of(stored))):
+                backlog.skip()
+            elif is_ordered and self._order.must_wait(stored.block, backlog.dot_of(stored)):
+                self._gaps[group], self._gaps_ns = None, self._kernel.now_ns + GAP_RECHECK_NS
+                break
+            elif (len(backlogs) > 1 or self._copies) and self._remove_if_copy(group, stored):
+                backlog.skip()
+            else:
+                backlog.take()
+                tasks.append(task)
+        return tasks
+
+    def _consumers(self, group: Group) -> list[Consumer]:
+        return consumers_of(group, self._kernel.placement.node, self._hosts, self._remote_offers, self.linked)
+
+    def _is_own(self, task: ScheduledCall, block: EntryKey, dot: int) -> bool:
+        return is_own(self._kernel, block, dot, "" if task.caller is None else state_key(task.caller))
+
+    def _remove_if_copy(self, group: Group, stored: Stored) -> bool:
+        """Removes the second copy of a message that an older node stored under both names of a renamed action.
+
+        Every node keeps the copy with the lower position, so two nodes never remove one copy each.
+        """
+        if len(self._merged[group]) > 1:
+            if len(self._copies) >= _COPIES_MAX:
+                del self._copies[next(iter(self._copies))]
+            self._copies.setdefault((group.actor, stored.name[:_TURN_BYTES]), stored._replace(element=b""))
+        first = self._copies.get((group.actor, stored.name[:_TURN_BYTES]))
+        other = None if first is None or first.place >= stored.place else group_of(first.block)
+        if other is None or other == group_of(stored.block) or self._channels.current_action(other) != group.action:
+            return False
+        with suppress(ReplicationError):
+            removal = Operation("remove", (decode(stored.element),))
+            self._replica.update(stored.block, [removal], ticket=None, wall_ms=self._kernel.wall_ms)
+        return True
+
+    def started(self, partition: Partition, task: ScheduledCall) -> Mapping[str, str]:
+        """See `Source`. A message of a shared group is given its consumer."""
+        balancer = self._balancers.get(Group(partition.actor, partition.action))
+        consumer = None if balancer is None else balancer.assign(now_ns=self._kernel.now_ns)
+        if consumer is None:
+            return {}
+        self._assigned[task.key] = consumer
+        return consumer.metadata
+
+    def ended(self, partition: Partition, task: ScheduledCall, failure: CallFailure | None) -> None:
+        """See `Source`."""
+        if (consumer := self._assigned.pop(task.key, None)) is not None:
+            group = Group(partition.actor, partition.action)
+            has_answered = failure is None or failure.code is ErrorCode.HANDLER_ERROR
+            self._balancers[group].ended(consumer, has_answered=has_answered, now_ns=self._kernel.now_ns)
+            self._ready[group] = None
+
+    def put_back(self, partition: Partition, task: ScheduledCall) -> None:
+        """See `Source`."""
+        block, name = block_of(task.key)
+        if (backlog := self._backlog_of(block)) is not None:
+            backlog.release(name)
+            self._ready[self._current[backlog.group]] = None
+
+    def is_open(self, task: ScheduledCall) -> bool:
+        """See `Source`."""
+        assert task.removal is not None
+        block, (removal,) = task.removal
+        view = self._replica.read(block)
+        return view is not None and encode(removal.arguments[0]) in view.store.keys
+
+    def _backlog_of(self, block: EntryKey) -> Backlog | None:
+        group = group_of(block)
+        return None if group is None else self._backlogs.get(group)
+
+    # --- for operators
+
+    def counts(self) -> list[tuple[Group, int, int]]:
+        """Returns each group with its number of messages, and when the oldest was published, in Unix milliseconds."""
+        return [
+            (group, sum(each.count for each in backlogs), min(each.oldest_ms() for each in backlogs))
+            for group, backlogs in self._merged.items()
+        ]
+
+    def lags(self) -> list[Lag]:
+        """Returns how far each group is behind. Complexity: O(groups + blocks)."""
+        return [
+            Lag(
+                actor, ", ".join(self._channels.topics_of(Group(actor, action))), count, oldest_ms, self._problem(actor)
+            )
+            for (actor, action), count, oldest_ms in self.counts()
+        ]
+
+    def _problem(self, actor: ActorAddress) -> str:
+        return "" if self.has_host(actor) else "no host or reader is connected"
+
+    def keys(self, most: int) -> list[tuple[int, EntryKey]]:
+        """Returns the times and keys of the oldest messages. Complexity: O(blocks + most)."""
+        found: list[tuple[int, EntryKey]] = []
+        blocks = [
+            (size[0], block, each.group) for each in self._backlogs.values() for block, size in each.blocks.items()
+        ]
+        for _, block, group in sorted(blocks):
+            if len(found) >= most:
+                break
+            heads = sorted(map(head_of, self._backlogs[group].elements(block)))
+            found += [(time_ms(place), message_key(block, name)) for place, name in heads]
+        return found[:most]
+
+    def find(self, key: EntryKey) -> ScheduledCall | None:
+        """Returns the task of a message, or None if the message was removed."""
+        block, name = block_of(key)
+        backlog = self._backlog_of(block)
+        for element in () if backlog is None else backlog.elements(block):
+            if backlog is not None and head_of(element)[1] == name:
+                return task_of(self._current[backlog.group], block, element)
+        return None
+
+    def __len__(self) -> int:
+        """Returns how many messages wait."""
+        return sum(backlog.count for backlog in self._backlogs.values())
+
+
+def _first(backlogs: Iterable[Backlog]) -> tuple[Backlog, Stored] | None:
+    """Returns the available message with the lowest position, and its backlog."""
+    first: tuple[Backlog, Stored] | None = None
+    for backlog in backlogs:
+        stored = backlog.peek()
+        if stored is not None and (first is None or stored < first[1]):
+            first = backlog, stored
+    return first

@@ -1,0 +1,19 @@
+"""A stored message as a task of the delivery core."""
+
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.runtime.durable.task import ScheduledCall
+from crdtmesh.runtime.messaging.message_blocks import Group, message_in, message_key
+from crdtmesh.runtime.state.durable_calls import ANSWERS, CallDetails, CallKind
+
+
+def task_of(group: Group, block: EntryKey, element: bytes) -> ScheduledCall | None:
+    """Returns the task that delivers an element of a block to a group; None if the element is not a message."""
+    message = message_in(element)
+    if message is None:
+        return None
+    _, name, type_url, payload, publisher, answers = message
+    about = CallDetails(CallKind.MESSAGE, notes={ANSWERS: answers} if answers else {})
+    removal = block, [Operation("remove", (message.to_plain(),))]
+    key = message_key(block, name)
+    return ScheduledCall(key, group.actor, group.action, type_url, payload, message.metadata, publisher, about, removal)
