@@ -18,12 +18,7 @@ SAMPLE_NS: Final = 200 * MILLISECOND_NS
 
 @dataclass
 class Conditions:
-    """What the workloads of one run share.
-
-    Attributes:
-        formed_ns: when all nodes first knew each other as voters; None until then. Before that, a node may have
-            bootstrapped a mesh of its own, whose state does not last.
-    """
+    """What the workloads of one run share."""
 
     run: RunPlan
     plan: MessagePlan
@@ -32,11 +27,6 @@ class Conditions:
     streams: SeedStreams
     trace: Trace
     history: History
-    formed_ns: int | None = None
-
-    def __post_init__(self) -> None:
-        """Starts to watch for the mesh to form."""
-        self.sample(self._note_formed)
 
     def sample(self, look: Callable[[], None]) -> None:
         """Calls a function every `SAMPLE_NS` until the run ends."""
@@ -47,20 +37,18 @@ class Conditions:
 
         self.scheduler.after(SAMPLE_NS, again)
 
-    def _note_formed(self) -> None:
-        if self.formed_ns is None and self.ready():
-            names = sorted(self.mesh.names)
-            if all(node.replica.voters(MESH_SYSTEM) == names for node in self.ready()):
-                self.formed_ns = self.scheduler.now_ns
+    def is_member(self, node: SimulatedNode) -> bool:
+        """Returns whether a node is in the mesh that lasts. Before that it may have bootstrapped a mesh of its own."""
+        return 2 * len(node.replica.voters(MESH_SYSTEM)) > len(self.mesh.names)
 
     def ready(self) -> list[SimulatedNode]:
         """Returns the nodes that are running."""
         return [node for node in self.mesh.nodes.values() if node.is_ready]
 
-    def covers(self, at_ns: int) -> bool:
-        """Returns whether work that began at this time must last: the mesh had formed, and no disk was lost since."""
-        is_formed = self.formed_ns is not None and self.formed_ns <= at_ns
-        return is_formed and all(lost_ns < at_ns for _, lost_ns in self.history.wipes)
+    def has_lasted(self, node: str, since_ns: int) -> bool:
+        """Returns whether work that a node accepted must last: its disk was not lost since, nor a majority's data."""
+        later = [name for name, lost_ns in self.history.wipes if lost_ns >= since_ns]
+        return not later or (node not in later and len(self.history.wipes) == 1)
 
     @property
     def only_restarts(self) -> bool:

@@ -14,6 +14,7 @@ import random
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from functools import partial
 from typing import Any, Final
 
@@ -33,7 +34,7 @@ from simulations.clients.workload import SYSTEM
 from simulations.messages.clients import NodeClient
 from simulations.messages.conditions import Conditions, stored_messages
 from simulations.messages.listeners import WAITED_NS
-from simulations.world.clocks import MachineClock
+from simulations.world.clocks import WALL_BASE_MS, MachineClock
 from simulations.world.node import SimulatedNode
 from simulations.world.workloads import Workload
 
@@ -43,6 +44,9 @@ BOOKS: Final = "books"
 VAULT: Final = "vault"
 TIMEOUT_MS: Final = 10_000
 
+# `keep=True` would read the real clock, and the host's simulated clock may be an hour ahead.
+DUE_AT_ONCE: Final = datetime.fromtimestamp(WALL_BASE_MS / 1_000, UTC)
+
 
 @dataclass(slots=True)
 class Sale:
@@ -50,6 +54,7 @@ class Sale:
 
     node: str
     invoked_ns: int
+    is_in_mesh: bool
     acknowledged_ns: int | None = None
     is_refused: bool = False
 
@@ -77,7 +82,7 @@ class OutboxWork(Workload):
             @action
             def sell(self, ctx: Context[Any], number: int) -> None:
                 ctx.broadcast(TOPIC, number, keep=True)
-                ctx.effect(VAULT, "deposit", number, keep=True)
+                ctx.effect(VAULT, "deposit", number, at=DUE_AT_ONCE)
 
         class Books:
             @listens(TOPIC, in_order=True)
@@ -96,7 +101,7 @@ class OutboxWork(Workload):
             system.actor(VAULT, state=dict)(Vault)
 
     async def _sell(self, node: SimulatedNode, pending: PendingCalls) -> None:
-        sale = Sale(node.name, self._scheduler.now_ns)
+        sale = Sale(node.name, self._scheduler.now_ns, self._conditions.is_member(node))
         type_url, payload = payloads.encode(len(self._sales))
         self._sales.append(sale)
         invoke = partial(pending.invoke, KIOSK, "sell", type_url=type_url, payload=payload, timeout_ms=TIMEOUT_MS)
@@ -143,7 +148,10 @@ class OutboxWork(Workload):
 
     def _acknowledged(self) -> dict[int, Sale]:
         sales = enumerate(self._sales)
-        return {n: sale for n, sale in sales if sale.acknowledged_ns and self._conditions.covers(sale.invoked_ns)}
+        return {n: sale for n, sale in sales if sale.acknowledged_ns and self._is_checked(sale)}
+
+    def _is_checked(self, sale: Sale) -> bool:
+        return sale.is_in_mesh and self._conditions.has_lasted(sale.node, sale.invoked_ns)
 
     def _lists(self) -> Iterator[tuple[str, list[int]]]:
         for node in self._conditions.ready()[:1]:  # another check ensures that all nodes hold the same
@@ -160,7 +168,7 @@ class OutboxWork(Workload):
     def _surplus(self) -> Iterator[str]:
         for actor, numbers in self._lists():
             for number, count in Counter(numbers).items():
-                if count > 1 and self._conditions.covers(self._sales[number].invoked_ns):
+                if count > 1 and self._is_checked(self._sales[number]):
                     yield f"sale {number} was applied {count} times in {actor}"
                 if self._sales[number].is_refused:
                     yield f"sale {number} was refused as not applied, and is in {actor}"

@@ -34,6 +34,7 @@ class ScheduleWork(Workload):
         # When each run began, and the occurrence that it was for, both in Unix milliseconds.
         self._runs: list[tuple[int, int]] = []
         self._wrong: set[str] = set()
+        self._has_run_in_mesh = False
         self._healed_ms: int | None = None
         conditions.sample(self._note_wrong_clocks)
 
@@ -53,6 +54,8 @@ class ScheduleWork(Workload):
             def ring(self, ctx: Context[Any]) -> None:
                 due_ms = int(datetime.fromisoformat(ctx.metadata[TICK_METADATA]).timestamp()) * 1_000
                 work._runs.append((work._true_ms, due_ms))
+                at = work._conditions.mesh.nodes.get(node)
+                work._has_run_in_mesh |= at is not None and work._healed_ms is None and work._conditions.is_member(at)
 
         for expression in ticks_of(self._until_ns):
             timer(cron=expression)(Alarm.ring)
@@ -64,10 +67,10 @@ class ScheduleWork(Workload):
 
     @property
     def _is_checked(self) -> bool:
-        """Whether most clocks were right, the mesh had formed before the first run, and no disk was lost since."""
+        """Whether most clocks were right, the schedule has run in the mesh that lasts, and no disk was lost."""
         if not self._runs or len(self._wrong) > 1 or len(self._conditions.mesh.names) < 3:
             return False
-        return self._conditions.formed_ns is not None and not self._conditions.history.wipes
+        return self._has_run_in_mesh and not self._conditions.history.wipes
 
     def unfinished(self) -> list[str]:
         """Reports a schedule that has not run since the faults ended."""

@@ -105,7 +105,7 @@ class SubscriptionWork(Workload):
 
     async def _subscribe(self, node: SimulatedNode, _: PendingCalls) -> None:
         began_ns = self._scheduler.now_ns
-        if self._conditions.formed_ns is None or len(self._late) >= LATE_MAX or began_ns < self._next_late_ns:
+        if not self._conditions.is_member(node) or len(self._late) >= LATE_MAX or began_ns < self._next_late_ns:
             return
         self._next_late_ns = began_ns + LATE_EVERY_NS
         self._late.append(name := f"late-{len(self._late)}")
@@ -133,7 +133,7 @@ class SubscriptionWork(Workload):
             message.is_refused = error.is_certain
             return
         message.is_acknowledged = True
-        if self._had_majority(now_ns):
+        if self._had_majority(now_ns) and self._conditions.is_member(node):
             message.due |= confirmed
 
     def opened(self, node: SimulatedNode) -> None:
@@ -185,8 +185,9 @@ class SubscriptionWork(Workload):
         }
 
     def _acknowledged(self) -> list[tuple[int, Published]]:
-        messages = enumerate(self._published)
-        return [(n, each) for n, each in messages if each.is_acknowledged and self._conditions.covers(each.invoked_ns)]
+        history, now_ns = self._conditions.history, self._scheduler.now_ns
+        messages = [(number, each) for number, each in enumerate(self._published) if each.is_acknowledged]
+        return [(n, each) for n, each in messages if not history.wipes_between(each.node, each.invoked_ns, now_ns)]
 
     def _lost(self) -> Iterator[str]:
         for number, message in self._acknowledged():
