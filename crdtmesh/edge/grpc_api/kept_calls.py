@@ -21,7 +21,7 @@ from crdtmesh.engine.engine import Engine
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.durable.call_commands import CallCommands
 from crdtmesh.runtime.durable.call_list import ListedCall, Selection
-from crdtmesh.runtime.durable.cron_schedules import CronSchedule
+from crdtmesh.runtime.durable.cron_schedule import CronSchedule
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import STATE_CHANGED, CallerId
 from crdtmesh.runtime.state.durable_calls import CallKind

@@ -24,7 +24,7 @@ from crdtmesh.runtime.durable.call_list import (
     read_told,
     row_of,
 )
-from crdtmesh.runtime.durable.cron_schedules import CronSchedule
+from crdtmesh.runtime.durable.cron_schedule import CronSchedule
 from crdtmesh.runtime.durable.scheduler import Scheduler
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CALLS, STATE_CHANGED, STATE_UNCHANGED, CallerId, CallFailure
@@ -228,8 +228,8 @@ class CallCommands:
         turn = self._admit(caller, call_id, cron.actor, cron.action)
         if turn is None or self._router.refuses_unknown(turn, cron.actor) or self._router.refuses_action(turn):
             return
-        if not self._kernel.keeps_work:
-            words = "not all nodes run a version that knows schedules; crdtmesh status names the others"
+        if not self._scheduler.crons.can_store(cron.times):
+            words = "not all nodes run a version that knows this kind of schedule; crdtmesh status names the others"
             self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, words)
             return
         before = self._scheduler.crons.find(cron.key)

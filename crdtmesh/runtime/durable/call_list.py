@@ -16,7 +16,8 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress, address_of, declared_as
 from crdtmesh.runtime.durable.call_index import CallIndex, hashed_id, id_of
 from crdtmesh.runtime.durable.call_queue import CallQueue
-from crdtmesh.runtime.durable.cron_schedules import CronSchedule, CronSchedules
+from crdtmesh.runtime.durable.cron_schedule import CronSchedule
+from crdtmesh.runtime.durable.cron_schedules import CronSchedules
 from crdtmesh.runtime.durable.dead_letters import DeadLetters
 from crdtmesh.runtime.durable.dispatcher import Dispatcher
 from crdtmesh.runtime.durable.jobs.records import job_in
@@ -284,7 +285,7 @@ class CallList:
             )
 
     def _cron_row(self, cron: CronSchedule) -> ListedCall:
-        at_ms, reason = cron.next_ms() or 0, self._crons.problems.get(cron.key, "")
+        at_ms, reason = cron.next_ms() or 0, self._crons.problems.get(cron.key, cron.times.warning)
         return ListedCall(
             *(
                 id_of(cron.key),

@@ -113,7 +113,7 @@ class Scheduler:
         messages.limits.give_up = self.give_up
         left.calls_named = self.index.named
         self._timed = TimerRegistry(kernel.replica)
-        self._timers = Timers()
+        self._timers = Timers(kernel, router.owns)
         self.crons = CronSchedules(
             kernel,
             self.schedules,
@@ -182,6 +182,7 @@ class Scheduler:
     def stop(self, actor: ActorAddress) -> None:
         """Ends the timers of an actor that was stopped or deleted, on all nodes, until its next activation."""
         self._timed.forget(actor, wall_ms=self._kernel.wall_ms)
+        self._timers.forget(actor)
         self.crons.end(actor)
 
     def end(self, actor: ActorAddress) -> None:
@@ -312,7 +313,7 @@ class Scheduler:
             return None
         if self._timed.has_suspects or self.index.has_backlog:
             return self._kernel.now_ns
-        times = [self._timers.next_ns(), self.schedules.next_ns(), self._dispatcher.next_ns()]
+        times = [self._timers.next_ns(), self.crons.next_ns(), self.schedules.next_ns(), self._dispatcher.next_ns()]
         if (at_ms := self.schedules.next_ms()) is not None:
             times.append(self._kernel.now_ns + max(0, at_ms - self._kernel.agreed_ms) * MS_NS)
         return min([time_ns for time_ns in times if time_ns is not None], default=None)

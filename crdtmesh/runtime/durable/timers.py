@@ -1,19 +1,33 @@
-"""Timers: an action that runs every so many milliseconds, from one period after an activation on.
+"""Interval timers: an action that runs every so many milliseconds, from one period after the first activation on.
 
-They go on while the actor is out of memory, and bring it back. They belong to the actor's owner; a node that is no
-longer it passes one beat on to the new owner. Every node knows which actors have timers (`timer_registry`). A beat
-whose predecessor is still under way is left out, so a slow actor gets fewer, and never a queue of them. The rate is
-fixed: a late beat moves none of the following ones.
+Timers belong to the actor's owner, keep running while the actor is passivated, and activate it again. Every node knows
+which actors have timers (`timer_registry`). The rate is fixed: a late occurrence does not move the following ones.
+
+A timer's start is stored, so that it keeps its rhythm across restarts and changes of the owner. Otherwise a daily timer
+would never run on a node that is restarted daily. A long timer stores each occurrence, and makes up for a missed one.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from heapq import heapify, heappop, heappush
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.definition import ActorDefinition
+from crdtmesh.runtime.definition import MESH_SYSTEM, ActorDefinition
+from crdtmesh.runtime.registry.kernel import Kernel
 
-MS_NS = 1_000_000
+MS_NS: Final = 1_000_000
+
+STORED_MS_MIN: Final = 5_000
+"""Shorter timers store nothing, because restarts do not follow each other so closely."""
+
+LONG_MS_MIN: Final = 600_000
+"""The period from which a timer is long. One write for each occurrence is cheap then, even with 100,000 instances."""
+
+_LEASE_RECHECK_MS: Final = 500
 
 
 class DueTimer(NamedTuple):
@@ -24,52 +38,105 @@ class DueTimer(NamedTuple):
 
 
 class Timers:
-    """The timers of one node."""
+    """The timers of one node.
 
-    def __init__(self) -> None:
-        # The armed timers of an actor, and a number that tells its items in the heap from those of earlier arming.
+    Args:
+        owns: returns whether this node is an actor's owner.
+    """
+
+    def __init__(self, kernel: Kernel, owns: Callable[[ActorAddress], bool]) -> None:
+        self._kernel = kernel
+        self._owns = owns
+        # The armed timers of each actor, and a number that distinguishes their items in the heap from outdated items.
         self._armed: dict[ActorAddress, tuple[tuple[tuple[str, int], ...], int]] = {}
         self._due: list[tuple[int, int, int, ActorAddress]] = []
 
     def __iter__(self) -> Iterator[tuple[ActorAddress, str, int, int]]:
-        """Each timer: its actor and action, its period in milliseconds, and when it is due next."""
+        """Yields each timer: its actor and action, its period in milliseconds, and when it is due next."""
         for due_ns, epoch, index, address in sorted(self._due):
             timers, current = self._armed.get(address, ((), -1))
             if epoch == current:
                 yield address, *timers[index], due_ns
 
     def activated(self, definition: ActorDefinition, *, now_ns: int) -> None:
-        """Starts the timers of an actor; those that run already go on as they are."""
+        """Starts the timers of an actor, unless the same timers are running."""
         address, timers = definition.address, definition.timers
         armed = self._armed.get(address)
         if (armed[0] if armed else ()) == timers:
             return
         epoch = armed[1] + 1 if armed else 0
         self._armed[address] = timers, epoch
-        for index, (_, period_ms) in enumerate(timers):
-            heappush(self._due, (now_ns + period_ms * MS_NS, epoch, index, address))
+        starts, now_ms = self._starts(address), self._kernel.agreed_ms
+        stored = [action for action, period_ms in timers if period_ms >= STORED_MS_MIN]
+        if not self._owns(address):
+            starts = {}
+        elif set(stored) != set(starts):
+            self._store(address, {action: starts.get(action, now_ms) for action in stored})
+        for index, (action, period_ms) in enumerate(timers):
+            elapsed_ms = max(0, now_ms - starts.get(action, now_ms))
+            delay_ms = 0 if LONG_MS_MIN <= period_ms <= elapsed_ms else period_ms - elapsed_ms % period_ms
+            heappush(self._due, (now_ns + delay_ms * MS_NS, epoch, index, address))
 
     def stop(self, actor: ActorAddress) -> None:
-        """Ends the timers of an actor."""
+        """Ends the timers of an actor on this node."""
         if self._armed.pop(actor, None) is not None:
             self._due = [item for item in self._due if item[3] != actor]
             heapify(self._due)
 
+    def forget(self, actor: ActorAddress) -> None:
+        """Removes the stored starts of an actor that was stopped or deleted, so that its timers begin again."""
+        if self._starts(actor):
+            self._store(actor, {})
+
     def due(self, *, now_ns: int) -> list[DueTimer]:
-        """The beats that are due; each once, however late. Complexity: O(log timers) for each."""
-        beats = []
+        """Returns the timers that are due, each once however late it is. Complexity: O(log timers) for each."""
+        found = []
         while self._due and self._due[0][0] <= now_ns:
             due_ns, epoch, index, address = heappop(self._due)
             armed = self._armed.get(address)
             if armed is None or armed[1] != epoch:
                 continue
             action, period_ms = armed[0][index]
+            if period_ms >= LONG_MS_MIN and (delay_ms := self._claim(address, action, period_ms)):
+                heappush(self._due, (now_ns + delay_ms * MS_NS, epoch, index, address))
+                continue
             period_ns = period_ms * MS_NS
             missed = (now_ns - due_ns) // period_ns
             heappush(self._due, (due_ns + (missed + 1) * period_ns, epoch, index, address))
-            beats.append(DueTimer(address, action))
-        return beats
+            found.append(DueTimer(address, action))
+        return found
 
     def next_ns(self) -> int | None:
-        """When the next beat is due; may be early."""
+        """Returns when the next timer is due; may be early."""
         return self._due[0][0] if self._due else None
+
+    def _claim(self, actor: ActorAddress, action: str, period_ms: int) -> int:
+        """Stores an occurrence of a long timer and returns 0, or returns how many milliseconds it has to wait.
+
+        A node that has just started must catch up first, because another node may have run the timer meanwhile.
+        """
+        if not self._kernel.lease.may_run_own_work:
+            return _LEASE_RECHECK_MS
+        starts, now_ms = self._starts(actor), self._kernel.agreed_ms
+        elapsed_ms = now_ms - starts.get(action, 0)
+        if 0 <= elapsed_ms < period_ms - period_ms // 10:  # the tolerance covers clocks that drift
+            return period_ms - elapsed_ms
+        if self._owns(actor):
+            self._store(actor, {**starts, action: now_ms})
+        return 0
+
+    def _starts(self, actor: ActorAddress) -> dict[str, int]:
+        """Returns by action when the stored timers started or last ran, in Unix milliseconds."""
+        view = self._kernel.replica.read(_key(actor))
+        value = None if view is None else view.value()
+        items = value.items() if isinstance(value, Mapping) else ()
+        return {action: at_ms for action, at_ms in items if isinstance(at_ms, int)}
+
+    def _store(self, actor: ActorAddress, starts: dict[str, int]) -> None:
+        operation = Operation("set", ({**starts},)) if starts else Operation("clear")
+        with suppress(ReplicationError):  # timers are best effort, also on a read-only node
+            self._kernel.replica.update(_key(actor), [operation], ticket=None, wall_ms=self._kernel.wall_ms)
+
+
+def _key(actor: ActorAddress) -> EntryKey:
+    return EntryKey(MESH_SYSTEM, "\x1f".join(("timer starts", *actor)), "LWWRegister")

@@ -7,7 +7,7 @@ import pytest
 from crdtmesh.common.cron_times import parse_cron
 from crdtmesh.crdts.core import values
 from crdtmesh.runtime.durable.call_list import ListedCall, read_told
-from crdtmesh.runtime.durable.cron_schedules import CronSchedule
+from crdtmesh.runtime.durable.cron_schedule import CronSchedule
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import STATE_CHANGED, STATE_UNCHANGED, CallExtra
 from tests.unit.crdtmesh.runtime.durable.test_cron_schedules import MINUTE_MS, REPORT, after, agreeing, reporting, ticks

@@ -3,12 +3,22 @@
 from typing import Any
 from zoneinfo import available_timezones
 
+import pytest
+
 from crdtmesh.common.cron_times import parse_cron
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import OPAQUE_TYPE, Kind
-from crdtmesh.runtime.durable.cron_progress import CRON_BUCKETS, CRON_MARK, book_of, is_book, name_in_book, read_book
-from crdtmesh.runtime.durable.cron_schedules import ORPHAN_TIMEOUT_NS, CronSchedule
+from crdtmesh.runtime.durable.cron_progress import (
+    CRON_BUCKETS,
+    CRON_MARK,
+    bucket_of,
+    is_bucket,
+    name_in_bucket,
+    read_bucket,
+)
+from crdtmesh.runtime.durable.cron_schedule import CronSchedule
+from crdtmesh.runtime.durable.cron_schedules import ORPHAN_TIMEOUT_NS
 from crdtmesh.runtime.durable.scheduled_calls import RECHECK_NS
 from crdtmesh.runtime.events import OneWayCallFailed
 from crdtmesh.runtime.state.linearizable_registers import found_in
@@ -16,6 +26,7 @@ from crdtmesh.runtime.state.opaque_state import current
 from tests.unit.crdtmesh.runtime.mesh import CALLER, ECHO, MS_NS, SYSTEM, TYPE_URL, Host, Node, definition
 
 MINUTE_MS = 60_000
+DAY_MS = 24 * 60 * MINUTE_MS
 REPORT = ActorAddress(SYSTEM, "report")
 
 
@@ -156,18 +167,18 @@ def test_schedules_that_are_due_together_share_writes() -> None:
         after(node, MINUTE_MS)
         assert len(people) == ticks(host)
     marked = node.replica.marked(OPAQUE_TYPE, CRON_MARK)
-    books = [entry for key in marked if is_book(key) and (entry := node.replica.written(key)) is not None]
-    assert 0 < len(books) <= CRON_BUCKETS
-    assert max(entry.version for entry in books) <= 3 * 3, "each minute at most a ballot, the ticks, and their calls"
+    buckets = [entry for key in marked if is_bucket(key) and (entry := node.replica.written(key)) is not None]
+    assert 0 < len(buckets) <= CRON_BUCKETS
+    assert max(entry.version for entry in buckets) <= 3 * 3, "each minute at most a ballot, the ticks, and their calls"
 
 
-def test_a_schedule_that_has_ended_leaves_its_book() -> None:
+def test_a_schedule_that_has_ended_leaves_its_bucket() -> None:
     node = agreeing()
     host = node.connect(reporting(""))
     made: dict[EntryKey, CronSchedule] = {}
     for zone in sorted(available_timezones()):
         schedule = CronSchedule(REPORT, "echo", parse_cron("* * * * *", zone), by="anna")
-        if (other := made.setdefault(book_of(schedule.key), schedule)) is not schedule:
+        if (other := made.setdefault(bucket_of(schedule.key), schedule)) is not schedule:
             break
     scheduled(node, schedule, other)
     after(node, MINUTE_MS)
@@ -176,9 +187,9 @@ def test_a_schedule_that_has_ended_leaves_its_book() -> None:
     after(node, 1)
     after(node, MINUTE_MS)
     assert 1 == ticks(host)
-    entry = node.replica.written(book_of(schedule.key))
+    entry = node.replica.written(bucket_of(schedule.key))
     assert entry is not None
-    assert {name_in_book(other.key)} == read_book(found_in(current(entry.store)).value).keys()
+    assert {name_in_bucket(other.key)} == read_bucket(found_in(current(entry.store)).value).keys()
 
 
 def test_instances_have_schedules_once_they_were_called() -> None:
@@ -202,3 +213,64 @@ def test_schedules_wait_for_nodes_that_would_misread_them() -> None:
     node.runtime.keep_calls(are_kept=True, is_work_kept=True)
     after(node, 1)
     assert 1 == len(list(node.runtime.crons))
+
+
+@pytest.mark.parametrize("is_declared_meanwhile", [False, True])
+def test_schedule_goes_on_after_a_clock_that_was_a_day_ahead_is_corrected(is_declared_meanwhile):
+    node = agreeing()
+    host = None if is_declared_meanwhile else node.connect(reporting())
+    after(node, 1)
+    node.wall_ms += DAY_MS
+    host = host or node.connect(reporting())
+    for _ in range(2):
+        after(node, MINUTE_MS)
+        ticks(host)
+    node.wall_ms -= DAY_MS
+    assert node.runtime.next_deadline_ns() <= node.now_ns + MINUTE_MS * MS_NS
+    after(node, 1_000 + MINUTE_MS)
+    ticks(host)
+    seen = []
+    for _ in range(3):
+        after(node, MINUTE_MS)
+        seen.append(ticks(host))
+    assert [1, 1, 1] == seen
+
+
+def test_clock_that_goes_back_by_an_hour_repeats_no_occurrence():
+    node = agreeing()
+    host = node.connect(reporting())
+    after(node, 1)
+    after(node, MINUTE_MS)
+    assert 1 == ticks(host)
+    node.wall_ms -= 60 * MINUTE_MS
+    after(node, 59 * MINUTE_MS)
+    assert 0 == ticks(host)
+
+
+def test_interval_schedule_waits_for_older_nodes_and_raises_the_store_format():
+    node = agreeing()
+    host = node.connect(reporting("@every 90s"))
+    after(node, 1)
+    assert [] == list(node.runtime.crons)
+    node.runtime.record_owners(is_enabled=True)
+    after(node, 1)
+    after(node, 90_000)
+    assert (1, 6) == (ticks(host), node.format)
+
+
+@pytest.mark.parametrize(
+    ("period_ms", "up_ms", "down_ms", "runs"),
+    [(12_000, 6_000, 1_000, [0, 1, 0, 1, 0]), (DAY_MS, DAY_MS - MINUTE_MS, 2 * MINUTE_MS, [0, 1, 1, 1, 1])],
+)
+def test_restarts_do_not_starve_an_interval_timer(period_ms, up_ms, down_ms, runs):
+    node, seen = agreeing(), []
+    for _ in runs:
+        host = node.connect(definition(REPORT, timers=(("echo", period_ms),), is_eager=True, is_stateful=True))
+        after(node, 1)
+        count = ticks(host)
+        after(node, up_ms)
+        seen.append(count + ticks(host))
+        node.lose(host)
+        node.runtime._scheduler.end(REPORT)  # as a restart does
+        after(node, down_ms)
+    assert runs == seen

@@ -1,0 +1,97 @@
+"""One cron schedule, and the form in which it is stored."""
+
+from collections.abc import Mapping
+from hashlib import blake2b
+from typing import Final, NamedTuple
+
+from crdtmesh.common.call_metadata import TICK_METADATA
+from crdtmesh.common.cron_times import CronInvalid, CronTimes, parse_cron
+from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.crdts.core import values
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.runtime.address import ActorAddress, state_key
+from crdtmesh.runtime.definition import OPAQUE_TYPE
+from crdtmesh.runtime.durable.cron_progress import (
+    CRON_MARK,
+    tick_name,
+)
+from crdtmesh.runtime.messages import NOOP_URL
+from crdtmesh.runtime.state.durable_calls import CallDetails, CallKind, DurableCall, plain
+
+_NAME_BYTES: Final = 12
+
+
+class CronSchedule(NamedTuple):
+    """One stored schedule.
+
+    Attributes:
+        actor, action, type_url, payload, metadata: of the call.
+        times: the cron expression and its zone.
+        by: the name of the caller that created it; empty if its actor declares it.
+        last_ms: the time after which its next occurrence is, in Unix milliseconds. Stored is the time of its creation.
+    """
+
+    actor: ActorAddress
+    action: str
+    times: CronTimes
+    type_url: str = NOOP_URL
+    payload: bytes = b""
+    metadata: Mapping[str, str] = {}
+    by: str = ""
+    last_ms: int = 0
+
+    @property
+    def key(self) -> EntryKey:
+        """The entry that holds the schedule."""
+        named = "\0".join((self.action, *self.times))
+        name = blake2b(named.encode(), digest_size=_NAME_BYTES).hexdigest()
+        return EntryKey(self.actor.system, f"{state_key(self.actor)}{CRON_MARK}{name}", OPAQUE_TYPE)
+
+    @property
+    def value(self) -> bytes:
+        """The stored value, which `schedule_from` reads. It is bytes, because it is mostly compared and copied."""
+        return values.encode(
+            [
+                *([*self.actor], self.action, [*self.times], self.type_url, self.payload, {**self.metadata}),
+                *(self.by, self.last_ms),
+            ]
+        )
+
+    def calls_like(self, other: "CronSchedule") -> bool:
+        """Returns whether another schedule passes the same argument. Metadata is ignored, as it may hold a trace id."""
+        return (self.type_url, self.payload) == (other.type_url, other.payload)
+
+    def next_ms(self) -> int | None:
+        """Returns the next occurrence, in Unix milliseconds."""
+        return self.times.after(self.last_ms)
+
+    def call(self, tick_ms: int) -> DurableCall:
+        """Returns the call of an occurrence."""
+        name = tick_name(self.key, tick_ms)
+        metadata = {**self.metadata, OPERATION_METADATA: name, TICK_METADATA: self.times.text(tick_ms)}
+        about = CallDetails(CallKind.SCHEDULE, self.by)
+        call = plain(self.actor, self.action, self.type_url, self.payload, metadata, self.actor, about)
+        return DurableCall(tick_ms, name, values.encode(call))
+
+
+def schedule_from(value: bytes) -> CronSchedule | None:
+    """Decodes a stored schedule. Returns None if this version cannot read it."""
+    match values.decode(value):
+        case (
+            (str(system), str(name), str(parent)),
+            str(action),
+            (str(expression), str(zone)),
+            str(type_url),
+            bytes(payload),
+            Mapping() as metadata,
+            str(by),
+            int(last_ms),
+        ):
+            actor = ActorAddress(system, name, parent)
+            texts = {str(label): str(text) for label, text in metadata.items()}
+            try:
+                times = parse_cron(expression, zone)
+            except CronInvalid:
+                return None
+            return CronSchedule(actor, action, times, type_url, payload, texts, by, last_ms)
+    return None
