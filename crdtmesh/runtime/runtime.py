@@ -191,7 +191,7 @@ class Runtime:
     def long_update(self, answer: tuple[int, str, bytes, Operations]) -> Update | None:
         """The update of a replicated state that an answer is about to make; None where that does not take long."""
         turn = self._kernel.live.get(answer[0])
-        if turn is None:
+        if turn is None or self.publishing.has_to_wait(answer[3]):
             return None
         if turn.operation_id:
             self._left.note_answer(turn, *answer[1:])

@@ -183,7 +183,8 @@ class MessageWork(Workload):
         """Messages that are still on their way."""
         if any(errand.outcome is Outcome.OPEN for errand in self._errands):
             return ["the answer to a message is awaited"]
-        return self._lost()[:3]
+        # A node that is still down may have the only copy of a listener's state, or be needed for a majority.
+        return self._lost()[:3] if len(self._mesh.nodes) == len(self._mesh.names) else []
 
     def verdict(self, *, was_peaceful: bool) -> list[str]:
         """Broken promises."""

@@ -1,19 +1,36 @@
-"""Planted bugs of kept messages: each is one of their rules left out (`message_blocks`, `kept_messages`)."""
+"""Planted bugs of durable messages, the outbox and cron. Each disables the rule in its docstring."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from heapq import heappush
+from typing import Any
 
+from crdtmesh.common.call_metadata import NOT_INHERITED, ONE_CALL
+from crdtmesh.common.levels import NODE_METADATA
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import decode
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
+from crdtmesh.replication.update import Update
 from crdtmesh.runtime.durable.dispatcher import Dispatcher, _Run
+from crdtmesh.runtime.durable.messages.backlog import Backlog, Stored
+from crdtmesh.runtime.durable.messages.limits import BacklogLimits
+from crdtmesh.runtime.durable.messages.order import MessageOrder
+from crdtmesh.runtime.durable.messages.source import DurableMessages
+from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallFailure
+from crdtmesh.runtime.messaging.consumers import Balancer, Consumer
 from crdtmesh.runtime.messaging.message_blocks import block_of, head_of, message_in
+from crdtmesh.runtime.messaging.publishing import Publishing
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.routing import router
 from crdtmesh.runtime.state.durable_calls import CallKind
+from crdtmesh.runtime.turns import outbox_calls
+from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
+from crdtmesh.runtime.workflow import Workflow
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
-from simulations.runs.plan import FaultPlan, MessagePlan, PathShape, RunPlan
+from simulations.runs.plan import FaultPlan, MessagePlan, PathShape, RunPlan, WorkloadPlan
 from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 
@@ -65,6 +82,90 @@ def take_the_next_message_before_an_earlier_one_came(patch: Patch) -> None:
     patch.setattr(Replica, "has_all_between", has_all_between)
 
 
+def route_a_stateless_turns_effects_before_storing_them(patch: Patch) -> None:
+    """An outbox call is stored before its target is resolved."""
+
+    def take_stateless(self: OutboxCalls, turn: Any, workflow: Workflow) -> Workflow | None:
+        original(self, turn, workflow._replace(effects=()))
+        return workflow
+
+    original = OutboxCalls.take_stateless
+    patch.setattr(OutboxCalls, "take_stateless", take_stateless)
+    patch.setattr(router, "_is_durable_effect", lambda _: False)
+
+
+def let_effects_inherit_the_node_pin(patch: Patch) -> None:
+    """An effect runs wherever its target runs, whichever node the first call named."""
+    patch.setattr(outbox_calls, "_OWN", ONE_CALL | NOT_INHERITED - {NODE_METADATA})
+
+
+def publish_before_catching_up(patch: Patch) -> None:
+    """A node that has just started learns the subscriptions before it stores a message."""
+    patch.setattr(Publishing, "is_ready", property(lambda _: True))
+
+
+def acknowledge_a_subscription_that_others_lack(patch: Patch) -> None:
+    """A subscription is acknowledged when the linked nodes have it."""
+
+    def confirm(self: Publishing, turn: Any, actor: Any, now_ns: int) -> None:
+        self._replies.reply(turn, "", b"")
+
+    patch.setattr(Publishing, "confirm", confirm)
+
+
+def drop_the_oldest_messages_of_a_full_backlog(patch: Patch) -> None:
+    """A full backlog refuses new messages."""
+
+    def refusal(self: BacklogLimits, backlogs: Sequence[Backlog], size_bytes: int) -> tuple[ErrorCode, str] | None:
+        for block in [each.oldest_blocks()[0] for each in backlogs if each.count >= self.count_max]:
+            self._kernel.replica.update(block, [Operation("clear")], ticket=None, wall_ms=self._kernel.wall_ms)
+        return None
+
+    patch.setattr(BacklogLimits, "refusal", refusal)
+
+
+def expire_a_block_with_its_first_message(patch: Patch) -> None:
+    """A message does not expire because an older message is in its block. Five seconds stand for the 30 days."""
+
+    def changed(self: DurableMessages, block: EntryKey, touched: Any, *, is_loaded: bool = False) -> None:
+        original(self, block, touched, is_loaded=is_loaded)
+        if not is_loaded and self._replica.read(block) is not None and self._replica.expires_ms(block) is None:
+            self._replica.apply(Update(block, (), ttl_ms=5_000), wall_ms=self._kernel.wall_ms)
+
+    original = DurableMessages.changed
+    patch.setattr(DurableMessages, "changed", changed)
+
+
+def take_a_new_runs_message_before_catching_up(patch: Patch) -> None:
+    """An ordered listener catches up before the first message of a publishing node's new run."""
+    patch.setattr(MessageOrder, "_lacks_earlier_run", lambda *_: False)
+
+
+def take_a_backlog_block_by_block(patch: Patch) -> None:
+    """An ordered listener takes its backlog by position, also within a block."""
+
+    def push(self: Backlog, block: EntryKey, elements: Mapping[bytes, Any]) -> None:
+        for element in elements:
+            heappush(self._next, Stored(self.blocks[block][0], head_of(element)[1], block, element))
+
+    patch.setattr(Backlog, "_push", push)
+
+
+def give_all_messages_to_one_consumer(patch: Patch) -> None:
+    """The consumers of a group share its messages."""
+
+    def offer(self: Balancer, consumers: Sequence[Consumer], *, now_ns: int) -> int:
+        return original(self, consumers[:1], now_ns=now_ns)
+
+    original = Balancer.offer
+    patch.setattr(Balancer, "offer", offer)
+
+
+def claim_occurrences_by_the_own_clock(patch: Patch) -> None:
+    """Occurrences are claimed by the voters' median clock."""
+    patch.setattr(Kernel, "agreed_ms", property(lambda kernel: kernel.wall_ms))
+
+
 def messages_all_the_time(plan: RunPlan) -> RunPlan:
     """Clients that hardly pause, with little beside them."""
     workload = replace(plan.workload, clients=1, padding=0, levels=0.0, overload_clients=0)
@@ -85,7 +186,62 @@ def messages_over_bad_lines(plan: RunPlan) -> RunPlan:
     return replace(messages_all_the_time(plan), payload_loss=shape)
 
 
+def _only(plan: RunPlan, part: str, faults: FaultPlan, think_ms: int = 200) -> RunPlan:
+    """Returns a plan with one workload, on good networks and disks, with only these faults."""
+    messages = MessagePlan(clients=2, think_ns_mean=think_ms * MILLISECOND_NS, stickiness=0.0, parts=(part,))
+    workload = WorkloadPlan(clients=1, think_ns_mean=5 * SECOND_NS)
+    return RunPlan(
+        seed=plan.seed, nodes=3, faulty_ns=plan.faulty_ns, faults=faults, workload=workload, messages=messages
+    )
+
+
+def _restarts(count: int, down_s: int) -> FaultPlan:
+    return FaultPlan(crashes=count, down_ns_max=down_s * SECOND_NS, disk_losses=0.0, all_at_once=0.0)
+
+
+def sales_with_restarts(plan: RunPlan) -> RunPlan:
+    """The only host of a target is restarted, and stays down until the others notice."""
+    return _only(plan, "outbox", _restarts(3, 15))
+
+
+def sales_with_restarts_on_lossy_links(plan: RunPlan) -> RunPlan:
+    """Publishers restart while pushes are lost, so earlier messages wait for a repair."""
+    return replace(_only(plan, "outbox", _restarts(8, 1), 100), payload_loss=PathShape(loss=0.3))
+
+
+def subscriptions_with_restarts(plan: RunPlan) -> RunPlan:
+    """Nodes miss new subscriptions while they are down."""
+    return _only(plan, "subscriptions", _restarts(3, 5), 50)
+
+
+def subscriptions_with_slow_pushes(plan: RunPlan) -> RunPlan:
+    """A new subscription takes a while to reach the other nodes."""
+    plan = _only(plan, "subscriptions", FaultPlan(), 50)
+    return replace(plan, replication=replace(plan.replication, push_interval_ns=SECOND_NS))
+
+
+def small_backlogs_and_a_stuck_reader(plan: RunPlan) -> RunPlan:
+    """No faults, but backlogs fill up and one reader never acknowledges."""
+    plan = _only(plan, "subscriptions", FaultPlan())
+    return replace(plan, messages=replace(plan.messages or MessagePlan(), backlog_max=30, has_stuck_reader=True))
+
+
+def one_clock_jumps(plan: RunPlan) -> RunPlan:
+    """The clock of one node is wrong by up to an hour."""
+    return _only(plan, "schedules", FaultPlan(clock_jumps=1))
+
+
 PLANTED: Sequence[Planted] = (
+    Planted(route_a_stateless_turns_effects_before_storing_them, sales_with_restarts),
+    Planted(let_effects_inherit_the_node_pin, sales_with_restarts),
+    Planted(take_a_backlog_block_by_block, sales_with_restarts),
+    Planted(take_a_new_runs_message_before_catching_up, sales_with_restarts_on_lossy_links),
+    Planted(publish_before_catching_up, subscriptions_with_restarts),
+    Planted(acknowledge_a_subscription_that_others_lack, subscriptions_with_slow_pushes),
+    Planted(drop_the_oldest_messages_of_a_full_backlog, small_backlogs_and_a_stuck_reader),
+    Planted(expire_a_block_with_its_first_message, small_backlogs_and_a_stuck_reader),
+    Planted(give_all_messages_to_one_consumer, small_backlogs_and_a_stuck_reader),
+    Planted(claim_occurrences_by_the_own_clock, one_clock_jumps),
     Planted(note_each_try_in_the_message, messages_that_are_often_rejected, first=8),
     Planted(take_a_message_from_all_groups, messages_all_the_time),
     Planted(take_the_next_message_before_an_earlier_one_came, messages_over_bad_lines),

@@ -206,16 +206,22 @@ class Publishing:
     def host_answered(self, host: Host, answers: Iterable[Answer], failures: Iterable[Failure]) -> None:
         """Applies a host's answers, except those that have to wait because they publish a durable message."""
         if self._held or not self._kernel.lease.is_current or self._kernel.now_ns < self._links_until_ns:
-            answers = [each for each in answers if not self._holds(host, each, is_publishing=_publishes(each[3]))]
-            failures = [each for each in failures if not self._holds(host, each, is_publishing=False)]
+            answers = [each for each in answers if not self._holds(host, each, has_to_wait=self.has_to_wait(each[3]))]
+            failures = [each for each in failures if not self._holds(host, each, has_to_wait=False)]
         self._apply(host, answers, failures)
 
-    def _holds(self, host: Host, answer: Answer | Failure, *, is_publishing: bool) -> bool:
+    def has_to_wait(self, did: Operations) -> bool:
+        """Returns whether a turn publishes a durable message whose subscribers this node may not know yet."""
+        workflow = did.workflow if isinstance(did, TurnEffects) else None
+        broadcast = None if workflow is None else workflow.broadcast
+        return broadcast is not None and broadcast.is_kept and not self.is_ready
+
+    def _holds(self, host: Host, answer: Answer | Failure, *, has_to_wait: bool) -> bool:
         turn = self._kernel.live.get(answer[0])
         activation = None if turn is None else turn.activation
         if activation is None or activation.host is not host:
             return False
-        if activation not in self._held and (not is_publishing or self.is_ready):
+        if activation not in self._held and not has_to_wait:
             return False
         self._held.setdefault(activation, []).append(answer)
         self._kernel.timers.arm_by(TimedTask.PUBLISH, self._kernel.now_ns + _RECHECK_NS)
@@ -249,8 +255,3 @@ class Publishing:
     def next_ns(self) -> int | None:
         """Returns when `tick` is needed."""
         return self._kernel.now_ns + _RECHECK_NS if self._waiting or self._held else None
-
-
-def _publishes(did: Operations) -> bool:
-    workflow = did.workflow if isinstance(did, TurnEffects) else None
-    return workflow is not None and workflow.broadcast is not None and workflow.broadcast.is_kept
