@@ -80,6 +80,20 @@ async def test_calls_wait_during_an_outage_whose_cause_status_and_health_name(da
     assert "during" == await card(node)
 
 
+async def test_node_stops_during_an_outage_and_says_that_writes_were_not_stored(servers, nodes):
+    server = servers("postgresql")
+    node = await nodes.start("a", *store_flags(server.new_database()), "--store-claim", "--drain-timeout-s", "0")
+    await set_card(node, "before")
+    server.signal(signal.SIGSTOP)
+    try:
+        with pytest.raises(CallTimeout):
+            await set_card(node, "late", timeout=0.3)
+        assert 1 == await node.stop()
+    finally:
+        server.signal(signal.SIGCONT)
+    assert "the database does not answer" in node.log_tail()
+
+
 async def test_second_process_is_refused_and_a_frozen_predecessor_stops_when_it_wakes(database, nodes, tmp_path):
     first = await nodes.start("a", *store_flags(database.url))
     second = (*store_flags(database.url), "--data-dir", str(tmp_path / "other"))
@@ -131,7 +145,7 @@ async def test_node_moves_between_all_stores_with_the_rights_of_its_earlier_runs
 
     node.arguments = ("--discovery", "none", *store_flags(postgresql))
     [warning] = (await sell())[1].warnings
-    for command in warning.partition("same settings: ")[2].split(" && "):
+    for command in warning.partition("its variables: ")[2].split(" && "):
         words = [tmp_path / word if word == "move.backup" else word for word in shlex.split(command)[1:]]
         (tmp_path / "password").write_text(f"{PASSWORD}\r\n")
         await run(*words, "--store-password-file", tmp_path / "password")

@@ -98,8 +98,8 @@ class NodeStorage:
         options = SqliteOptions(directory=config.data_path, node=config.name, cluster=config.cluster, keys=self._keys)
         self._opened(SqliteStore(options, completed))
         if config.database is not None:
-            node = f"--name {config.name} --cluster {config.cluster} --data-dir {shlex.quote(str(config.data_path))}"
-            self._warn(Condition.STORE_NOT_MOVED, directory=config.data_path, url=config.database, node=node)
+            flags = _flags(config, config.database)
+            self._warn(Condition.STORE_NOT_MOVED, directory=config.data_path, url=config.database, flags=flags)
 
     def _open_database(self, url: DatabaseUrl, completed: Completion) -> None:
         config = self.config
@@ -241,6 +241,21 @@ class NodeStorage:
                 with contextlib.suppress(OSError):  # the node does not depend on it
                     note.write(self.config.data_path)
                 self._note = note
+
+
+def _flags(config: NodeConfig, url: DatabaseUrl) -> str:
+    """Returns the flags by which `backup` and `restore` find this node's stores, without a password."""
+    settings = {
+        "name": config.name,
+        "cluster": config.cluster,
+        "data-dir": config.data_path,
+        "store": url.text(),
+        "store-password-file": config.store_password_file,
+        "storage-key-file": config.storage_key_file,
+        "store-pool": (config.store_pool or config.system) if config.store_claim else None,
+    }
+    words = [f"--{flag}={value}" for flag, value in settings.items() if value is not None]
+    return shlex.join(words + ["--store-claim"] * config.store_claim)
 
 
 def _await_store(engine: Engine) -> None:

@@ -73,7 +73,7 @@ def sql_options(config: NodeConfig, url: DatabaseUrl, keys: StorageKeys) -> SqlO
 
 def _password(file: Path | None, url: DatabaseUrl) -> str:
     if file is None:
-        return os.environ.get(PASSWORD_VARIABLE) or url.password
+        return os.environ.get(PASSWORD_VARIABLE) or url.password or os.environ.get("PROXY_DATABASE_SECRET", "")
     try:
         return decode(file.read_bytes()).rstrip("\r\n")
     except (OSError, UnreadableText) as error:

@@ -75,8 +75,8 @@ class Condition(Enum):
 
     STORE_UNREACHABLE = _Row("the database {url} has not answered for {seconds} s ({reason}); calls wait until it does")
     STORE_NOT_MOVED = _Row(
-        "{directory} already holds a store, so {url} is not used. To move the store, stop the node and run with the "
-        "same settings: crdtmesh backup move.backup {node} && crdtmesh restore move.backup --store {url} {node}",
+        "{directory} already holds a store, so {url} is not used. To move the store, stop the node and run with its "
+        "variables: crdtmesh backup move.backup {flags} && crdtmesh restore move.backup {flags}",
         event="store.not_moved",
     )
     STORE_SET_BACK = _Row(

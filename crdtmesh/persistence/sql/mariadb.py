@@ -57,6 +57,10 @@ class MariadbConnection:
         except (pymysql.Error, OSError) as error:
             raise StoreUnreachable(_message(error)) from None
         self._cursor = self._connection.cursor()
+        [(version,)] = self.query("SELECT VERSION()")
+        if "mariadb" not in version.lower():
+            self.close()
+            raise StoreFailed(f"the server's version is {version:.64}, but only MariaDB is supported")
 
     def execute(self, sql: str, parameters: Sequence[Any] = ()) -> int:
         """See `Connection.execute`."""

@@ -3,6 +3,8 @@
 import json
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from crdtmesh.common.database_urls import DatabaseUrl
 from crdtmesh.config.sources import load
@@ -56,6 +58,16 @@ def test_wrong_url_is_refused_without_quoting_it(text, message):
     assert "hunter2" not in str(refused.value)
 
 
+@given(st.lists(st.sampled_from([*"@:/?&=%#[] é\0", "db", "5", "%40", "::1", "password", "sslmode", "require"])))
+def test_any_text_is_refused_or_read_as_its_canonical_form_is(pieces):
+    for text in ("mariadb://{}", "postgresql://{}@db/mesh", "postgresql://db/{}"):
+        try:
+            url = DatabaseUrl.parse(text.format("".join(pieces)))
+        except ValueError:
+            continue
+        assert url == DatabaseUrl.parse(url.text(with_password=True))
+
+
 def test_spawns_variables_select_a_database_with_spawns_defaults():
     config = load(environment=SPAWN)
     assert "mariadb://admin:admin@127.0.0.1:3306/eigr-functions-db" == config.store
@@ -63,8 +75,8 @@ def test_spawns_variables_select_a_database_with_spawns_defaults():
 
 
 def test_spawns_secret_is_taken_as_it_is_and_tls_is_verified_if_asked():
-    given = {"TYPE": "postgres", "SECRET": '"a b" #c', "SSL": "true", "SSL_VERIFY": "TRUE"}
-    url = load(environment={f"PROXY_DATABASE_{name}": value for name, value in given.items()}).database
+    values = {"TYPE": "postgres", "SECRET": '"a b" #c', "SSL": "true", "SSL_VERIFY": "TRUE"}
+    url = load(environment={f"PROXY_DATABASE_{name}": value for name, value in values.items()}).database
     assert (5432, '"a b" #c', {"sslmode": "verify-full"}) == (url.port, url.password, url.options)
 
 
