@@ -10,6 +10,7 @@ from crdtmesh.edge.access import Access
 from crdtmesh.edge.grpc_api.failures import Failed
 from crdtmesh.edge.grpc_api.jobs import job_state
 from crdtmesh.edge.unary_calls import PendingCalls
+from crdtmesh.engine.ports import CommitLost
 from crdtmesh.runtime.messages import CallExtra, CallFailure
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import JobRequest
@@ -81,7 +82,7 @@ class JobEndpoint:
     async def _ask(self, node: SimulatedNode, order: Order, request: JobRequest) -> None:
         try:
             state = await job_state(node.engine, self._calls_of(node), self._access, request)
-        except Failed:
+        except (Failed, CommitLost):
             return
         job = node.engine.runtime.jobs.find(order.id)
         if job is not None and state.phase in ("done", "failed") and state.version == job.version:

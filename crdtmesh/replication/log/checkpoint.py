@@ -37,7 +37,9 @@ from crdtmesh.persistence.base import Loaded, Record, StateRecord, StateRows, Tr
 from crdtmesh.persistence.errors import CorruptRecord
 from crdtmesh.replication.agreement.promises import PROMISE_KIND
 from crdtmesh.replication.errors import shown
+from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.options import MESSAGE_BYTES_MAX, ReplicationOptions
+from crdtmesh.replication.state.durable_calls import JOB_PREFIX
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.entry_table import EntryTable
 from crdtmesh.replication.state.large_pieces import large_pieces
@@ -53,6 +55,10 @@ ENTRY_KIND: Final = b"e"
 PIECE_KIND: Final = b"p"
 INDEX_KIND: Final = b"i"
 SHARD_KIND: Final = b"s"
+
+# The entries of a job go back to being rows once they are written, because most jobs wait or have ended and a row takes
+# a quarter of the memory. Larger entries are left alone: they are mostly payload, and a thread may be working on them.
+_REPACKED_BYTES_MAX: Final = 4_096
 
 # Runs of one index row: about 6 bytes each, so a row stays near 400 kB.
 _INDEX_ROW_RUNS: Final = 65_536
@@ -291,6 +297,8 @@ def entry_records(shard: Shard, entry: Entry, shards: int) -> Iterator[StateReco
     entry.is_untouched = False
     yield StateRecord(_row_key(ENTRY_KIND, shard, shards, entry.number), data)
     yield from _piece_records(shard, entry.number, large, shards)
+    if len(data) <= _REPACKED_BYTES_MAX and shard.system == MESH_SYSTEM and entry.name.key.startswith(JOB_PREFIX):
+        shard.entries.repack(entry, data)
 
 
 def _piece_records(shard: Shard, number: int, large: dict[Dot, bytes], shards: int) -> Iterator[StateRecord]:

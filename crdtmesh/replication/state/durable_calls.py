@@ -16,6 +16,9 @@ CALLS_MARK: Final = f"{SEPARATOR}calls{SEPARATOR}"
 GIVEN_UP_MARK: Final = f"{SEPARATOR}given up{SEPARATOR}"
 """The same for a call that was given up; it ends the name of one whose entry stands by itself."""
 
+JOB_PREFIX: Final = "job\x1f"
+"""In the system `_mesh`, the start of the keys of a job's record and of its companion entries."""
+
 CALL_TYPE: Final = "FWWRegister"
 
 BLOCK_TYPE: Final = "ORSet"

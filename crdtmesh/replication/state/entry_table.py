@@ -49,6 +49,7 @@ class EntryTable:
         "_orders",
         "_pieces",
         "_removals",
+        "_repacked",
         "_returned",
         "_system",
         "_table",
@@ -67,6 +68,8 @@ class EntryTable:
         # By number, the pieces of entries that are still rows.
         self._pieces: dict[int, dict[Dot, bytes]] = {}
         self.piece_rows: dict[int, set[Dot]] = {}
+        # By number, the versions of entries that became rows again. A version must never stand for two states.
+        self._repacked: dict[int, int] = {}
         # Numbers of the entries that `voter_lists` yields: each call at a level may ask for them.
         self._voter_lists: set[int] = set()
         self._free: list[int] = []
@@ -124,6 +127,7 @@ class EntryTable:
         if type(entry) is bytes:
             entry = self._numbered[number] = self._unpacked(number, entry)
             self._pieces.pop(number, None)
+            self._repacked.pop(number, None)
         return entry  # type: ignore[return-value]  # it was decoded if it was bytes
 
     def name_of(self, number: int) -> tuple[str, str]:
@@ -152,6 +156,13 @@ class EntryTable:
         entry = self._numbered[number]
         return entry if type(entry) is bytes and number not in self._pieces else None
 
+    def repack(self, entry: Entry, row: bytes) -> None:
+        """Replaces an entry by its current, complete row, unless the entry has state that a row does not hold."""
+        is_busy = entry.is_dirty or entry.is_hidden or entry.is_bottom or entry.open_snapshot is not None
+        if not is_busy and entry.name not in self._returned and self._numbered[entry.number] is entry:
+            self._numbered[entry.number] = row
+            self._repacked[entry.number] = entry.version
+
     def is_taken(self, number: int) -> bool:
         """Whether there is an entry of this number."""
         return self._numbered[number] is not None
@@ -172,7 +183,7 @@ class EntryTable:
             # Not a fault of the peer whose message may have touched the entry.
             raise CorruptRecord(f"the row of entry {number} can't be read: {error}; restore a backup") from error
         entry = Entry(self._system, row.name, number, row.data_type)
-        entry.store, entry.size_bytes, entry.version = row.store, len(data), 1
+        entry.store, entry.size_bytes, entry.version = row.store, len(data), self._repacked.get(number, 1)
         pieces = self._pieces.get(number)
         if pieces is not None:
             entry.store = with_pieces(row.store, pieces, self._table)

@@ -4,6 +4,7 @@ It is updated when a job changes, so a node does no periodic work for the jobs o
 """
 
 import enum
+import sys
 from collections import Counter
 from collections.abc import Collection, Iterator
 from heapq import heapify, heappop, heappush
@@ -101,7 +102,7 @@ class JobIndex:
         group = self._groups.get(job.kind) or self._groups.setdefault(job.kind, _Group(job.kind))
         # A waiting suspect may not use a free slot, so it must not keep other jobs away from its node.
         needs_slot = has_call and job.ending is None and (job.run.is_running or not job.is_suspect)
-        owner = before.owner if before is not None and before.owner == job.node else job.node
+        owner = sys.intern(job.node)
         entry = self._entries[job.id] = _Entry(group, owner, stage, job.due_ms, needs_slot=needs_slot)
         self._count(entry, 1)
         self._owned.setdefault(owner, {})[job.id] = None

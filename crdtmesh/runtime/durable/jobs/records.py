@@ -28,7 +28,7 @@ from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot, ballot_of
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
-from crdtmesh.replication.state.durable_calls import beside
+from crdtmesh.replication.state.durable_calls import JOB_PREFIX, beside
 from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM
@@ -64,7 +64,6 @@ CANCELLED: Final = CallFailure(
 DROPPED: Final = CallFailure(0, ErrorCode.HANDLER_ERROR, Outcome.UNKNOWN, "an operator has dropped the job")
 _UNREADABLE: Final = CallFailure(0, ErrorCode.STORAGE_FAILED, Outcome.UNKNOWN, "the job's outcome cannot be read")
 
-_PREFIX: Final = "job\x1f"
 _MARK: Final = f"{SEPARATOR}job"
 _TYPE: Final = "LWWMap"
 
@@ -190,7 +189,7 @@ class Job(NamedTuple):
 
 def key_of(job: str) -> EntryKey:
     """Returns the key of a job's record."""
-    return EntryKey(MESH_SYSTEM, f"{_PREFIX}{job}{_MARK}", _TYPE)
+    return EntryKey(MESH_SYSTEM, f"{JOB_PREFIX}{job}{_MARK}", _TYPE)
 
 
 def known(replica: Replica) -> Iterator[str]:
@@ -200,9 +199,9 @@ def known(replica: Replica) -> Iterator[str]:
 
 def job_in(key: EntryKey) -> str:
     """Returns the id of the job whose record, call or dead letter this is; empty for other entries."""
-    if key.system != MESH_SYSTEM or not key.key.startswith(_PREFIX):
+    if key.system != MESH_SYSTEM or not key.key.startswith(JOB_PREFIX):
         return ""
-    job, mark, _ = key.key.removeprefix(_PREFIX).partition(_MARK)
+    job, mark, _ = key.key.removeprefix(JOB_PREFIX).partition(_MARK)
     return job if mark else ""
 
 

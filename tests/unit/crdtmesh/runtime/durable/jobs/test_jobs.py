@@ -7,6 +7,8 @@ import pytest
 from crdtmesh.common.call_metadata import JOB_METADATA
 from crdtmesh.common.retry_policy import RetryPolicy
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.options import ReplicationOptions
+from crdtmesh.replication.state.packed_entry import PackedEntry
 from crdtmesh.runtime.definition import Kind
 from crdtmesh.runtime.durable.jobs import submissions
 from crdtmesh.runtime.durable.jobs.attempts import ANSWER_BYTES_MAX, HOST_LOSSES_MAX
@@ -15,11 +17,13 @@ from crdtmesh.runtime.durable.retry import JOB_DEFAULTS
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, STATE_CHANGED, CallExtra, TurnEffects
 from crdtmesh.runtime.workflow import Invocation, Workflow
+from tests.unit.crdtmesh.runtime import mesh
 from tests.unit.crdtmesh.runtime.durable.test_call_commands import asked, listed
 from tests.unit.crdtmesh.runtime.mesh import (
     CALLER,
     ECHO,
     STOCK,
+    STOCK_KEY,
     TYPE_URL,
     Host,
     Node,
@@ -393,3 +397,17 @@ def test_a_job_for_now_does_not_wait_until_a_clock_that_was_ahead_is_right() -> 
     host = node.connect(definition(ECHO))
     node.advance(AGAIN_MS)
     assert 1 == len(host.take())
+
+
+def test_waiting_jobs_are_packed_by_a_checkpoint_and_still_run(monkeypatch):
+    monkeypatch.setattr(mesh, "ReplicationOptions", lambda: ReplicationOptions(checkpoint_log_rows=1))
+    node, host = node_with_host(limits=(("echo", 1),))
+    submit(node)
+    submit(node, "j2")
+    version = node.replica.read(key_of("j1")).version
+    node.update(STOCK_KEY, "increment", 1)
+    assert isinstance(node.replica.peek(key_of("j2")), PackedEntry)
+    assert 1 < version == node.replica.read(key_of("j1")).version
+    for _ in range(2):
+        finish(host, host.take()[0].number)
+    assert [JobPhase.DONE, JobPhase.DONE] == [job(node, name).phase for name in ("j1", "j2")]
