@@ -23,6 +23,7 @@ from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
 from simulations.world.trace import Trace
 
 RESULT_WAIT_MS: Final = 20_000
+DELAY_MS_MAX: Final = 5_000
 
 _Request = Callable[[SimulatedNode, Order], Coroutine[Any, Any, None]]
 
@@ -119,7 +120,7 @@ class JobClient(ThinkingClient):
             number=len(self._orders),
             is_named=rng.random() < 0.5,
             priority=rng.choice((0, 0, 0, 5, -5)),
-            delay_ms=rng.randint(1, 5_000) if rng.random() < 0.1 else 0,
+            delay_ms=rng.randint(1, DELAY_MS_MAX) if rng.random() < 0.1 else 0,
             timeout_ms=rng.randint(1, job_ns // MILLISECOND_NS) if rng.random() < 0.1 else 0,
             failures=rng.randint(1, ATTEMPTS) if rng.random() < 0.15 else 0,
             is_poison=rng.random() < self._plan.poison,
@@ -130,7 +131,9 @@ class JobClient(ThinkingClient):
         self._later(endpoint.result, order, 2 * job_ns)
         self._later(endpoint.result, order, 30 * SECOND_NS)
         if rng.random() < 0.3:
-            self._later(endpoint.submit, order, rng.choice((0, job_ns, 30 * SECOND_NS)))
+            # Only a chosen id can be submitted at two nodes at once.
+            again = partial(self._later, endpoint.submit, order, rng.choice((0, job_ns, 30 * SECOND_NS)))
+            self._scheduler.after(0 if order.is_named else SECOND_NS, again)
         if rng.random() < 0.25:
             self._later(endpoint.cancel, order, job_ns)
         if order.failures == ATTEMPTS:

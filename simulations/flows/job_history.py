@@ -22,7 +22,7 @@ class Execution:
         linked: the nodes that its node had a working link to, from the start and for long enough to tell them.
         was_isolated: its node had been without a majority for the grace period, or had no voter list.
         ended_ns: when it returned, raised or was cancelled; 0 while it runs, or if it was lost with its host.
-        was_suspected: a current node missed its node around that time, so a takeover was justified.
+        was_suspected: its node ended, or a current node missed it, around that time. That justifies a takeover.
         is_interrupted: the handler was cancelled.
         has_returned: it ran to its end without an error.
     """
@@ -38,20 +38,24 @@ class Execution:
     has_returned: bool = False
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(slots=True, kw_only=True)
 class Report:
     """An outcome that a node has given a client.
 
     Attributes:
         outcome: the serial of an execution, `CANCELLED`, or the name of an error code.
         generation: how often an operator had retried the job.
-        is_provisional: the manual allows this outcome to be replaced; see `JobWork._is_provisional`.
+        voters: how many the reporting node knew.
+        decider: the node whose disk alone may have decided the outcome; empty if a majority must have confirmed it.
+        is_provisional: one of the documented limits allows this outcome to be replaced.
     """
 
     node: str
     at_ns: int
     outcome: int | str
     generation: int
+    voters: int
+    decider: str
     is_provisional: bool
 
 

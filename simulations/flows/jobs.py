@@ -13,7 +13,7 @@ from typing import Any, Final, Protocol
 
 from crdtmesh.replication.quorum.lease import LeaseState
 from crdtmesh.runtime.durable.jobs.records import CANCELLED as CANCELLATION
-from crdtmesh.runtime.durable.jobs.records import Job, JobPhase
+from crdtmesh.runtime.durable.jobs.records import FAILOVER, Job, JobPhase
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.decorators import action
 from crdtmesh.sdk.actors.retry import Retry
@@ -23,7 +23,7 @@ from simulations.clients.history import History
 from simulations.flows import job_checks
 from simulations.flows.endpoint import Nodes
 from simulations.flows.job_checks import NOTICE_NS
-from simulations.flows.job_clients import JobClient, JobEndpoint
+from simulations.flows.job_clients import DELAY_MS_MAX, JobClient, JobEndpoint
 from simulations.flows.job_history import ATTEMPTS, BAKE, CANCELLED, OVEN, Execution, Order, Report
 from simulations.runs.plan import JobPlan
 from simulations.world.clocks import MachineClock
@@ -78,9 +78,11 @@ class JobWork(Workload):
         # When each node was last seen without a majority, and when any node was last the survivor of two voters.
         self._isolated_ns: dict[str, int] = {}
         self._survived_ns = -1
-        # For how many samples each node has been current, and when such a node last missed each of the others.
+        # For how many samples each node has been current, and when such a node missed each of the others.
         self._current_samples: Counter[str] = Counter()
-        self._missed_ns: dict[str, int] = {}
+        self._missed_ns: dict[str, list[int]] = {}
+        # When each node was last absent from the voter list of any node.
+        self._unlisted_ns: dict[str, int] = {}
         self._is_closed = False
         endpoint = JobEndpoint(mesh, scheduler, trace, self._reported)
         self._clients = [
@@ -123,7 +125,6 @@ class JobWork(Workload):
             await asyncio.sleep(3_600 if order.is_poison else rng.randint(0, self._job_ns_max) / SECOND_NS)
         except asyncio.CancelledError:
             execution.ended_ns, execution.is_interrupted = self._scheduler.now_ns, True
-            execution.was_suspected = self._missed_ns.get(node, -NOTICE_NS) + NOTICE_NS > execution.began_ns
             try:
                 await asyncio.sleep(rng.random() * CLEANUP_S_MAX)
             finally:
@@ -172,21 +173,34 @@ class JobWork(Workload):
 
     def _reported(self, order: Order, node: SimulatedNode, job: Job) -> None:
         self._note_leases()
+        voters = len(node.engine.replica.lease.voters)
         report = Report(
             node=node.name,
             at_ns=self._scheduler.now_ns,
             outcome=_outcome_of(job),
             generation=job.generation,
-            is_provisional=self._is_provisional(order, node, job),
+            voters=voters,
+            decider=job.node if job.is_local or voters <= 2 or job.label.startswith(FAILOVER) else "",
+            is_provisional=self._is_provisional(order, job),
         )
         order.reports.append(report)
 
-    def _is_provisional(self, order: Order, node: SimulatedNode, job: Job) -> bool:
-        """Whether one of the documented limits applies, so that this outcome may still be replaced."""
-        if job.label.startswith("failover:"):  # exactly two voters, one of which has missed the other
+    def _is_provisional(self, order: Order, job: Job) -> bool:
+        """Whether an outcome was decided in a partition in which another node may decide too."""
+        if job.label.startswith(FAILOVER):  # exactly two voters, one of which has missed the other
             return self._survived_ns >= min(order.submitted_at.values())
-        # Accepted without a majority, by a non-voter or while the id was also submitted at another node.
-        return job.is_local and (len(order.submitted_at) > 1 or job.node not in node.engine.replica.lease.voters)
+        return job.is_local and len(order.submitted_at) > 1
+
+    def _apply_limits(self, order: Order) -> None:
+        """Marks what the faults of the whole run excuse: outcomes on lost disks, and takeovers from missing nodes."""
+        now_ns, since_ns = self._scheduler.now_ns, min(order.submitted_at.values(), default=0)
+        wiped = {name for name, at_ns in self._history.wipes if at_ns >= since_ns}
+        for report in order.reports:
+            is_gone = report.decider in wiped or self._unlisted_ns.get(report.decider, -1) >= since_ns
+            report.is_provisional |= is_gone or (bool(wiped) and 2 * len(wiped) >= report.voters)
+        for each in order.executions:
+            first_ns, last_ns = each.began_ns - NOTICE_NS, (each.ended_ns or now_ns) + 2 * NOTICE_NS
+            each.was_suspected = any(first_ns <= at_ns <= last_ns for at_ns in self._missed_ns.get(each.node, ()))
 
     # --- sampling
 
@@ -204,6 +218,8 @@ class JobWork(Workload):
             lease = node.engine.replica.lease
             if lease.state in _WITHOUT_MAJORITY or not lease.voters:
                 self._isolated_ns[node.name] = self._scheduler.now_ns
+            for other in self._mesh.nodes.keys() - lease.voters if lease.voters else ():
+                self._unlisted_ns[other] = self._scheduler.now_ns
             if lease.state is LeaseState.SURVIVOR:
                 self._survived_ns = self._scheduler.now_ns
 
@@ -217,7 +233,7 @@ class JobWork(Workload):
                 else:
                     is_missed = self._current_samples[node.name] > 3 and not node.engine.runtime.reaches(name)
                 if is_missed:
-                    self._missed_ns[name] = self._scheduler.now_ns
+                    self._missed_ns.setdefault(name, []).append(self._scheduler.now_ns)
 
     def _sample(self) -> None:
         if self._is_closed:
@@ -234,6 +250,8 @@ class JobWork(Workload):
     def _waiting_beside_a_free_slot(self) -> Iterator[int]:
         """Yields the due jobs, if all nodes are healthy and linked and a host has a free slot."""
         nodes, now_ns, is_open = self._ready_nodes(), self._scheduler.now_ns, self._mesh.network.is_open
+        if self._history.all_held_up_ns(now_ns - SECOND_NS, now_ns):
+            return
         for node in nodes:
             replica = node.engine.replica
             if replica.is_read_only or replica.lease.state is not LeaseState.CURRENT or replica.lagging:
@@ -244,20 +262,24 @@ class JobWork(Workload):
                 if other is not node
             ):
                 return
-        hosts = [host for host in self._hosts.values() if host.node in nodes and host.node.engine.runtime.offers()]
-        if not any(host.busy < self._plan.limit for host in hosts):
+        if not any(self._has_free_slot(node, nodes) for node in nodes):
             return
         for order in self._orders:
             for node in nodes if order.number not in self._ended else ():
                 job = node.engine.runtime.jobs.find(order.id)
                 if job is not None and job.is_final:
                     self._ended.add(order.number)
-                elif job is not None and job.node == node.name and job.phase is JobPhase.WAITING:
-                    # A suspect waits for a host without a suspect, and the due time is judged by the owner's clock.
-                    is_due = job.due_ms == 0 and now_ns > min(order.submitted_at.values())
-                    if is_due and not job.is_suspect and job.ending is None:
-                        yield order.number
-                        break
+                elif job is not None and job.node == node.name and _needs_only_a_slot(job):
+                    yield order.number
+                    break
+
+    def _has_free_slot(self, node: SimulatedNode, nodes: list[SimulatedNode]) -> bool:
+        """Whether a node's host runs fewer handlers than it may, and all other nodes know of that host."""
+        host = self._hosts.get(node.name)
+        if host is None or host.node is not node or host.busy >= self._plan.limit:
+            return False
+        is_offered = any(offer.address == OVEN and offer.job_hosts for offer in node.engine.runtime.offers())
+        return is_offered and all(node.name in other.known_to_offer() for other in nodes if other is not node)
 
     def stop(self) -> None:
         """Stops the clients. Later executions are short, or a queue of long ones would outlast the wait for them."""
@@ -271,6 +293,7 @@ class JobWork(Workload):
 
     def lost(self, node: SimulatedNode) -> None:
         """A node's process is gone."""
+        self._missed_ns.setdefault(node.name, []).append(self._scheduler.now_ns)
         for execution in self._just_begun(node.name):
             execution.linked.clear()
 
@@ -289,6 +312,8 @@ class JobWork(Workload):
             return
         for node in self._ready_nodes():
             job = node.engine.runtime.jobs.find(order.id)
+            if job is not None and job.due_ms > min(each.wall_ms() for each in self._ready_nodes()) + DELAY_MS_MAX:
+                return  # a clock was wrong when the due time was set, or is wrong now
             if job is None or not job.is_final:
                 yield f"{order.id} is {job and (job.phase.value, job.node, job.label)} on {node.name}"
                 return
@@ -301,6 +326,7 @@ class JobWork(Workload):
                 job = node.engine.runtime.jobs.find(order.id)
                 if job is not None and job.is_final:
                     self._reported(order, node, job)
+            self._apply_limits(order)
             found += self._unfinished(order)
             found += job_checks.justified_outcomes(order)
             found += job_checks.one_outcome(order)
@@ -321,6 +347,11 @@ class JobWork(Workload):
             "job.timed_out": outcomes["timeout"],
             "job.resubmitted": sum(len(order.submitted_at) > 1 for order in self._orders),
         }
+
+
+def _needs_only_a_slot(job: Job) -> bool:
+    """A suspect also needs a host without a suspect, and a due time depends on clocks that may be wrong."""
+    return job.phase is JobPhase.WAITING and job.due_ms == 0 and not job.is_suspect and job.ending is None
 
 
 def _outcome_of(job: Job) -> int | str:

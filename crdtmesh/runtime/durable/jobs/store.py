@@ -185,12 +185,15 @@ class JobStore:
         """Whether the rules of older nodes apply: no ballots, and the last write wins."""
         return job.label == LEGACY and not self._kernel.records_owners
 
-    def create(self, job: Job, call: Operation) -> None:
-        """Stores a submission with its call.
+    def create(self, job: Job, call: Operation, *, has_record: bool) -> None:
+        """Stores a submission with its call, or the call alone if the record exists.
 
         Raises:
             CrdtError, ReplicationError: nothing was changed.
         """
+        if has_record:
+            self._replica.apply(Update(job.call_key, [call]), wall_ms=self._kernel.wall_ms)
+            return
         operations = records.operations(job)
         if job.label == LEGACY:
             operations.append(records.legacy_target(job))

@@ -77,14 +77,16 @@ class Submissions:
         job = Job(name, actor, action, at_ms, self._kernel.placement.node, asked_ms=asked_ms, due_ms=at_ms)
         known = self._store.find(name)
         problem = self._problem(job) if known is None else _conflict(known.job, job)
-        if problem is None and known is None:
+        # A record may arrive without its call, which may even be lost with a disk. Then this submission supplies it.
+        if problem is None and (known is None or not (known.has_call or known.job.is_final)):
             metadata[OPERATION_METADATA] = name
             job = self._first_version(job._replace(priority=numbers.pop("priority", 0)), is_new=is_new)
-            notes: dict[str, PlainValue] = {**numbers, ASKED_NOTE: asked_ms}
+            job = job if known is None else known.job
+            notes: dict[str, PlainValue] = {**numbers, ASKED_NOTE: job.asked_ms}
             about = CallDetails(CallKind.JOB, extra.by, notes)
             call = plain(actor, action, type_url, payload, metadata, extra.caller, about)
             try:
-                self._store.create(job, Operation("set", (call,)))
+                self._store.create(job, Operation("set", (call,)), has_record=known is not None)
                 turn.has_written = True
             except (CrdtError, ReplicationError) as error:
                 problem = refusal(error)

@@ -49,14 +49,17 @@ class Cluster:
         self.announce()
         self.deliver()
 
+    def link(self, name, other):
+        if not self.is_linked(name, other):
+            self.links.add((name, other))
+            for node, peer in ((name, other), (other, name)):
+                self[node].replica.peer_up(peer, now_ns=self[node].now_ns)
+                self.runtime(node).peer_up(peer)
+            self.announce()
+
     def heal(self):
         for pair in combinations(self.nodes, 2):
-            if pair not in self.links:
-                self.links.add(pair)
-                for node, other in (pair, pair[::-1]):
-                    self[node].replica.peer_up(other, now_ns=self[node].now_ns)
-                    self.runtime(node).peer_up(other)
-        self.announce()
+            self.link(*pair)
         self.deliver()
 
     def is_linked(self, name, other):

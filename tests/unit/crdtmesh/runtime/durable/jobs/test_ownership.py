@@ -322,3 +322,37 @@ def test_idle_node_reads_no_record_of_the_waiting_jobs_of_another_node(monkeypat
     monkeypatch.setattr(records, "key_of", lambda job, key_of=records.key_of: reads.append(job) or key_of(job))
     cluster.run(20_000)
     assert {"j3"} == set(reads)  # only the owner, and only the head of its queue
+
+
+def test_repeated_submission_supplies_a_call_that_has_not_reached_the_owner():
+    cluster = Cluster("ab")
+    cluster.lose_hosts("a")
+    cluster.deliver()
+    cluster.submit("a")
+    del cluster["a"].pushes[:]  # the submission and the transfer are lost
+    job = cluster.job("a")
+    cluster["b"].replica.update(
+        records.key_of("j1"), records.operations(job), ticket=None, wall_ms=cluster["b"].wall_ms
+    )
+    cluster["b"].flush()
+    assert [] == cluster.hosts["b"][0].take()
+    cluster.submit("b", is_new=False)
+    assert 1 == len(cluster.hosts["b"][0].take())
+
+
+def test_job_that_an_isolated_voter_has_accepted_is_not_taken_over():
+    cluster = Cluster("abcde")
+    for name in "ab":
+        cluster.isolate(name)
+    cluster.link("a", "b")
+    cluster.run(3_000)
+    cluster.submit("a")
+    cluster.run(0)
+    cluster.isolate("a")
+    for name in "cde":
+        cluster.link("b", name)
+    cluster.run(2 * GRACE_MS)
+    cluster.cancel("c")
+    cluster.run(2_000)
+    cluster.finish("a")
+    assert ([1, 0, 0, 0, 0], b"done", None) == (cluster.started(), cluster.outcome("a"), cluster.outcome("c"))
