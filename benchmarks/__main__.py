@@ -24,6 +24,7 @@ from crdtmesh.config.settings import nearest
 BENCHMARKS: Final = (
     "local_call",
     "contracts",
+    "views",
     "remote_call",
     "states",
     "kept_work",

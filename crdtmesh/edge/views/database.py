@@ -19,6 +19,7 @@ from crdtmesh.edge.views.schema import (
     TableSpec,
     ViewSpec,
     cell_of,
+    native_type,
     parse_message,
     set_field,
     snake_case,
@@ -60,7 +61,7 @@ class Database:
         connection.setlimit(sqlite3.SQLITE_LIMIT_LENGTH, _VALUE_BYTES_MAX)
         self._tables = {spec.actor: Table(connection, self._pool, spec) for spec in tables}
         self._views = {(view.actor, view.action): view for view in views}
-        self._mappings: dict[str, list[tuple[int, Any]]] = {}
+        self._mappings: dict[str, list[tuple[int, Any, str, type | None]]] = {}
         self._deadline_s: float | None = None
         connection.set_authorizer(lambda *asked: sqlite3.SQLITE_OK if self._deadline_s is None else only_reads(*asked))
         connection.set_progress_handler(self._is_late, _CHECK_EVERY)
@@ -144,13 +145,15 @@ class Database:
         size_bytes = 0
         for cells in cursor:
             row = rows.add()
-            for index, field in columns:
-                if cells[index] is not None:
-                    try:
-                        set_field(row, field, cells[index])
-                    except CONVERSION_ERRORS as error:
-                        reason = f"a value does not fit the field {field.full_name}: {error!s:.200}"
-                        raise QueryFailed("HANDLER_ERROR", reason) from None
+            for index, field, name, native in columns:
+                try:
+                    if type(cell := cells[index]) is native:
+                        setattr(row, name, cell)
+                    elif cell is not None:
+                        set_field(row, field, cell)
+                except CONVERSION_ERRORS as error:
+                    reason = f"a value does not fit the field {field.full_name}: {error!s:.200}"
+                    raise QueryFailed("HANDLER_ERROR", reason) from None
             size_bytes += row.ByteSize() + 8
             if len(rows) > ROWS_MAX or size_bytes > RESULT_BYTES_MAX:
                 limit = f"{ROWS_MAX} rows and {RESULT_BYTES_MAX} bytes"
@@ -159,8 +162,8 @@ class Database:
                 raise OutOfTime
         return bytes(response.SerializePartialToString())
 
-    def _columns(self, view: ViewSpec, kind: Any, cursor: sqlite3.Cursor) -> list[tuple[int, Any]]:
-        """Returns the position and the field of each column that has a field of its name."""
+    def _columns(self, view: ViewSpec, kind: Any, cursor: sqlite3.Cursor) -> list[tuple[int, Any, str, type | None]]:
+        """Returns the position, field, field name and `native_type` of each column that has a field of its name."""
         if view.method not in self._mappings:
             fields = {
                 name.lower(): each
@@ -168,5 +171,6 @@ class Database:
                 for name in (each.json_name, snake_case(each.name), each.name)
             }
             names = [column[0].lower() for column in cursor.description]
-            self._mappings[view.method] = [(index, fields[name]) for index, name in enumerate(names) if name in fields]
+            found = [(index, fields[name]) for index, name in enumerate(names) if name in fields]
+            self._mappings[view.method] = [(index, field, field.name, native_type(field)) for index, field in found]
         return self._mappings[view.method]

@@ -142,6 +142,11 @@ def _shortest(value: float) -> Any:
     return scalar_cell(value)
 
 
+def native_type(field: FieldDescriptor) -> type | None:
+    """Returns the type of the SQL values that can be assigned to a field without `set_field`."""
+    return None if field.is_repeated else _NATIVE.get(field.type)
+
+
 def set_field(message: Message, field: FieldDescriptor, value: Any) -> None:
     """Sets a field from an SQL value that is not NULL, by protobuf's rules for JSON.
 
@@ -157,21 +162,20 @@ def set_field(message: Message, field: FieldDescriptor, value: Any) -> None:
         value = bool(value)
     elif field.type == _F.TYPE_STRING and isinstance(value, int | float):
         value = str(value)
-    if not field.is_repeated and type(value) is _NATIVE.get(field.type):
+    if type(value) is native_type(field):
         setattr(message, field.name, value)
     else:
         pool: Any = message.DESCRIPTOR.file.pool
         ParseDict({field.name: value}, message, ignore_unknown_fields=True, descriptor_pool=pool)
 
 
+# The Python type that a field of each type takes without conversion.
 _NATIVE: Final[dict[int, type]] = {
     _F.TYPE_STRING: str,
     _F.TYPE_BYTES: bytes,
     _F.TYPE_BOOL: bool,
-    _F.TYPE_INT32: int,
-    _F.TYPE_INT64: int,
-    _F.TYPE_UINT32: int,
-    _F.TYPE_UINT64: int,
+    **dict.fromkeys((_F.TYPE_INT32, _F.TYPE_UINT32, _F.TYPE_SINT32, _F.TYPE_FIXED32, _F.TYPE_SFIXED32), int),
+    **dict.fromkeys((_F.TYPE_INT64, _F.TYPE_UINT64, _F.TYPE_SINT64, _F.TYPE_FIXED64, _F.TYPE_SFIXED64), int),
     _F.TYPE_DOUBLE: float,
 }
 
