@@ -179,7 +179,7 @@ class CallList:
         letters = [self._given_up.find(key) for key in dead[first:end]]
         rows = [row_of(each.call, each.key, GIVEN_UP, each.at_ms, each.reason) for each in letters if each is not None]
         # While an actor moves, its timers run on two nodes for a moment.
-        recurring = [*map(self._cron_row, self._crons), *{row.id: row for row in told.rows}.values()]
+        recurring = [*map(self._cron_row, self._crons), *{row.id: row for row in told.rows}.values(), *self._gap_rows()]
         pending = [
             row
             for row in recurring
@@ -269,6 +269,13 @@ class CallList:
             yield ListedCall(
                 stuck_id(task), CallKind.EVENT, WAITING, *actor, follow.action, at_ms, reason=reason, by=by
             )
+
+    def _gap_rows(self) -> Iterator[ListedCall]:
+        """Yields the events that projections have missed."""
+        for actor, gaps in self._followers.gaps.by_actor.items():
+            for name, gap in gaps.items():
+                source, reason = str(address_of(actor.system, gap.source or gap.followed)), gap.describe(actor.system)
+                yield ListedCall(name, CallKind.EVENT, GIVEN_UP, *actor, gap.action, gap.at_ms, "", reason, source)
 
     def _timer_rows(self) -> Iterator[ListedCall]:
         for actor, action, period_ms, due_ns in self._timers:

@@ -80,6 +80,7 @@ class OwnedProjection:
         ambiguous: the handlers that match several tracks, with the explanation.
         adopted: see `StoredOffsets.adopted`.
         offsets_life: the generation of its offsets; 0 if it has none.
+        checked_version: the version of its state's entry from which `offsets_life` was last read.
     """
 
     def __init__(self, definition: ActorDefinition, since_ms: int) -> None:
@@ -91,6 +92,7 @@ class OwnedProjection:
         self.ambiguous: dict[ProjectionSource, str] = {}
         self.adopted: dict[tuple[bytes, int], int] = {}
         self.offsets_life = 0
+        self.checked_version = -1
 
 
 class ProjectionSources:
@@ -194,6 +196,11 @@ class ProjectionSources:
         owned = self.owned.get(actor)
         if owned is None:
             return False
+        entry = self._replica.written(state_of(actor))
+        version = -1 if entry is None else entry.version
+        if version == owned.checked_version:  # the changes of one loop iteration are reported after the last
+            return False
+        owned.checked_version = version
         before, owned.offsets_life = owned.offsets_life, self._offsets_life(actor)
         if before in (0, owned.offsets_life):
             return False

@@ -16,7 +16,9 @@ from hashlib import blake2b
 from typing import Any, Final, NamedTuple
 
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.scalars import pack_flat, unpack_scalars
 from crdtmesh.crdts.core.values import PlainValue
+from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.agreement.registers import REGISTER_TYPE, decoded
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
@@ -57,6 +59,9 @@ class Row(NamedTuple):
     data: bytes
 
 
+_FIELDS: Final = 7
+
+
 class RowLog(NamedTuple):
     """The part of a table that is embedded in the projection's state.
 
@@ -76,14 +81,21 @@ class RowLog(NamedTuple):
 
     def to_plain(self) -> PlainValue:
         """Returns the stored form."""
-        return [self.epoch, self.key_field, self.revision, self.is_partial, [list(row) for row in self.pending]]
+        # Each write repeats all pending rows, so they are packed by one call of the C encoder.
+        packed = pack_flat([field for row in self.pending for field in row])
+        return [self.epoch, self.key_field, self.revision, self.is_partial, packed]
 
 
 def row_log_of(kept: Any) -> RowLog | None:
     """Parses the stored form. Returns None for anything else."""
     match kept:
-        case [int(epoch), str(key_field), int(revision), bool(is_partial), list() | tuple() as pending]:
-            rows = [row for each in pending if (row := _row_of(each)) is not None]
+        case [int(epoch), str(key_field), int(revision), bool(is_partial), bytes(packed)]:
+            try:
+                fields = unpack_scalars(packed)
+            except CodecError:
+                return None
+            found = [_row_of(fields[start : start + _FIELDS]) for start in range(0, len(fields), _FIELDS)]
+            rows = [row for row in found if row is not None]
             return RowLog(epoch, key_field, revision, is_partial, tuple(rows))
     return None
 
