@@ -6,7 +6,6 @@ Serves the gRPC and the HTTP endpoint. Leaves out how a request was read (`grpc_
 from __future__ import annotations
 
 import asyncio
-import time
 from typing import Final, NamedTuple
 
 from crdtmesh.common.call_metadata import JOB_METADATA
@@ -74,7 +73,7 @@ class SpawnApi:
             timeout_ms: the caller's deadline when its metadata have none; 0 for the node's default.
             json_type_url: the name of JSON in the caller's SDK, if its payload has none; empty for the actor's own.
         """
-        wall_ms = time.time_ns() // 1_000_000
+        wall_ms = self._engine.agreed_ms()
         asked = invocation_from(request, system=system, wall_ms=wall_ms)
         if JOB_METADATA in asked.metadata and not asked.scheduled_ms:
             asked = asked._replace(scheduled_ms=wall_ms)  # a job begins with a kept call

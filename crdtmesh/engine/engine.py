@@ -143,6 +143,10 @@ class Engine:
             self._failed()
         return runtime
 
+    def agreed_ms(self) -> int:
+        """Returns the voters' median wall clock. Delays count from it, because calls become due by it."""
+        return self.replica.lease.clock.median_ms(self._clock_ns(), self._wall_ms())
+
     # --- callers and hosts
 
     def open_caller(self, sink: CallerSink) -> CallerId:

@@ -4,11 +4,14 @@ import random
 from dataclasses import replace
 from typing import Final
 
-from simulations.runs.plan import ActorPlan, HostilePlan, RunPlan
+from simulations.runs.plan import ActorPlan, HostilePlan, RunPlan, TaskPlan
 from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 # The other clients go on beside, to keep the mesh busy; most of the time is for actors here.
 STATE_CLIENTS_MAX: Final = 2
+
+# The part of the runs with exactly two voters, which fail over without a majority.
+TWO_NODES: Final = 0.15
 
 
 # Schedules go on for so long after the last fault.
@@ -31,6 +34,17 @@ def draw_actors(rng: random.Random) -> ActorPlan:
         asking=rng.choice((0.0, 0.5)),
         follows=rng.random() < 0.5,
     )
+
+
+def with_tasks(plan: RunPlan, rng: random.Random, *, may_shrink: bool) -> RunPlan:
+    """Returns the run with durable calls in it; if `may_shrink`, some of the runs get a mesh of two nodes."""
+    tasks = TaskPlan(
+        think_ns_mean=rng.choice((200, 1_000)) * MILLISECOND_NS,
+        delay_ms_max=rng.choice((2_000, 15_000)),
+        work_ms_max=rng.choice((10, 500)),
+    )
+    has_two = may_shrink and rng.random() < TWO_NODES
+    return replace(plan, tasks=tasks, nodes=2 if has_two else plan.nodes)
 
 
 def with_actors(plan: RunPlan, actors: ActorPlan) -> RunPlan:

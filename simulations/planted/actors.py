@@ -5,7 +5,7 @@ from dataclasses import replace
 from typing import Any
 
 from crdtmesh.crdts.core.operations import Operation
-from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
+from crdtmesh.runtime.durable.ownership import Ownership
 from crdtmesh.runtime.durable.timer_registry import TimerRegistry
 from crdtmesh.runtime.registry.phases import LifecycleEvent, TurnPhase
 from crdtmesh.runtime.registry.placement import LOCAL, Placement
@@ -20,6 +20,7 @@ from simulations.actors.plan import with_actors
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
 from simulations.runs.plan import ActorPlan, FaultPlan, RunPlan
+from simulations.tasks.stories import owner_returns_during_a_long_call
 from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 
@@ -69,8 +70,8 @@ def hand_over_without_draining(patch: Patch) -> None:
 
 
 def leave_later_calls_to_their_owner(patch: Patch) -> None:
-    """A call for later whose owner may die is looked at again by the others."""
-    patch.setattr(ScheduledCalls, "again", lambda self, key, now_ns, after_ns=0: None)
+    """Another node takes over the queue of an owner that has died."""
+    patch.setattr(Ownership, "_may_replace", lambda self, owner: False)
 
 
 def keep_one_loser(patch: Patch) -> None:
@@ -139,12 +140,6 @@ def an_owner_is_lost(plan: RunPlan) -> RunPlan:
     return busy(replace(plan, faults=faults, stays_down=True), later=0.0, ledgers=8)
 
 
-def calls_wait(plan: RunPlan) -> RunPlan:
-    """Half of all calls are for later, and who is to make them dies."""
-    faults = replace(plan.faults, crashes=12, disk_losses=0.0, down_ns_max=8 * SECOND_NS, partitions=2)
-    return busy(replace(plan, faults=faults), later=0.5, later_ms_max=8_000)
-
-
 def mesh_is_cut(plan: RunPlan) -> RunPlan:
     """Cuts all the time, and actors that are served on both sides."""
     faults = replace(plan.faults, partitions=8, partition_ns_max=3 * SECOND_NS, crashes=0, joins=0)
@@ -154,7 +149,7 @@ def mesh_is_cut(plan: RunPlan) -> RunPlan:
 PLANTED: Sequence[Planted] = (
     Planted(hand_over_without_draining, owners_change, first=4),
     Planted(keep_one_loser, mesh_is_split, first=3),
-    Planted(leave_later_calls_to_their_owner, calls_wait),
+    Planted(leave_later_calls_to_their_owner, history=owner_returns_during_a_long_call),
     Planted(let_timers_die_with_their_node, an_owner_is_lost),
     Planted(run_wherever_it_is_called, owners_change),
     Planted(send_again_what_was_sent, mesh_is_cut, first=14),

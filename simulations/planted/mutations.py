@@ -27,6 +27,7 @@ from simulations.planted.patching import Patch
 from simulations.planted.replication import PLANTED, Focus, Planted
 from simulations.planted.state import PLANTED as PLANTED_STATE
 from simulations.planted.stops import PLANTED as PLANTED_STOPS
+from simulations.planted.tasks import PLANTED as PLANTED_TASKS
 from simulations.runs.drawing import draw_plan
 from simulations.runs.rerun import elsewhere
 from simulations.runs.run import RunResult, collect_rarely, execute
@@ -45,6 +46,7 @@ BUGS: Final = (
     *PLANTED_STATE,
     *PLANTED_ACTORS,
     *PLANTED_KEPT_CALLS,
+    *PLANTED_TASKS,
     *PLANTED_HISTORIES,
     *PLANTED_FOLLOWERS,
     *PLANTED_FLOWS,

@@ -258,6 +258,27 @@ class ActorPlan:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class TaskPlan:
+    """The durable calls of a run.
+
+    Attributes:
+        think_ns_mean: mean pause between two submissions; 0 for none.
+        delay_ms_max: the longest delay.
+        work_ms_max: the longest time that a handler takes.
+        relayed: probability that a stateless actor requests the call.
+        failing: probability that its handler raises in the first attempts.
+        cancelled: probability that a client cancels it.
+    """
+
+    think_ns_mean: int = 500 * MILLISECOND_NS
+    delay_ms_max: int = 15_000
+    work_ms_max: int = 500
+    relayed: float = 0.3
+    failing: float = 0.15
+    cancelled: float = 0.15
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class StatePlan:
     """What the clients of the service `State` do. Weights are relative.
 
@@ -414,6 +435,7 @@ _GROUPS: Final = (
     "workload",
     "state",
     "actors",
+    "tasks",
     "flows",
     "messages",
     "jobs",
@@ -444,6 +466,7 @@ class RunPlan:
         stays_down: one node stays down after the heal, until all others have noticed.
         state: clients of the service `State`, and readers of watches; None for none.
         actors: actors with one activation and their clients; None for none.
+        tasks: durable calls whose handlers are not idempotent; None for none.
         flows: workflows of actors, and channels; None for none.
         messages: kept messages; None for none.
         jobs: calls whose answers are kept; None for none.
@@ -469,6 +492,7 @@ class RunPlan:
     workload: WorkloadPlan = WorkloadPlan()
     state: StatePlan | None = None
     actors: ActorPlan | None = None
+    tasks: TaskPlan | None = None
     flows: FlowPlan | None = None
     messages: MessagePlan | None = None
     jobs: JobPlan | None = None

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from crdtmesh.replication.options import OFFLOAD_BYTES_MIN, PUSHES_GATHERED_NS
 from simulations.actors.followers import FollowerWork
-from simulations.actors.plan import draw_actors, with_actors
+from simulations.actors.plan import draw_actors, with_actors, with_tasks
 from simulations.actors.workload import ActorWork
 from simulations.blackbox.plan import draw_blackbox, with_additions, with_blackbox, with_list_changes
 from simulations.blackbox.promises import chosen
@@ -39,6 +39,7 @@ from simulations.messages.workloads import message_workloads
 from simulations.runs.drawing import draw_plan
 from simulations.runs.marks import watching
 from simulations.runs.plan import RunPlan, WorkloadPlan
+from simulations.tasks.workload import TaskWork
 from simulations.world.cluster import Cluster
 from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler, SeedStreams
 from simulations.world.trace import Observer, Trace
@@ -154,6 +155,8 @@ class Run:
             found.append(ActorWork(plan.actors, self.cluster, **shared))
             if plan.actors.follows:
                 found.append(FollowerWork(plan.actors, self.cluster))
+        if plan.tasks is not None:
+            found.append(TaskWork(plan, self.cluster, **shared))
         if plan.flows is not None:
             found.append(FlowWork(plan.flows, self.cluster, **shared))
         if plan.messages is not None:
@@ -448,7 +451,11 @@ def plan_of(seed: int, options: RunOptions | None = None) -> RunPlan:
     gathered_ns = streams.stream("plan", "gathered").choice((PUSHES_GATHERED_NS, PUSHES_GATHERED_NS, 100_000_000))
     replication = replace(plan.replication, apart_bytes_min=bytes_min, pushes_gathered_ns=gathered_ns)
     plan = replace(plan, replication=replication)
-    return with_actors(plan, draw_actors(streams.stream("actors"))) if options.actors else plan
+    if not options.actors:
+        return plan
+    rng = streams.stream("actors")
+    actors = draw_actors(rng)
+    return with_actors(with_tasks(plan, rng, may_shrink=options.nodes is None), actors)
 
 
 def execute(plan: RunPlan, *, observer: Observer | None = None) -> RunResult:

@@ -20,6 +20,7 @@ from simulations.clients.state_clients import state_actors
 from simulations.clients.watchers import Reader
 from simulations.clients.workload import SYSTEM, Done, actors_of, is_brief
 from simulations.runs.plan import DiskShape, PathShape, RunPlan
+from simulations.world.clocks import WALL_BASE_MS
 from simulations.world.faults import FaultInjector
 from simulations.world.hostile import Hostile
 from simulations.world.hosts import HostProcess, system_of
@@ -175,6 +176,11 @@ class Cluster:
         return latest[(len(latest) - 1) // 2]
 
     # --- clients
+
+    def clock_lead_ms(self) -> int:
+        """How far the latest time that any wall clock has shown is ahead of the run's time."""
+        latest_ms = max(machine.clock.latest_ms() for machine in self._machines.values())
+        return latest_ms - WALL_BASE_MS - self.scheduler.now_ns // MILLISECOND_NS
 
     def submit(self, call: Call, done: Done) -> None:
         """Hands a call to its node; a node that is down refuses it."""

@@ -10,10 +10,12 @@ from typing import Any, NamedTuple
 
 RULES = {  # name: (rule, case that shows what happens without it)
     "owner": ("only the recorded owner starts a task, whatever the membership view says", "call"),
-    "handover": ("an owner transfers a queue only when its completions are on a majority", "call"),
-    "acquire": ("the new owner of a queue catches up before it starts a task", "call"),
+    "handover": ("an owner transfers a queue only when it has nothing in flight", "call"),
+    "acquire": ("a new owner catches up, also with the previous owner, before it starts a task", "call"),
     "lease": ("a node that has not heard from a majority starts only work that was submitted there", "call"),
     "rejoin": ("after a start, a pause or a partition a node catches up before it starts a task", "call"),
+    "stand-in": ("an owner that returns waits while the other of two voters lists its queue", "two voters"),
+    "stand-down": ("when a queue leaves that list, its owner catches up again", "two voters"),
     "verdict": ("a node acts only on failures that it detected while it had a majority", "job"),
     "takeover": ("taking a job from its owner needs a ballot that a majority promised", "job"),
     "fence": ("a voter confirms nothing under a ballot lower than its promise", "job"),
@@ -115,6 +117,7 @@ class Call(NamedTuple):
     ran: frozenset = NONE
     late: frozenset = NONE
     missed: frozenset = NONE  # nodes that were away when another one started it
+    awaits: tuple = ()  # after a transfer: the new owner, and the node whose completions it has not fetched yet
     wrong: str = ""
 
     def steps(self, has: dict[str, bool]) -> Steps:
@@ -122,7 +125,8 @@ class Call(NamedTuple):
         yield from faults(self, has, "running")
         for v in filter(net.runs, NODES):
             owns = self.seen[v][1] == v if has["owner"] else v == 1 or (v, 1) in net.dead
-            may = (owns and v in net.current) or (v == 0 and net.is_alone(v))
+            is_awaiting = self.awaits[:1] == (v,) and self.awaits not in net.dead
+            may = (owns and v in net.current and not is_awaiting) or (v == 0 and net.is_alone(v))
             if may and v not in self.removed | self.running:
                 wrong = repeated(self, v, self.owners, is_own=v == 0)
                 if v in self.missed and v != net.away and not self.ran & net.failed:
@@ -137,21 +141,68 @@ class Call(NamedTuple):
                     continue
                 if net.may_replace(v, self.owner[1], has):
                     yield f"n{v} takes the queue over, with n{w}", self.move(v, w, v, has)
-                is_idle = v not in self.running and (v not in self.removed or len(self.removed) > 1)
-                if self.owner[1] == v and (is_idle or not has["handover"]):
-                    yield f"n{v} transfers the queue to n{w}", self.move(v, w, w, has)
+                if self.owner[1] == v and (v not in self.running or not has["handover"]):
+                    previous = self.awaits[1] if is_awaiting else v
+                    awaits = (w, previous) if has["acquire"] and previous != w else ()
+                    yield f"n{v} transfers the queue to n{w}", self.move(v, w, w, has)._replace(awaits=awaits)
 
     def pull(self, v: int, w: int, net: Net) -> "Call":
         removed = self.removed | {v} if w in self.removed else self.removed
         late = self.late | self.net.gone() if len(removed) > 1 else self.late
         seen = put(self.seen, v, max(self.seen[v], self.seen[w]))
-        return self._replace(net=net, seen=seen, removed=removed, late=late)
+        awaits = () if self.awaits == (v, w) else self.awaits
+        return self._replace(net=net, seen=seen, removed=removed, late=late, awaits=awaits)
 
     def move(self, v: int, w: int, to: int, has: dict[str, bool]) -> "Call":
         owner = (self.owner[0] + 1, to)
         net = self.net._replace(current=self.net.current - {to}) if has["acquire"] else self.net
         seen = put(put(self.seen, v, owner), w, owner)
         return self._replace(owner=owner, owners=self.owners | {to}, seen=seen, net=net)
+
+
+class TwoVoters(NamedTuple):
+    """A call whose queue n1 owns, in a mesh of two voters. n1 stops and returns; n0 survives it without a ballot.
+
+    The stand-in set and the removal are in different shards, so they reach n1 separately and in any order.
+    """
+
+    stops: int = 2
+    n1: str = "current"  # "stopped", "missed" (for the grace period), "catching up" or "current"
+    listed: tuple = (False, False)  # by node: whether its copy of n0's stand-in set has the queue
+    running: frozenset = NONE
+    removed: frozenset = NONE
+    wrong: str = ""
+
+    def steps(self, has: dict[str, bool]) -> Steps:
+        is_linked = self.n1 in ("catching up", "current")
+        if is_linked and self.stops:
+            yield "n1 stops", self._replace(n1="stopped", stops=self.stops - 1, running=self.running - {1})
+        if self.n1 == "stopped":
+            yield "n0 has missed n1 for the grace period", self._replace(n1="missed")
+        if not is_linked:
+            yield "n1 is back", self._replace(n1="catching up")
+        if self.n1 == "missed" and 0 not in self.running | self.removed:
+            yield (
+                "n0 lists the queue and starts the call",
+                self._replace(running=frozenset({0}), listed=put(self.listed, 0, True)),
+            )
+        if self.n1 == "current" and 1 not in self.running | self.removed and not (self.listed[1] and has["stand-in"]):
+            wrong = "both voters are linked, and both run the call" if 0 in self.running | self.removed else ""
+            yield "n1 starts the call", self._replace(running=self.running | {1}, wrong=wrong)
+        for v in self.running:
+            yield f"n{v} completes it", self._replace(running=self.running - {v}, removed=self.removed | {v})
+        if is_linked:
+            yield from self.linked_steps(has)
+
+    def linked_steps(self, has: dict[str, bool]) -> Steps:
+        removed = frozenset({0, 1}) if self.removed else NONE
+        yield "n1 catches up", self._replace(n1="current", listed=(self.listed[0],) * 2, removed=removed)
+        yield "the removal is replicated", self._replace(removed=removed)
+        if self.listed[0] and 0 not in self.running:
+            yield "n0 takes the queue off its list", self._replace(listed=put(self.listed, 0, False))
+        if self.listed == (False, True):
+            n1 = "catching up" if has["stand-down"] else self.n1
+            yield "n1 receives the empty list", self._replace(n1=n1, listed=(False, False))
 
 
 class Record(NamedTuple):
@@ -305,6 +356,7 @@ CASES = {
     "job, two faults": Job(False, NONE, 2, Net(faults=2), (Record(0, 0, 0),) * 3, own=frozenset({0})),
     "named job": Job(True, frozenset({0, 1}), 2),
     "opaque": Opaque(),
+    "two voters": TwoVoters(),
 }
 
 

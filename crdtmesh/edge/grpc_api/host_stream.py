@@ -21,7 +21,7 @@ from crdtmesh.edge.grpc_api.pump import Pump
 from crdtmesh.edge.grpc_api.shortcuts import each, passed
 from crdtmesh.edge.grpc_api.tasks import companion
 from crdtmesh.engine.action_times import Answers
-from crdtmesh.engine.engine import Engine, wall_clock_ms
+from crdtmesh.engine.engine import Engine
 from crdtmesh.observability import tracing
 from crdtmesh.replication.options import OFFLOAD_BYTES_MIN
 from crdtmesh.runtime.address import ActorAddress
@@ -181,7 +181,7 @@ class HostStream:
             turns,
             column(bound(self._names.type_urls, batch.type_url, "type_url"), count, "", "type_url"),
             column(batch.payload, count, b"", "payload"),
-            _done(batch, column(batch.mutations, count, b"", "mutations")),
+            _done(self._engine, batch, column(batch.mutations, count, b"", "mutations")),
             strict=False,
         )
         failures = list(map(_failure, batch.failures))
@@ -302,23 +302,26 @@ def _merged(items: list[TurnColumns]) -> Iterator[TurnColumns]:
     yield whole
 
 
-def _done(batch: actors_pb2.HostBatch, mutations: Iterable[bytes]) -> Iterator[Operations]:
+def _done(engine: Engine, batch: actors_pb2.HostBatch, mutations: Iterable[bytes]) -> Iterator[Operations]:
     """The operations of each turn of a batch."""
     if not batch.effects:
         return map(_operations, mutations)
     effects = {effect.turn: effect for effect in batch.effects}
+    now_ms = engine.agreed_ms()
     return (
-        _with_effects(_operations(data), effects[turn]) if turn in effects else _operations(data)
+        _with_effects(_operations(data), effects[turn], now_ms) if turn in effects else _operations(data)
         for turn, data in zip(batch.turn, mutations, strict=False)
     )
 
 
-def _with_effects(operations: Sequence[Operation] | InvalidOperation, effects: actors_pb2.TurnEffects) -> Operations:
+def _with_effects(
+    operations: Sequence[Operation] | InvalidOperation, effects: actors_pb2.TurnEffects, now_ms: int
+) -> Operations:
     state = effects.state
     opaque = OpaqueState(state.state.type_url, state.state.value, dict(state.tags))
     try:
         asked = effects.HasField("workflow")  # most turns ask for nothing
-        workflow = workflow_from(effects.workflow, system="", wall_ms=wall_clock_ms()) if asked else None
+        workflow = workflow_from(effects.workflow, system="", wall_ms=now_ms) if asked else None
         if effects.keeps_broadcast and workflow is not None and workflow.broadcast is not None:
             broadcast = workflow.broadcast._replace(is_kept=True, answers=effects.answers)
             workflow = workflow._replace(broadcast=broadcast)

@@ -13,7 +13,6 @@ import asyncio
 import functools
 import logging
 import random
-import time
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple, TypeVar
 
@@ -228,7 +227,7 @@ class HttpHost:
             answer = await self._call(turn)
             self._is_away = False
             decode = functools.partial(decode_answer, answer, actor=turn.actor, state=turn.state)
-            wall_ms = time.time_ns() // 1_000_000
+            wall_ms = self._engine.agreed_ms()
             read = await turn.work(lambda: decode(wall_ms=wall_ms), takes_long=len(answer) > OFFLOAD_BYTES_MIN)
             await self._engine.take_long(host, (turn.number, *read))
         except BadAnswer as error:

@@ -12,6 +12,7 @@ from crdtmesh.crdts.core import values
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.durable import witnesses
 from crdtmesh.runtime.durable.call_index import id_of
 from crdtmesh.runtime.durable.call_list import (
     EVERYTHING,
@@ -101,6 +102,10 @@ class CallCommands:
     def asked(self, turn: Turn, _: ActorAddress, now_ns: int) -> None:
         """Answers another node, which lists work, cancels a call, or retries the projection that it names."""
         request = turn.call[4].decode(errors="replace")
+        if request.startswith(witnesses.REQUEST):
+            is_linked = request.removeprefix(witnesses.REQUEST) in self._routes.reachable
+            self._replies.reply(turn, "", witnesses.LINKED if is_linked else witnesses.UNLINKED)
+            return
         if request.startswith(_WITHHOLD):
             system, name = request.removeprefix(_WITHHOLD).partition("\x1f")[::2]
             found = LocalCallReport([*self._withhold(system, name)], {})

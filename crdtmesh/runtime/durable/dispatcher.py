@@ -101,6 +101,7 @@ class Dispatcher:
         terms: by the kind of a task.
 
     Attributes:
+        witnesses: says whether a node is missing for a majority.
         attempts: the tasks that have failed here and are still open.
     """
 
@@ -125,6 +126,8 @@ class Dispatcher:
         self._completions = completions
         self._parking = Parking()
         self._ownership = Ownership(kernel, instances, workflows, routes, self._parking.wake_queue)
+        self.witnesses = self._ownership.witnesses
+        self.witnesses.listeners.append(self._parking.wake_all)
         self.attempts = Attempts()
         self._per_actor_max = min(IN_FLIGHT_PER_ACTOR_MAX, kernel.options.mailbox_max)
         self._lanes: dict[ActorAddress, _Lane] = {}

@@ -7,7 +7,7 @@ members change:
     acquire    the proposed node, or the node that the register names, writes its name by compare-and-set. It then
                catches up with a majority and with the previous owner, whose completions it must not repeat.
     transfer   the owner writes the name of the proposed node, once it has nothing in flight.
-    takeover   the proposed node replaces an owner that is missing, if it has itself been current for a while.
+    takeover   the proposed node replaces an owner that is dead in its view and has no link to a majority (`witnesses`).
 
 An opaque state under ballots needs no register: its activation's ballot fences other nodes, and the state remembers
 which tasks it has applied (`turns.task_pins`).
@@ -30,6 +30,7 @@ from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE, Kind, StateKind
 from crdtmesh.runtime.durable.task import Partition
+from crdtmesh.runtime.durable.witnesses import Witnesses
 from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.registry.instances import Instances
@@ -43,6 +44,10 @@ WRITE_TIMEOUT_MS: Final = 5_000
 
 WRITE_PAUSE_NS: Final = 1_000_000_000
 """Pause before a failed write is repeated or an acquired queue is transferred, while views of the members differ."""
+
+PREVIOUS_WAIT_NS: Final = 10_000_000_000
+"""How long a new owner waits for a link to a previous owner that is alive. By then, either that node has been declared
+dead, or its completions have arrived through other nodes."""
 
 TRANSFER_WAIT_NS: Final = 2_000_000_000
 TRANSFER_CYCLE_NS: Final = 12_000_000_000
@@ -127,6 +132,7 @@ class Ownership:
         self._workflows = workflows
         self._routes = routes
         self._wake = wake
+        self.witnesses = Witnesses(kernel, workflows, routes)
         self._held: dict[str, _Holding] = {}
         self._acquiring: dict[str, None] = {}
         self._writing: set[str] = set()
@@ -230,8 +236,9 @@ class Ownership:
 
     def _may_replace(self, owner: str) -> bool:
         """Whether an owner is gone or cannot write, in a view of the members that can be trusted."""
-        is_missing = owner not in self._routes.reachable and not self._offers.is_live(owner)
-        return (is_missing or owner in self._offers.read_only) and self._kernel.lease.may_take_over
+        if not self._kernel.lease.may_take_over:
+            return False
+        return owner in self._offers.read_only or (not self._offers.is_live(owner) and self.witnesses.is_missing(owner))
 
     def _pauses_for_transfer(self, holding: _Holding) -> bool:
         if holding.unwanted_ns is None:
@@ -241,7 +248,10 @@ class Ownership:
     def _has_caught_up(self, name: str, holding: _Holding) -> bool:
         if holding.catch_up:
             lease = self._kernel.lease
-            peers = [peer for peer in (holding.record.previous, *self._stand_ins) if self._is_working(peer)]
+            previous = holding.record.previous
+            peers = [peer for peer in (previous, *self._stand_ins) if self._is_working(peer)]
+            if self._offers.is_live(previous) and self._kernel.now_ns < self._written[name][0] + PREVIOUS_WAIT_NS:
+                peers.append(previous)
             if not (lease.has_caught_up(holding.catch_up) and lease.has_caught_up_with(holding.catch_up, peers)):
                 self._acquiring[name] = None
                 return False

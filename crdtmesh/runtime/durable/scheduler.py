@@ -109,6 +109,7 @@ class Scheduler:
             routes=router.routes,
             completions=self._completions,
         )
+        kernel.is_missing = self._dispatcher.witnesses.is_missing
         self.cancellation = Cancellation(kernel, self.schedules, self.index, self._dispatcher)
         messages.limits.give_up = self.give_up
         left.calls_named = self.index.named

@@ -65,6 +65,7 @@ class Kernel:
         view_tables: the projections for which this node's contracts declare views.
         name_of: gives the name of a turn's caller, for people.
         lease: says which durable work this node may start.
+        is_missing: whether a majority has no link to a node, which a takeover requires (`durable.witnesses`).
         earlier_runs: the replica ids under which this node wrote before.
         records_owners: all nodes have `Ability.OWNERSHIP`. Until then, owners are computed from the members.
         keeps_work: all nodes that could drop or misread them understand schedules, jobs, kept messages and histories
@@ -84,6 +85,7 @@ class Kernel:
         self.keeps_work = False
         self.view_tables: dict[ActorAddress, ViewTable] = {}
         self.records_owners = False
+        self.is_missing: Callable[[str], bool] = lambda _: False
         self.earlier_runs: set[bytes] = set()
         self.lease: Final = LeaseView(replica.lease, placement.node, lambda: self.now_ns)
         self.name_of: Callable[[Turn], str] = _name_of

@@ -57,6 +57,8 @@ class Failover:
             return False
         if self._lease.is_survivor:
             return True
+        if node not in self._offers.read_only and not self._kernel.is_missing(node):
+            return False
         return self._lease.may_take_over and since_ns + MISSING_NS <= self._kernel.now_ns
 
     def is_orphan(self, job: Job) -> bool:

@@ -85,7 +85,7 @@ class Cluster:
                     node.events.clear()
                 self.announce()
                 continue
-            if not any(node.pushes for node in self.nodes.values()):
+            if not any(node.pushes or node.calls_to_peers for node in self.nodes.values()):
                 break
             for node in self.nodes.values():
                 pushes, node.pushes = node.pushes, []
@@ -93,6 +93,11 @@ class Cluster:
                     if self.is_linked(node.name, push.peer):
                         peer = self[push.peer]
                         peer.replica.receive(push.payload, node.name, now_ns=peer.now_ns, wall_ms=peer.wall_ms)
+                messages, node.calls_to_peers = node.calls_to_peers, []
+                for message in messages:
+                    if self.is_linked(node.name, message.peer):
+                        peer = self[message.peer]
+                        peer.runtime.at(peer.now_ns, peer.wall_ms).peer_message(node.name, message.payload)
         for name, hosts in self.hosts.items():
             self.turns[name] += [(host, turn.number) for host in hosts for turn in host.take()]
 

@@ -1,0 +1,72 @@
+"""Whether a missing node is missing for a majority, which a takeover requires.
+
+A node's own view is not enough. After a partition it may take a healthy owner for dead for many seconds, and in a
+partial partition for as long as that lasts. So it asks the linked voters whether they have a link to the owner. If a
+majority has none, the owner cannot renew its lease, because any two majorities share a voter.
+"""
+
+from collections.abc import Callable
+from typing import Final
+
+from crdtmesh.runtime.messages import CALLS
+from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.routing.peers import PeerCalls
+
+REQUEST: Final = "reaches\x1f"
+"""Begins the payload of the request; the name of the missing node follows."""
+
+LINKED: Final = b"linked"
+UNLINKED: Final = b"unlinked"
+
+ASK_NS: Final = 1_000_000_000
+VALID_NS: Final = 3_000_000_000
+"""The voters are asked once per `ASK_NS` at most, and an answer counts for `VALID_NS` from the time of the request."""
+
+
+class Witnesses:
+    """Collects the voters' reports about missing nodes, on demand.
+
+    Attributes:
+        listeners: called when a voter has reported that it has no link to a node.
+    """
+
+    def __init__(self, kernel: Kernel, workflows: WorkflowRunner, routes: PeerCalls) -> None:
+        self._kernel = kernel
+        self._workflows = workflows
+        self._routes = routes
+        self._asked_ns: dict[str, int] = {}
+        # By missing node and voter: until when the voter's report counts.
+        self._reports: dict[str, dict[str, int]] = {}
+        self.listeners: list[Callable[[], None]] = []
+
+    def is_missing(self, node: str) -> bool:
+        """Whether a majority of the voters has no link to a node. Asks them if their reports are old."""
+        kernel, lease = self._kernel, self._kernel.replica.lease
+        if node in self._routes.reachable:
+            return False
+        if node not in self._asked_ns or self._asked_ns[node] + ASK_NS <= kernel.now_ns:
+            self._asked_ns[node] = kernel.now_ns
+            for voter in sorted(lease.voters.intersection(self._routes.reachable)):
+                self._ask(voter, node)
+        reports = self._reports.get(node, {})
+        count = sum([reports.get(voter, 0) > kernel.now_ns for voter in lease.voters])
+        return count + (kernel.placement.node in lease.voters or not lease.voters) >= lease.majority
+
+    def _ask(self, voter: str, node: str) -> None:
+        until_ns = self._kernel.now_ns + VALID_NS
+
+        def reported(payload: bytes) -> None:
+            reports = self._reports.setdefault(node, {})
+            if payload == LINKED:
+                reports.pop(voter, None)
+            elif payload:  # an older node sends a list instead, and leaves the decision to this node as it always did
+                is_news = reports.get(voter, 0) <= self._kernel.now_ns
+                reports[voter] = until_ns
+                for listener in self.listeners if is_news else ():
+                    listener()
+
+        request = (REQUEST + node).encode()
+        self._workflows.learn(
+            voter, CALLS, reported, payload=request, timeout_ms=VALID_NS // 1_000_000, now_ns=self._kernel.now_ns
+        )

@@ -1,0 +1,131 @@
+"""Planted bugs of the delivery core: each leaves out one rule of durable calls (`runtime.durable`)."""
+
+from collections.abc import Sequence
+
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.quorum.lease import LeaseState
+from crdtmesh.replication.quorum.voter_clock import VoterClock
+from crdtmesh.runtime.durable.attempts import Attempts
+from crdtmesh.runtime.durable.dispatcher import Dispatcher, _Run
+from crdtmesh.runtime.durable.ownership import Ownership, Permit, Queue
+from crdtmesh.runtime.durable.retry import Retry
+from crdtmesh.runtime.durable.witnesses import Witnesses
+from crdtmesh.runtime.messages import CallFailure
+from crdtmesh.runtime.registry.lease_view import LeaseView
+from crdtmesh.runtime.turns.task_pins import TaskPins
+from simulations.planted.patching import Patch
+from simulations.planted.replication import Planted
+from simulations.tasks import stories
+
+
+def start_tasks_without_a_lease(patch: Patch) -> None:
+    """Only a current node starts the tasks that it owns."""
+    patch.setattr(LeaseView, "state", property(lambda self: LeaseState.CURRENT))
+
+
+def compute_owners_from_the_members(patch: Patch) -> None:
+    """Ownership is recorded, and the hash only proposes owners."""
+
+    def holds(self: Ownership, queue: Queue, *, is_busy: bool) -> bool:
+        del is_busy
+        return self._proposed(queue.hashed, queue.actor) == self._node
+
+    patch.setattr(Ownership, "_holds", holds)
+
+
+def transfer_a_busy_queue(patch: Patch) -> None:
+    """An owner transfers a queue only when it has nothing in flight."""
+
+    def holds(self: Ownership, queue: Queue, *, is_busy: bool) -> bool:
+        del is_busy
+        return original(self, queue, is_busy=False)
+
+    original = Ownership._holds
+    patch.setattr(Ownership, "_holds", holds)
+
+
+def take_over_by_the_own_view(patch: Patch) -> None:
+    """A takeover needs a majority that misses the owner."""
+    patch.setattr(Witnesses, "is_missing", lambda self, node: node not in self._routes.reachable)
+
+
+def run_all_tasks_without_a_majority(patch: Patch) -> None:
+    """Without a majority a node runs only its own tasks."""
+    patch.setattr(Ownership, "_without_majority", lambda self, queue, is_survivor: Permit.ALL)
+
+
+def run_no_task_without_a_majority(patch: Patch) -> None:
+    """Without a majority a node still runs its own tasks."""
+    patch.setattr(Ownership, "_without_majority", lambda self, queue, is_survivor: Permit.NONE)
+
+
+def leave_the_tasks_of_the_other_voter(patch: Patch) -> None:
+    """The survivor of two voters runs all tasks."""
+    patch.setattr(Ownership, "_without_majority", lambda self, queue, is_survivor: Permit.OWN)
+
+
+def ignore_the_stand_in(patch: Patch) -> None:
+    """An owner that returns waits for the tasks that another node has started without a majority."""
+    patch.setattr(Ownership, "_has_stand_in", lambda self, name: False)
+
+
+def pin_no_task(patch: Patch) -> None:
+    """An opaque state remembers a task until a majority has its removal."""
+    patch.setattr(TaskPins, "updated", lambda self, state, guard, pins, stamp: b"")
+
+
+def trust_the_own_clock(patch: Patch) -> None:
+    """A call is due by the voters' median clock."""
+    patch.setattr(VoterClock, "median_ms", lambda self, now_ns, wall_ms: wall_ms)
+
+
+def charge_all_tasks_with_a_lost_host(patch: Patch) -> None:
+    """A host's death is charged to the only task, or the only suspect, in flight."""
+
+    def failed(self: Dispatcher, run: _Run, failure: CallFailure, *, is_charged: bool) -> None:
+        del is_charged
+        original(self, run, failure, is_charged=True)
+
+    original = Dispatcher._failed
+    patch.setattr(Dispatcher, "_failed", failed)
+    patch.setattr(Attempts, "is_suspect", lambda self, key: False)
+
+
+def cancel_without_asking_the_owner(patch: Patch) -> None:
+    """A call that has started is not reported as cancelled."""
+
+    def withhold(self: Dispatcher, key: EntryKey) -> bool:
+        original(self, key)
+        return True
+
+    original = Dispatcher.withhold
+    patch.setattr(Dispatcher, "withhold", withhold)
+
+
+def count_no_attempt(patch: Patch) -> None:
+    """Failed attempts count toward the retry policy."""
+
+    def decide(self: Dispatcher, run: _Run, failure: CallFailure, attempts: int, *, is_charged: bool) -> Retry | None:
+        retry = original(self, run, failure, attempts, is_charged=is_charged)
+        return None if retry is None else retry._replace(attempts=0)
+
+    original = Dispatcher._decide
+    patch.setattr(Dispatcher, "_decide", decide)
+
+
+PLANTED: Sequence[Planted] = (
+    Planted(cancel_without_asking_the_owner, history=stories.running_call_is_cancelled),
+    Planted(charge_all_tasks_with_a_lost_host, history=stories.call_kills_its_host),
+    Planted(compute_owners_from_the_members, history=stories.owner_returns_during_a_long_call),
+    Planted(count_no_attempt, history=stories.call_fails_twice),
+    Planted(ignore_the_stand_in, history=stories.one_of_two_returns),
+    Planted(leave_the_tasks_of_the_other_voter, history=stories.one_of_two_returns),
+    Planted(pin_no_task, history=stories.operation_id_expires),
+    Planted(run_all_tasks_without_a_majority, history=stories.owner_is_isolated),
+    Planted(run_no_task_without_a_majority, history=stories.owner_is_isolated),
+    Planted(start_tasks_without_a_lease, history=stories.owner_resumes),
+    Planted(take_over_by_the_own_view, history=stories.isolated_node_returns_during_a_long_call),
+    Planted(transfer_a_busy_queue, history=stories.owner_returns_during_a_long_call),
+    Planted(trust_the_own_clock, history=stories.one_clock_jumps),
+)
+"""All of them."""

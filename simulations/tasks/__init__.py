@@ -1,0 +1,1 @@
+"""Durable calls against the contract of durable work, with handlers that are not idempotent."""

@@ -1,0 +1,168 @@
+"""The contract of durable calls, as checks of one run. Each returns sentences about broken promises."""
+
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from itertools import pairwise
+from typing import Final, NamedTuple
+
+from simulations.clients.history import History, Outcome
+from simulations.tasks.actors import ATTEMPTS, HERMIT, PORTER, VAULT
+from simulations.tasks.history import Task, TaskHistory, TaskRun
+from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
+
+IN_FLIGHT_NS: Final = 10 * SECOND_NS
+"""How long before its handler begins a task may have been handed to the host, behind others and a slow disk."""
+
+START_NS: Final = 25 * SECOND_NS
+"""How long a due task may wait in a healthy mesh: a takeover, a transfer, a transient failure, and slow links."""
+
+SPREAD_NS: Final = 20 * SECOND_NS
+"""How long a removal may take to reach all nodes of a healthy mesh over lossy links."""
+
+
+class Finals(NamedTuple):
+    """The end of a run: the vault's numbers by node, and the numbers of the dead letters."""
+
+    vaults: Mapping[str, Sequence[int]]
+    dead: Collection[int]
+
+
+def unfinished(book: TaskHistory, history: History, finals: Finals) -> Iterator[str]:
+    """An acknowledged call succeeds, unless it is cancelled or becomes a dead letter."""
+    for task in book.tasks:
+        if task.outcome is not Outcome.OK or task.may_be_cancelled or task.number in finals.dead:
+            continue
+        if _lost_a_disk(history, task.sent_ns):
+            continue
+        is_applied = task.target != VAULT or all(task.number in numbers for numbers in finals.vaults.values())
+        if not (task.has_succeeded and is_applied):
+            yield f"call {task.number} of {task.target} was acknowledged by {task.node} and never took effect"
+
+
+def refused_never_runs(book: TaskHistory, history: History, finals: Finals) -> Iterator[str]:
+    """A call that was refused as not applied never runs, and all attempts of a call have one operation id."""
+    del history, finals
+    for task in book.tasks:
+        if task.outcome is Outcome.FAILED and task.runs:
+            yield f"call {task.number} was refused, and ran on {task.runs[0].node}"
+        if len({run.operation_id for run in task.runs}) > 1:
+            yield f"call {task.number} ran under different operation ids"
+
+
+def applied_once(book: TaskHistory, history: History, finals: Finals) -> Iterator[str]:
+    """An opaque state applies a call exactly once, whatever fails."""
+    for node, numbers in finals.vaults.items():
+        for number, count in Counter(numbers).items():
+            if count > 1 and not _lost_a_disk(history, book.tasks[number].sent_ns):
+                yield f"call {number} is in the vault {count} times on {node}"
+
+
+def repeated_only_after_a_failure(book: TaskHistory, history: History, finals: Finals) -> Iterator[str]:
+    """A call runs again only if its handler raised, or a node that ran it has failed."""
+    del finals
+    for task in book.tasks:
+        for first, second in pairwise(task.runs):
+            if not (first.has_raised or task.target == VAULT or _may_repeat(book, history, task, first, second)):
+                yield f"call {task.number} of {task.target} ran on {first.node}, which did not fail, and {second.node}"
+
+
+def isolated_nodes_run_their_own(book: TaskHistory, history: History, finals: Finals) -> Iterator[str]:
+    """A node without a majority runs only calls that were submitted at a node without a majority."""
+    del history, finals
+    for task in book.tasks:
+        for run in task.runs:
+            began_ns = run.began_ns
+            if task.is_relayed or not book.isolated.throughout(run.node, began_ns - IN_FLIGHT_NS, began_ns):
+                continue
+            # A node that is linked to the isolated node may send it a call, if the actor is not at its own host.
+            is_routed = task.target in (PORTER, HERMIT) or book.hostless.anywhere(began_ns - 3 * IN_FLIGHT_NS, began_ns)
+            if run.node != task.node and not is_routed:
+                yield f"call {task.number} was submitted at {task.node}, and ran on {run.node} without a majority"
+
+
+def dead_only_when_exhausted(book: TaskHistory, history: History, finals: Finals) -> Iterator[str]:
+    """A call becomes a dead letter only by its own fault, or after many interruptions."""
+    del history
+    for number in finals.dead:
+        task = book.tasks[number]
+        has_run_out = any(run.attempt >= ATTEMPTS and run.has_raised for run in task.runs)
+        if not (task.is_poison or has_run_out or any(run.attempt > ATTEMPTS for run in task.runs)):
+            yield f"call {number} became a dead letter after the attempts {[run.attempt for run in task.runs]}"
+
+
+def cancelled_never_runs(book: TaskHistory, history: History, finals: Finals) -> Iterator[str]:
+    """A cancellation that returns True prevents all later attempts, and finds no attempt that is running or done."""
+    del finals
+    for task in book.tasks:
+        at_ns = task.cancelled_ns
+        if at_ns is None or _lost_a_disk(history, task.sent_ns):
+            continue
+        for run in task.runs:
+            is_calm = book.is_calm(min(at_ns, run.began_ns) - IN_FLIGHT_NS, max(at_ns, run.began_ns))
+            has_spread = book.is_calm(run.began_ns - SPREAD_NS, run.began_ns) and at_ns + SPREAD_NS < run.began_ns
+            if not run.has_raised and (has_spread or (is_calm and book.has_good_links)):
+                yield f"call {task.number} was cancelled, and ran on {run.node}"
+
+
+def starts_in_time(book: TaskHistory, history: History, finals: Finals) -> Iterator[str]:
+    """In a healthy mesh no call starts before its time, and none waits for long."""
+    del finals
+    for task in book.tasks:
+        if task.outcome is not Outcome.OK or not task.runs or history.clocks_erred or task.target == HERMIT:
+            continue
+        began_ns, delay_ns = task.runs[0].began_ns, task.delay_ms * MILLISECOND_NS
+        if began_ns < task.sent_ns + delay_ns - 2 * MILLISECOND_NS:
+            yield f"call {task.number} ran before its time"
+        if began_ns > task.answered_ns + delay_ns + START_NS and book.is_calm(began_ns - START_NS, began_ns):
+            yield f"call {task.number} of {task.target} waited for {START_NS // SECOND_NS} s in a healthy mesh"
+
+
+CHECKERS: Final = (
+    unfinished,
+    refused_never_runs,
+    applied_once,
+    repeated_only_after_a_failure,
+    isolated_nodes_run_their_own,
+    dead_only_when_exhausted,
+    cancelled_never_runs,
+    starts_in_time,
+)
+
+
+def check_tasks(book: TaskHistory, history: History, finals: Finals) -> list[str]:
+    """Runs all checks, and returns a few sentences of each."""
+    return [f"{check.__name__}: {text}" for check in CHECKERS for text in list(check(book, history, finals))[:3]]
+
+
+def _may_repeat(book: TaskHistory, history: History, task: Task, first: TaskRun, second: TaskRun) -> bool:
+    since_ns = first.began_ns - IN_FLIGHT_NS
+    if book.failed.during(first.node, since_ns, second.began_ns) or _lost_a_disk(history, since_ns):
+        return True
+    # A call is sent to another node if its actor is stateless or has no local host. It is repeated if that link breaks.
+    may_be_routed = task.target == PORTER or book.hostless.anywhere(since_ns, second.began_ns)
+    if may_be_routed and not book.is_calm(since_ns, second.began_ns):
+        return True
+    if not book.failed.during(second.node, second.began_ns - IN_FLIGHT_NS, second.began_ns):
+        return False
+    # The second node has no majority. It may run its own calls, all calls as one of two voters, and calls in flight.
+    is_in_flight = second.began_ns < first.began_ns + IN_FLIGHT_NS
+    return (
+        task.is_relayed
+        or task.node == second.node
+        or book.voters_min <= 2
+        or is_in_flight
+        or _was_paused(history, second)
+    )
+
+
+def _was_paused(history: History, run: TaskRun) -> bool:
+    """Whether the node was paused just before, so that the call may have been on its way to the host."""
+    return any(
+        node == run.node and begin_ns <= run.began_ns <= end_ns + IN_FLIGHT_NS
+        for node, begin_ns, end_ns in history.held_up
+    )
+
+
+def _lost_a_disk(history: History, since_ns: int) -> bool:
+    """Whether a disk was lost or replaced by a backup since this time."""
+    return any(lost_ns >= since_ns for _, lost_ns in history.wipes) or bool(history.restored)

@@ -1,0 +1,114 @@
+"""What happened to the durable calls of one run, and when each node was in trouble."""
+
+from dataclasses import dataclass, field
+
+from simulations.clients.history import Outcome
+
+
+@dataclass(slots=True, kw_only=True)
+class Task:
+    """One durable call.
+
+    Attributes:
+        number: its argument, which identifies it.
+        node: where it was submitted.
+        target: the name of its actor.
+        is_relayed: a stateless actor requests it as an outbox call; otherwise a client sends it.
+        delay_ms: until it is due.
+        work_ms: how long its handler takes.
+        failing: its handler raises in so many attempts.
+        is_poison: its handler kills its host.
+        cancel_ms: so long after the acknowledgement a client cancels it; None for never.
+        cancelled_ns: when a cancellation returned True; None if none did.
+    """
+
+    number: int = 0
+    node: str
+    target: str
+    is_relayed: bool = False
+    delay_ms: int = 0
+    work_ms: int = 0
+    failing: int = 0
+    is_poison: bool = False
+    cancel_ms: int | None = None
+    sent_ns: int = 0
+    outcome: Outcome = Outcome.OPEN
+    answered_ns: int = 0
+    cancel_outcome: Outcome | None = None
+    cancelled_ns: int | None = None
+    runs: list["TaskRun"] = field(default_factory=list)
+
+    @property
+    def has_succeeded(self) -> bool:
+        """Whether a handler has finished it."""
+        return any(run.has_succeeded for run in self.runs)
+
+    @property
+    def may_be_cancelled(self) -> bool:
+        """Whether a cancellation has succeeded, or may have."""
+        return self.cancelled_ns is not None or self.cancel_outcome in (Outcome.OPEN, Outcome.UNKNOWN)
+
+
+@dataclass(slots=True, kw_only=True)
+class TaskRun:
+    """One execution of a handler."""
+
+    node: str
+    began_ns: int
+    attempt: int
+    operation_id: str
+    has_raised: bool = False
+    has_succeeded: bool = False
+
+
+class Troubles:
+    """The times at which each node had a trouble of one kind, as sampled."""
+
+    def __init__(self) -> None:
+        self._spans: dict[str, list[list[int]]] = {}
+
+    def add(self, node: str, first_ns: int, last_ns: int) -> None:
+        """Records a trouble during this time."""
+        spans = self._spans.setdefault(node, [])
+        if spans and first_ns <= spans[-1][1]:
+            spans[-1][1] = max(spans[-1][1], last_ns)
+        else:
+            spans.append([first_ns, last_ns])
+
+    def during(self, node: str, first_ns: int, last_ns: int) -> bool:
+        """Whether the node had the trouble at some moment of this time."""
+        return any(begin <= last_ns and first_ns <= end for begin, end in self._spans.get(node, ()))
+
+    def throughout(self, node: str, first_ns: int, last_ns: int) -> bool:
+        """Whether the node had the trouble during all of this time."""
+        return any(begin <= first_ns and last_ns <= end for begin, end in self._spans.get(node, ()))
+
+    def anywhere(self, first_ns: int, last_ns: int) -> bool:
+        """Whether any node had the trouble at some moment of this time."""
+        return any(self.during(node, first_ns, last_ns) for node in self._spans)
+
+
+@dataclass(slots=True)
+class TaskHistory:
+    """Everything that the checkers of durable calls need.
+
+    Attributes:
+        failed: a node was down, read-only or without its lease, had lost its host, or was taken for dead.
+        isolated: it was running, and had links to fewer than a majority of three or more voters.
+        unlinked: it lacked a link to a running node.
+        hostless: it had no host.
+        voters_min: the shortest voter list with several voters that any node has had.
+        has_good_links: links and disks neither lose nor delay anything by chance.
+    """
+
+    tasks: list[Task] = field(default_factory=list)
+    failed: Troubles = field(default_factory=Troubles)
+    isolated: Troubles = field(default_factory=Troubles)
+    unlinked: Troubles = field(default_factory=Troubles)
+    hostless: Troubles = field(default_factory=Troubles)
+    voters_min: int = 64
+    has_good_links: bool = False
+
+    def is_calm(self, first_ns: int, last_ns: int) -> bool:
+        """Whether all nodes were healthy and linked during this time."""
+        return not (self.failed.anywhere(first_ns, last_ns) or self.unlinked.anywhere(first_ns, last_ns))

@@ -1,0 +1,209 @@
+"""Directed runs for the rules of durable calls, whose situations random faults seldom produce.
+
+Each takes a seed and returns the broken promises, by the checks of the random runs and by its own expectation.
+"""
+
+import contextlib
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from typing import Any, Final
+
+from crdtmesh.replication.options import ReplicationOptions
+from simulations.runs.plan import RunPlan, TaskPlan, WorkloadPlan
+from simulations.runs.run import Run
+from simulations.tasks.actors import TALLY, VAULT
+from simulations.tasks.history import Task
+from simulations.tasks.workload import TaskWork
+from simulations.world.partitions import around
+
+_HOUR_MS: Final = 3_600_000
+
+
+class Story:
+    """A settled mesh without other clients.
+
+    Attributes:
+        owner: the node that runs the calls of the story's target.
+        others: the other nodes.
+    """
+
+    def __init__(self, run: Run, target: str) -> None:
+        self.run = run
+        self.cluster = run.cluster
+        self.advance = run.advance
+        self._target = target
+        self.work = next(each for each in run.workloads if isinstance(each, TaskWork))
+        run.start()
+        run.advance(8)
+        probe = self.submit(run.cluster.names[0])
+        run.advance(1)
+        self.owner = probe.runs[0].node
+        self.others = [name for name in run.cluster.names if name != self.owner]
+
+    def submit(self, node: str, **terms: Any) -> Task:
+        """Submits a call to the story's target."""
+        return self.work.submit(Task(node=node, target=self._target, **terms))
+
+    @contextlib.contextmanager
+    def isolating(self, node: str) -> Iterator[None]:
+        """Partitions a node from all others."""
+        paths = around(node, self.cluster.names)
+        self.cluster.network.cut(paths)
+        yield
+        self.cluster.network.mend(paths)
+
+    def wait_for(self, is_reached: Callable[[], object], seconds: float, *, step: float = 0.1) -> None:
+        """Lets time pass until a condition holds, at most so long."""
+        for _ in range(round(seconds / step)):
+            if is_reached():
+                return
+            self.advance(step)
+
+    def verdict(self, *once: Task) -> list[str]:
+        """Returns the broken promises; each of these calls must have run exactly once."""
+        wrong = [f"call {task.number} ran on {[run.node for run in task.runs]}" for task in once if len(task.runs) != 1]
+        return [*self.cluster.breakages, *self.work.verdict(was_peaceful=False), *wrong]
+
+
+@contextlib.contextmanager
+def _story(seed: int, target: str = TALLY, nodes: int = 3) -> Iterator[Story]:
+    plan = RunPlan(
+        seed=seed, nodes=nodes, faulty_ns=0, workload=WorkloadPlan(clients=0), tasks=TaskPlan(think_ns_mean=0)
+    )
+    with contextlib.closing(Run(replace(plan, replication=ReplicationOptions(expected_nodes=nodes)))) as run:
+        yield Story(run, target)
+
+
+def owner_resumes(seed: int) -> list[str]:
+    """A call becomes due while its owner is paused. Another node runs it, and the owner resumes with its old copy."""
+    with _story(seed) as story:
+        task = story.submit(story.others[0], delay_ms=2_000)
+        story.advance(1)
+        with story.isolating(story.owner):
+            story.cluster.pause(story.owner, 14 * 10**9)
+            story.advance(16)
+        story.advance(4)
+        return story.verdict(task)
+
+
+def owner_returns_during_a_long_call(seed: int) -> list[str]:
+    """The node that wins the hash is down when a long call starts, and returns while the call runs."""
+    with _story(seed) as story:
+        story.cluster.crash(story.owner, wipe=False)
+        task = story.submit(story.others[0], work_ms=14_000)
+        story.wait_for(lambda: task.runs, 20)
+        story.cluster.restart(story.owner)
+        story.advance(8)
+        behind = story.submit(story.others[0])
+        story.advance(12)
+        later = story.submit(story.others[0])
+        story.advance(3)
+        moved = [] if [run.node for run in later.runs] == [story.owner] else ["the queue was not transferred back"]
+        return story.verdict(task, behind, later) + moved
+
+
+def isolated_node_returns_during_a_long_call(seed: int) -> list[str]:
+    """A node that has seen all others die regains a majority before it learns that the queue's owner is alive."""
+    with _story(seed) as story:
+        network, returning = story.cluster.network, story.owner
+        cuts = {name: [(returning, name), (name, returning)] for name in story.others}
+        for paths in cuts.values():
+            network.cut(paths)
+        task = story.submit(story.others[0], work_ms=40_000)
+        story.wait_for(lambda: task.runs, 20)
+        story.advance(6)
+        working = task.runs[0].node if task.runs else story.others[0]
+        network.mend(cuts.pop(next(name for name in story.others if name != working)))
+        story.advance(2)
+        network.mend(cuts[working])
+        story.wait_for(lambda: task.has_succeeded, 40)
+        story.advance(1)
+        return story.verdict(task)
+
+
+def owner_is_isolated(seed: int) -> list[str]:
+    """An isolated owner runs the call that is submitted to it, and leaves a call of the majority alone."""
+    with _story(seed) as story:
+        theirs = story.submit(story.others[0], delay_ms=4_000)
+        story.advance(1)
+        with story.isolating(story.owner):
+            story.advance(3)
+            own = story.submit(story.owner)
+            story.advance(13)
+            stalled = [] if own.runs else ["the isolated node did not run its own call"]
+        story.advance(12)
+        return story.verdict(theirs, own) + stalled
+
+
+def one_of_two_returns(seed: int) -> list[str]:
+    """The survivor of two voters runs the other's calls. The owner returns while a long one of them runs."""
+    with _story(seed, nodes=2) as story:
+        task = story.submit(story.owner, delay_ms=2_000, work_ms=10_000)
+        story.advance(1)
+        story.cluster.crash(story.owner, wipe=False)
+        story.wait_for(lambda: task.runs, 15)
+        stalled = [] if task.runs else ["the survivor did not run the call"]
+        story.cluster.restart(story.owner)
+        story.advance(14)
+        return story.verdict(task) + stalled
+
+
+def operation_id_expires(seed: int) -> list[str]:
+    """The owner dies between an opaque state's write and the call's removal, and an hour passes on all clocks."""
+    with _story(seed, VAULT) as story:
+        task = story.submit(story.others[0], delay_ms=1_000)
+        story.advance(0.9)
+        story.wait_for(lambda: task.number in story.work.vault_at(story.others[0]), 1, step=0.0001)
+        story.cluster.crash(story.owner, wipe=False)
+        for name in story.cluster.names:
+            story.cluster.jump_clock(name, _HOUR_MS)
+        story.run.history.clocks_erred = True
+        story.advance(15)
+        return story.verdict()
+
+
+def one_clock_jumps(seed: int) -> list[str]:
+    """The owner's clock is an hour ahead for a while."""
+    with _story(seed) as story:
+        task = story.submit(story.others[0], delay_ms=6_000)
+        story.advance(1)
+        story.cluster.jump_clock(story.owner, _HOUR_MS)
+        story.advance(3)
+        story.cluster.jump_clock(story.owner, -_HOUR_MS)
+        story.advance(3)
+        return story.verdict(task)
+
+
+def call_kills_its_host(seed: int) -> list[str]:
+    """A poison call is in flight together with healthy calls."""
+    with _story(seed, nodes=1) as story:
+        poison, *healthy = [
+            story.submit(story.owner, delay_ms=1_000, is_poison=not place, work_ms=50) for place in range(4)
+        ]
+        story.advance(120)
+        wrong = [f"call {task.number} was charged" for task in healthy for run in task.runs if run.attempt > 1]
+        if not any(story.cluster.nodes[story.owner].engine.runtime.given_up):
+            wrong.append(f"the poison call is still retried after {len(poison.runs)} runs")
+        return story.verdict() + wrong
+
+
+def running_call_is_cancelled(seed: int) -> list[str]:
+    """One call is cancelled at another node while it runs, and one just before it is due."""
+    with _story(seed) as story:
+        story.advance(10)
+        running = story.submit(story.owner, work_ms=3_000, cancel_ms=_HOUR_MS)
+        waiting = story.submit(story.owner, delay_ms=1_010, cancel_ms=_HOUR_MS)
+        story.advance(1)
+        for task in (running, waiting):
+            story.work.cancel(task, story.others[0])
+        story.advance(8)
+        return story.verdict(running) + ([] if waiting.cancelled_ns else ["the waiting call was not cancelled"])
+
+
+def call_fails_twice(seed: int) -> list[str]:
+    """A handler raises in two attempts of three, and another in all."""
+    with _story(seed) as story:
+        tasks = [story.submit(story.others[0], failing=failing) for failing in (2, 9)]
+        story.advance(3)
+        attempts = [[run.attempt for run in task.runs] for task in tasks]
+        return story.verdict() + ([] if attempts == [[1, 2, 3]] * 2 else [f"the attempts were {attempts}"])
