@@ -1,8 +1,8 @@
-"""Ageing: has histories cut of actors that nobody calls.
+"""Retention for the histories of idle actors.
 
-An actor that writes looks after its own events (`archiving`). For all others the node that owns them looks at their
-states, a few at a time, and has those written again that have events which are over: by an update that changes nothing,
-as anybody could make it. Events that are over are folded, cut and removed by that update as by any other write.
+An actor that writes truncates its own history (`history.archiving`). For all others, their owner checks a few states at
+a time. A state with expired events gets an update that changes nothing, and that write folds, truncates and removes the
+events as any other write would.
 """
 
 from collections.abc import Callable, Iterator, Sequence
