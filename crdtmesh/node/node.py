@@ -80,6 +80,8 @@ from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import Member, SourceLag, StatusR
 
 _LOG: Final = logging.getLogger(__name__)
 
+_LAST_WRITE_REFUSED: Final = "the disk refused the last write ({}): updates that did not wait are lost"
+
 
 class Node:
     """One node of the mesh. Belongs to one event loop.
@@ -392,7 +394,7 @@ class Node:
             error = storage.store.failure
             if error and not (self._phase.is_read_only or self.failure):  # no call was left that could have been told
                 logs.event(_LOG, logging.ERROR, "storage.failed", reason=str(error))
-                self.failure = f"the disk refused the last write ({error}): updates that did not wait are lost"
+                self.failure = _LAST_WRITE_REFUSED.format(error)
 
         await storage.open(completed)
         self._closing.push_async_callback(close)
@@ -551,6 +553,8 @@ class Node:
         self._noted.note(Condition.READ_ONLY, reason=reason)
         if is_open:
             self._membership.went_read_only()
+        if self._stop_requested.is_set() and not self.failure:  # nobody will see the warning any more
+            self.failure = _LAST_WRITE_REFUSED.format(reason)
 
     def _engine_failed(self) -> None:
         self.failure = "the node met a fault of its own; its log has the details, its data are as of the last commit"
