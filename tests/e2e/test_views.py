@@ -64,6 +64,17 @@ async def test_views_are_answered_by_a_node_without_a_host(nodes, tmp_path):
         assert await eventually(lambda: shows("/all", [4, 2]))
         assert 504 == await endless
 
+        async with Client(b.grpc, timeout=20) as client:  # the projection is stuck on the other node
+            for sku, count in (("b", -1), ("a", 5)):
+                await client.invoke("depot", "shelf", "put", {"sku": sku, "count": count})
+
+            async def is_skipped():
+                stuck = [call.id for call in await client.kept_calls() if "negative" in call.reason]
+                return bool(stuck) and all(await client.drop_calls(*stuck))
+
+            assert await eventually(is_skipped)
+            assert await eventually(lambda: shows("/all", [5, 2]))
+
         os.kill(query_process(b), signal.SIGKILL)
         assert 503 == await get("/all")
-        assert await eventually(lambda: shows("/all", [4, 2]))
+        assert await eventually(lambda: shows("/all", [5, 2]))

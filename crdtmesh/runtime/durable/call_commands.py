@@ -46,6 +46,7 @@ PEER_TIMEOUT_MS: Final = 2_000
 # Requests to other nodes begin with these words. An older node takes them for the id of a projection that it lacks.
 _WITHHOLD: Final = "withhold\x1f"
 _REMOVE: Final = "remove\x1f"
+_SKIP: Final = "skip\x1f"
 
 _ALL: Final = ActorAddress("", CALLS)
 
@@ -113,6 +114,8 @@ class CallCommands:
             found = LocalCallReport([], {})
             with suppress(ReplicationError):  # the other nodes remove it
                 self._remove(request.removeprefix(_REMOVE).split())
+        elif request.startswith(_SKIP):
+            found = LocalCallReport([*self._skip(request.removeprefix(_SKIP))], {})
         else:
             found = self._list.told()
             self._scheduler.followers.retry(request)
@@ -163,8 +166,23 @@ class CallCommands:
             self._change(turn, partial(scheduler.schedules.clear, message))
         elif (cron := next((each for each in scheduler.crons if id_of(each.key) == name), None)) is not None:
             self._end(turn, cron)
-        else:
-            self._change(turn, None)
+        elif (projection := scheduler.followers.gaps.find(name)) is not None:
+            self._change(turn, partial(scheduler.followers.gaps.drop, projection, name))
+        elif self._skip(name):
+            self._replies.hold(turn, STATE_CHANGED, b"")
+        else:  # only the owner of a projection knows that an event fails
+            turn.phase = TurnPhase.HELD
+            self._ask_all(_SKIP + name, partial(self._skipped, turn, name))
+
+    def _skip(self, name: str) -> Sequence[ListedCall]:
+        """Skips the failing event of a projection that this node owns. Returns one row if there is such an event."""
+        is_found = self._scheduler.followers.retry(name, skips=True)
+        return [ListedCall(name, CallKind.EVENT, RUNNING, "", "", "", "", 0)] if is_found else []
+
+    def _skipped(self, turn: Turn, name: str, rows: Sequence[ListedCall]) -> None:
+        # An older node skips nothing, and answers with its stuck events, which are waiting.
+        is_found = any(row[:3] == (name, CallKind.EVENT, RUNNING) for row in rows)
+        self._replies.hold(turn, STATE_CHANGED if is_found else STATE_UNCHANGED, b"")
 
     def cancel(
         self, caller: CallerId, call_id: int, system: str, name: str, forbids: Callable[[ActorAddress, str], str]

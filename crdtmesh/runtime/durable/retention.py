@@ -24,25 +24,25 @@ from crdtmesh.runtime.state.history.reading import EventsLost, entries_of, has_e
 from crdtmesh.runtime.turns.history_writes import history_time_ms, may_truncate
 
 AGEING_MARK: Final = f"{SEPARATOR}ageing"
-"""Behind the name of a template or actor, in the place of an entry: its histories are looked at."""
+"""Appended to the name of a template or actor, it forms the key under which the next sweep is scheduled."""
 
-# States that are looked at together, in some 5 ms, and the time until the next ones: a million take three hours.
+# States that are checked together, in about 5 ms, and the pause before the next batch. A million take three hours.
 _AT_ONCE: Final = 16
 _PAUSE_NS: Final = 200_000_000
 
-# Writes that one state gets in a row: the first cuts its history, and each later one removes some blocks.
+# Consecutive writes of one state. The first truncates its history, and each later write removes some blocks.
 _WRITES_MAX: Final = 8
 
 _MS_NS: Final = 1_000_000
 
 
 class RetentionSweep:
-    """The histories that hosts of this node offer.
+    """Applies retention to the actors that hosts of this node declare.
 
     Args of the constructor:
-        schedules: says when to look.
-        workflows: make the updates.
-        owns: whether an actor is this node's to call.
+        schedules: has the time of the next sweep.
+        workflows: makes the updates.
+        owns: returns whether this node runs an actor's durable work.
     """
 
     def __init__(
@@ -53,12 +53,12 @@ class RetentionSweep:
         self._workflows = workflows
         self._owns = owns
         self._history_ms: dict[EntryKey, int] = {}
-        # The states that are still to be looked at.
+        # The states that the current sweep has not checked yet.
         self._left: dict[EntryKey, Iterator[EntryKey]] = {}
         kernel.replica.remove_with(self._belongings)
 
     def declare(self, definition: ActorDefinition) -> None:
-        """A host offers an actor."""
+        """Takes the definition of an actor that a host offers."""
         key = EntryKey(definition.address.system, f"{state_key(definition.address)}{AGEING_MARK}", OPAQUE_TYPE)
         is_new = definition.history_ms and key not in self._history_ms
         self._history_ms[key] = definition.history_ms
@@ -66,7 +66,7 @@ class RetentionSweep:
             self._rest(key)
 
     def due(self, key: EntryKey) -> None:
-        """Looks at some states of an actor or template."""
+        """Checks the next states of an actor or template."""
         history_ms = self._history_ms.get(key, 0)
         if not history_ms:  # a host declares it without a history now
             self._history_ms.pop(key, None)
@@ -84,7 +84,7 @@ class RetentionSweep:
             self._rest(key)
 
     def _belongings(self, key: EntryKey) -> Sequence[EntryKey]:
-        """The entries of a history that are kept beside an entry that has expired."""
+        """Returns the history entries that are removed with an expired state, and records the gaps that this leaves."""
         if key.type_name != OPAQUE_TYPE:
             return ()
         kernel = self._kernel
@@ -93,7 +93,7 @@ class RetentionSweep:
         return entries_of(kernel.replica, key)
 
     def _rest(self, key: EntryKey) -> None:
-        """Looks again after a part of the time for which events are kept."""
+        """Schedules the next sweep."""
         rest_ms = check_interval_ms(self._history_ms[key])
         self._schedules.again(key, now_ns=self._kernel.now_ns, after_ns=rest_ms * _MS_NS)
 
@@ -102,7 +102,7 @@ class RetentionSweep:
         yield from self._kernel.replica.keys(system, f"{name}{INSTANCE_SEPARATOR}", OPAQUE_TYPE)
 
     def _look(self, state: EntryKey, history_ms: int, writes: int) -> None:
-        """Has a state written again while it has events that are over."""
+        """Writes a state again until it has no expired events, at most `writes` times."""
         kernel = self._kernel
         if not (writes and may_truncate(kernel)):
             return
@@ -117,5 +117,5 @@ class RetentionSweep:
 
 
 def is_ageing(key: EntryKey) -> bool:
-    """Whether a key stands for the histories of an actor or template."""
+    """Returns True if a key in the heap of due times stands for a sweep."""
     return key.key.endswith(AGEING_MARK)

@@ -7,14 +7,15 @@ from crdtmesh.runtime.address import state_key
 from crdtmesh.runtime.definition import Follow, Handler, Kind
 from crdtmesh.runtime.durable.projection_gaps import GAPS_MAX
 from crdtmesh.runtime.durable.projection_tracks import Track, match_tracks, tracks_key
-from crdtmesh.runtime.durable.projections import about, id_of
-from crdtmesh.runtime.messages import ActorOffer, CallExtra, TurnEffects
+from crdtmesh.runtime.durable.projections import about
+from crdtmesh.runtime.messages import STATE_CHANGED, STATE_UNCHANGED, ActorOffer, CallExtra, TurnEffects
 from crdtmesh.runtime.state.history import recording
 from crdtmesh.runtime.state.history.offsets import INSIDE_MAX
 from crdtmesh.runtime.state.history.reading import events_after
 from crdtmesh.runtime.state.history.recording import EVENT_BYTES_MAX
 from crdtmesh.runtime.state.history.tail import Tail
 from crdtmesh.runtime.state.opaque_state import OpaqueState
+from tests.unit.crdtmesh.runtime.durable.test_call_commands import asked, listed
 from tests.unit.crdtmesh.runtime.durable.test_projections import ANN, CART, SALES, SALES_KEY, Shop, agreeing, carts
 from tests.unit.crdtmesh.runtime.mesh import SYSTEM, TYPE_URL, definition
 
@@ -177,11 +178,16 @@ def test_skipped_event_is_recorded_and_the_later_events_are_applied():
     shop = shop_with("count")
     shop.failing = b"ann2"
     shop.put("ann1", "ann2", "ann3")
-    ((task, _),) = shop.node.runtime.projections.stuck()
-    assert shop.node.runtime.projections.retry(id_of(task), skips=True)
+    (stuck,) = listed(shop.node)
+    assert STATE_CHANGED == shop.node.reply(asked(shop.node, "drop", stuck.id)).type_url
     shop.run()
     assert (["1", "3"], []) == (shop.of("ann"), reasons(shop))
     assert [f"missed event 2 of {ANN}: an operator skipped it"] == gaps(shop)
+    (gap,) = listed(shop.node)
+    assert ("event", "given up", gaps(shop)[0]) == (gap.kind, gap.phase, gap.reason)
+    assert STATE_UNCHANGED == shop.node.reply(asked(shop.node, "drop", stuck.id)).type_url
+    assert STATE_CHANGED == shop.node.reply(asked(shop.node, "drop", gap.id)).type_url
+    assert [] == listed(shop.node)
 
 
 def test_events_of_a_source_that_is_deleted_while_the_projection_is_away_are_a_gap():
