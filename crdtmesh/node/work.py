@@ -31,10 +31,18 @@ Row = TypeVar("Row", WorkRow, LagRow)
 def work_of(runtime: Runtime, *, wall_ms: int) -> Work:
     """Collects the counts. Complexity: O(actions and subscribers with work), regardless of how much work they have."""
     counts = [*runtime.calls.counts(), *runtime.jobs.counts()]
-    return summarize(counts, runtime.projection_lags(), wall_ms=wall_ms)
+    gaps = [Lag(gap.actor, gap.source, gap.missed, problem=gap.latest) for gap in runtime.projections.gaps.totals()]
+    return summarize(counts, runtime.consumer_lags(), runtime.projection_lags(), gaps, wall_ms=wall_ms)
 
 
-def summarize(counts: Sequence[WorkCount], projections: Iterable[Lag], *, wall_ms: int) -> Work:
+def summarize(
+    counts: Iterable[WorkCount],
+    consumers: Iterable[Lag],
+    projections: Iterable[Lag],
+    gaps: Iterable[Lag],
+    *,
+    wall_ms: int,
+) -> Work:
     """Adds up the counts of each action and subscriber, and keeps the rows that most need attention."""
 
     def age_s(since_ms: int) -> float:
@@ -63,12 +71,7 @@ def summarize(counts: Sequence[WorkCount], projections: Iterable[Lag], *, wall_m
         if each.waiting or each.delayed or each.running or each.dead
     )
     work = _bounded(rows, 4, lambda row: (_is_stuck(row), row.dead, row.waiting), lambda row: WorkRow(row.kind))
-    consumers = (
-        Lag(each.actor, each.action, each.waiting + each.running, each.oldest_due_ms)
-        for each in counts
-        if each.kind == "message" and (each.waiting or each.running)
-    )
-    return Work(work, lag_rows(consumers), lag_rows(projections))
+    return Work(work, lag_rows(consumers), lag_rows(projections), lag_rows(gaps))
 
 
 def _bounded(
@@ -95,7 +98,7 @@ def _is_stuck(row: WorkRow) -> bool:
 
 
 def work_warnings(work: Work, has_host: Callable[[str, str], bool]) -> Iterator[str]:
-    """Yields the warnings about dead letters, stuck work and stuck projections.
+    """Yields the warnings about dead letters, stuck work, and projections that are stuck or incomplete.
 
     Args:
         work: from `summarize`.
@@ -119,6 +122,13 @@ def work_warnings(work: Work, has_host: Callable[[str, str], bool]) -> Iterator[
         count = _counted(lag.pending, "event")
         yield Condition.PROJECTION_BEHIND.says(
             actor=f"{lag.system}/{lag.actor}", count=count, source=lag.source, reason=reason
+        )
+    for gap in _oldest([gap for gap in work.gaps if gap.actor]):
+        yield Condition.PROJECTION_INCOMPLETE.says(
+            actor=f"{gap.system}/{gap.actor}",
+            count=_counted(gap.pending, "event"),
+            source=gap.source,
+            latest=gap.problem,
         )
 
 

@@ -58,11 +58,18 @@ class LagRow(NamedTuple):
 
 
 class Work(NamedTuple):
-    """The durable work of the mesh. A row without an actor is the sum of the rows that had no room."""
+    """The durable work of the mesh. A row without an actor is the sum of the rows that had no room.
+
+    Attributes:
+        rows: jobs, calls and messages by action.
+        consumers, projections: how far they are behind.
+        gaps: events that projections have missed permanently, as `pending`, and the latest gap as `problem`.
+    """
 
     rows: Sequence[WorkRow] = ()
     consumers: Sequence[LagRow] = ()
     projections: Sequence[LagRow] = ()
+    gaps: Sequence[LagRow] = ()
 
 
 _KINDS: Final = ("call", "job", "message")
@@ -82,14 +89,16 @@ _PROJECTIONS: Final = (
     ("pending", "crdtmesh_projection_lag_events", "Events that a projection has not applied."),
     ("oldest_s", "crdtmesh_projection_lag_seconds", "Age of the oldest event that a projection has not applied."),
 )
+_GAPS: Final = (("pending", "crdtmesh_projection_missed_events", "Events that a projection can no longer apply."),)
 
 
 def work_families(work: Work) -> Iterator[Metric]:
     """Yields the gauges. The series without an actor always exist, so that an idle mesh reports 0."""
     rows = [*map(WorkRow, _KINDS), *work.rows]
     yield from _families(_WORK, ("kind", "system", "actor", "action"), rows)
-    yield from _families(_CONSUMERS, ("system", "actor", "action"), [LagRow(), *work.consumers])
+    yield from _families(_CONSUMERS, ("system", "actor", "topic"), [LagRow(), *work.consumers])
     yield from _families(_PROJECTIONS, ("system", "actor", "source"), [LagRow(), *work.projections])
+    yield from _families(_GAPS, ("system", "actor", "source"), [LagRow(), *work.gaps])
 
 
 def _families(

@@ -37,7 +37,7 @@ class Lag(NamedTuple):
 
     Attributes:
         actor: the subscriber or the projection.
-        source: the subscriber's action, or the followed actor or template.
+        source: the group's topics, or the followed actor or template.
         pending: messages or events that it has not processed.
         oldest_ms: when the oldest of them was written, in Unix milliseconds; 0 if that is unknown.
         problem: why the last attempt failed; empty if it did not.

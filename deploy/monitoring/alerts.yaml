@@ -81,7 +81,11 @@ groups:
         expr: max without (instance, pod) (crdtmesh_consumer_lag_seconds) > 300
         for: 5m
         annotations:
-          summary: "The consumer group {{ $labels.system }}/{{ $labels.actor }} is {{ $value | humanizeDuration }} behind with {{ $labels.action }}."
+          summary: "The consumer group {{ $labels.system }}/{{ $labels.actor }} is {{ $value | humanizeDuration }} behind the topic {{ $labels.topic }}."
+      - alert: CrdtmeshProjectionIncomplete
+        expr: max without (instance, pod) (crdtmesh_projection_missed_events) > 0
+        annotations:
+          summary: "The projection {{ $labels.system }}/{{ $labels.actor }} has missed {{ $value }} events of {{ $labels.source }}. crdtmesh calls lists the gaps."
       - alert: CrdtmeshProjectionLag
         expr: max without (instance, pod) (crdtmesh_projection_lag_seconds) > 300
         for: 5m

@@ -14,7 +14,7 @@ from tests.e2e.machine import Machine
 
 HOME = """
 from crdtmesh.sdk import Context, ORSet, PNCounter, System, action
-import words
+import os, time, words
 
 system = System("home")
 
@@ -23,6 +23,14 @@ class Door:
     @action
     def open(self, ctx: Context) -> str:
         ctx.state.increment()
+        return words.ANSWER
+
+@system.actor("oven")
+class Oven:
+    @action
+    def bake(self, ctx: Context) -> str:
+        while not os.path.exists("done"):
+            time.sleep(0.02)
         return words.ANSWER
 """
 
@@ -34,7 +42,7 @@ async def machine(tmp_path: Path) -> AsyncIterator[Machine]:
     made = Machine.make(tmp_path / "kitchen", cluster=tmp_path.name)
     (made.folder / "home.py").write_text(HOME)
     (made.folder / "words.py").write_text('ANSWER = "one"\n')
-    process = await made.start("crdtmesh up --actors home:system --reload")
+    process = await made.start("crdtmesh up --actors home:system --reload --drain-timeout-s 100")
     try:
         assert process.stdout is not None
         assert b"is ready" in await asyncio.wait_for(process.stdout.readline(), 30)
@@ -68,13 +76,33 @@ async def test_a_changed_file_is_served_without_a_failed_call_and_a_broken_one_n
         assert calls == await client.counter("home", "door").get()
 
 
+async def test_running_job_finishes_with_the_old_code_while_calls_reach_the_new_code(machine: Machine) -> None:
+    async with Client(f"127.0.0.1:{machine.environment['CRDTMESH_GRPC_PORT']}") as client:
+
+        async def is_reloaded() -> bool:
+            return bool("two" == await client.invoke("home", "door", "open"))
+
+        async def is_running() -> bool:
+            return "running" == (await old.status()).phase
+
+        old = await client.submit("home", "oven", "bake")
+        assert await eventually(is_running)
+        (machine.folder / "words.py").write_text('ANSWER = "two"\n')
+        try:
+            assert await eventually(is_reloaded)
+            new = await client.submit("home", "oven", "bake")
+        finally:
+            (machine.folder / "done").touch()
+        assert ["one", "two"] == [await old.result(timeout=30), await new.result(timeout=30)]
+
+
 async def test_an_actor_that_becomes_something_else_takes_the_place_of_the_old_one(machine: Machine) -> None:
     changed = HOME.replace("state=PNCounter", "state=ORSet").replace("increment()", 'add("x")')
     (machine.folder / "home.py").write_text(changed)
     async with Client(f"127.0.0.1:{machine.environment['CRDTMESH_GRPC_PORT']}") as client:
 
         async def is_a_set() -> bool:
-            return [True] == [each.state_type.endswith("ORSet") for each in await client.actors("home")]
+            return any(each.state_type.endswith("ORSet") for each in await client.actors("home"))
 
         assert await eventually(is_a_set, timeout_s=60)
         assert "one" == await client.invoke("home", "door", "open")

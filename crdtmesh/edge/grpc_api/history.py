@@ -99,7 +99,8 @@ def _response(
 ) -> actors_pb2.HistoryResponse:
     response = actors_pb2.HistoryResponse(life=page.life, last=page.last)
     size = 0
-    for place, event in page.events:
+    # Events are read in whole blocks, so a page may have more than the request allows.
+    for place, event in page.events[: request.limit or None]:
         size += len(event.payload)
         if response.events and size > EVENTS_BYTES_MAX:
             break

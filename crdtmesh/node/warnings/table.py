@@ -106,6 +106,11 @@ class Condition(Enum):
         "{count} for {target:.200} waiting for up to {age}, because no node has a host for the actor: start a host, or "
         "drop the work with crdtmesh calls drop ID",
     )
+    PROJECTION_INCOMPLETE = _Row(
+        "the projection {actor!r:.128} is incomplete: it has missed {count} of {source!r:.128} (latest gap: "
+        "{latest:.300}); list the gaps with crdtmesh calls, then rebuild it or accept a gap with "
+        "crdtmesh calls drop ID",
+    )
     PROJECTION_BEHIND = _Row(
         "the projection {actor!r:.128} is {count} behind {source!r:.128} ({reason:.300}); see crdtmesh calls",
     )

@@ -232,7 +232,7 @@ class SourceLag:
 
     Attributes:
         system, actor: the subscriber or the projection.
-        source: the action that takes the group's messages, or the actor or template that the projection follows.
+        source: the group's topics, or the actor or template that the projection follows.
         pending: messages or events that it has not processed.
         oldest_s: the age of the oldest of them in seconds; 0 if it is unknown.
         problem: why it makes no progress; empty if no problem is known.

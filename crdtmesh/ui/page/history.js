@@ -23,7 +23,7 @@ function Author({ change }) {
     <span class="quiet">${new Date(change.at_ms).toLocaleTimeString()}${by && `, ${by}`}</span></p>`;
 }
 
-export function History({ entry, node }) {
+export function History({ entry, node, isOpaque }) {
   const [chosen, go] = useState(null);
   const look = () => ask(`changes/${pathOf(entry)}&node=${encodeURIComponent(node)}`).catch((error) => ({ changes: [], error: error.message }));
   const { changes, error } = useAnswer(look, `${node}/${entry.name}`, [entry.value]) ?? { changes: [], error: "Loading…" };
@@ -34,7 +34,7 @@ export function History({ entry, node }) {
   const at = found < 0 ? last : found;
   const change = changes[at];
   const again = () => ask(`state/${pathOf(entry)}&node=${encodeURIComponent(node)}`, { type: entry.type, operations: [{ name: "set", arguments: [change.after] }] });
-  const canSet = SETTABLE.includes(entry.type) && at < last && "after" in change && !Array.isArray(change.after);
+  const canSet = !isOpaque && SETTABLE.includes(entry.type) && at < last && "after" in change && !Array.isArray(change.after);
   return html`<h3>Last changes <span class="quiet small">${at + 1} of ${changes.length}</span></h3>
     ${last > 0 && html`<input type="range" min="0" max=${last} value=${at} aria-label="Change" aria-valuetext=${`${at + 1} of ${changes.length}`}
       onInput=${(event) => go(Number(event.target.value) === last ? null : changes[event.target.value].at_ms)} />`}

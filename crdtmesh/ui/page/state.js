@@ -165,6 +165,7 @@ function Entries({ node }) {
   useEffect(() => void (isWhole && !picked && first && pick(first)));
   const found = picked ? entries.get(nameOf(picked)) ?? { ...picked, isGone: isWhole } : first;
   const chosen = found && { ...found, name: nameOf(found) };
+  // An opaque state gets no form: a plain value in its place would be unreadable for its actor.
   const isOpaque = chosen?.type === OPAQUE && typeof chosen.value?.["@type"] === "string";
   return html`<div class="state">
     <section class="card keys" aria-label="Keys">
@@ -174,10 +175,9 @@ function Entries({ node }) {
     ${chosen && html`<section class="card entry" aria-label=${readableKey(chosen.key)}>
       <header><h2>${readableKey(chosen.key)}</h2><span class="pill">${isOpaque ? "opaque state" : chosen.type}</span></header>
       <${Box} class="whole">${chosen.isGone ? html`<span class="quiet">this entry no longer exists</span>` : html`<${Value} value=${readable(chosen.type, chosen.value)} />`}</${Box}>
-      ${isOpaque && html`<${Events} key=${chosen.name} entry=${chosen} node=${node} />`}
-      <${Operations} key=${chosen.name} entry=${chosen} node=${node} />
+      <${isOpaque ? Events : Operations} key=${chosen.name} entry=${chosen} node=${node} />
       <${Sides} key=${chosen.name} entry=${chosen} />
-      <${History} key=${chosen.name} entry=${chosen} node=${node} />
+      <${History} key=${chosen.name} isOpaque=${isOpaque} entry=${chosen} node=${node} />
     </section>`}
   </div>`;
 }

@@ -1,4 +1,4 @@
-// Counts of durable work, from a node's status: totals, one row for each action, and the lag of projections.
+// Counts of durable work, from a node's status: totals, one row for each action, and the lag of consumer groups and projections.
 
 import { html } from "./vendor/preact.js";
 import { counted } from "./value.js";
@@ -39,9 +39,9 @@ function Actions({ work, filter }) {
       ${SUMS.map((field) => html`<td>${cell(row, field)}</td>`)}<td>${row.waiting ? age(row.oldest_s) : "–"}</td></tr>`)}</tbody></table></section>`;
 }
 
-function Lags({ lags }) {
-  return lags.length > 0 && html`<section class="card counts" aria-label="Projections" tabindex="0"><table class="rates">
-    <thead><tr><th>projection</th><th>source</th><th>events behind</th><th>oldest</th></tr></thead>
+function Lags({ lags, heads }) {
+  return lags.length > 0 && html`<section class="card counts" aria-label=${`Lag of each ${heads[0]}`} tabindex="0"><table class="rates">
+    <thead><tr>${heads.map((head) => html`<th>${head}</th>`)}<th>oldest</th></tr></thead>
     <tbody>${lags.map((lag) => html`<tr key=${`${nameOf(lag)}\n${lag.source}`}>
       <th scope="row">${nameOf(lag)}${lag.problem && html`<p class="bad small">${lag.problem}</p>`}</th>
       <td>${lag.source}</td><td>${counted(lag.pending)}</td><td>${lag.oldest_s ? age(lag.oldest_s) : "–"}</td></tr>`)}</tbody></table></section>`;
@@ -49,8 +49,9 @@ function Lags({ lags }) {
 
 /** `filter` takes the filters of the list that show what was clicked. */
 export function Counts({ status, filter }) {
-  const { work = [], projection_lags: projections = [] } = status ?? {};
+  const { work = [], consumer_lags: consumers = [], projection_lags: projections = [] } = status ?? {};
   return html`<${Totals} work=${work} filter=${filter} />
     ${work.length > 0 && html`<${Actions} work=${work} filter=${filter} />`}
-    <${Lags} lags=${projections} />`;
+    <${Lags} lags=${consumers} heads=${["consumer group", "topic", "unacknowledged"]} />
+    <${Lags} lags=${projections} heads=${["projection", "source", "events behind"]} />`;
 }

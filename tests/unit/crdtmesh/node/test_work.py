@@ -18,8 +18,8 @@ def ago(minutes):
     return NOW_MS - minutes * 60_000
 
 
-def work(*counts, projections=()):
-    return summarize(counts, projections, wall_ms=NOW_MS)
+def work(*counts, consumers=(), projections=(), gaps=()):
+    return summarize(counts, consumers, projections, gaps, wall_ms=NOW_MS)
 
 
 def warnings(found, *, is_hosted=True):
@@ -58,9 +58,9 @@ def test_idle_mesh_reports_zero_and_no_warning():
 
 def test_names_stay_text_in_labels():
     name = 'a"b\\c\n{d}'
-    found = work(WorkCount("message", ActorAddress("s", name), name, waiting=5, running=2, oldest_due_ms=ago(1)))
+    found = work(consumers=[Lag(ActorAddress("s", name), name, 7, ago(1))])
     sample = gauge(found, "crdtmesh_consumer_lag_messages")[-1]
-    assert ({"system": "s", "actor": name, "action": name}, 7) == (sample.labels, sample.value)
+    assert ({"system": "s", "actor": name, "topic": name}, 7) == (sample.labels, sample.value)
 
 
 def test_work_is_stuck_only_if_it_is_old_and_none_of_it_runs():

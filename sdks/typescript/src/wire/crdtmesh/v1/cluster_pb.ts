@@ -997,7 +997,7 @@ export type SourceLag = Message<"crdtmesh.v1.SourceLag"> & {
   actor: string;
 
   /**
-   * The action that takes the group's messages, or the actor or template that the projection follows.
+   * The group's topics, or the actor or template that the projection follows.
    *
    * @generated from field: string source = 3;
    */
