@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 from collections import deque
-from collections.abc import AsyncIterator, Awaitable, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import Any, Final
 
@@ -181,7 +181,7 @@ class HostStream:
             turns,
             column(bound(self._names.type_urls, batch.type_url, "type_url"), count, "", "type_url"),
             column(batch.payload, count, b"", "payload"),
-            _done(self._engine, batch, column(batch.mutations, count, b"", "mutations")),
+            _done(batch, column(batch.mutations, count, b"", "mutations"), self._engine.agreed_ms),
             strict=False,
         )
         failures = list(map(_failure, batch.failures))
@@ -302,12 +302,14 @@ def _merged(items: list[TurnColumns]) -> Iterator[TurnColumns]:
     yield whole
 
 
-def _done(engine: Engine, batch: actors_pb2.HostBatch, mutations: Iterable[bytes]) -> Iterator[Operations]:
+def _done(
+    batch: actors_pb2.HostBatch, mutations: Iterable[bytes], agreed_ms: Callable[[], int]
+) -> Iterator[Operations]:
     """The operations of each turn of a batch."""
     if not batch.effects:
         return map(_operations, mutations)
     effects = {effect.turn: effect for effect in batch.effects}
-    now_ms = engine.agreed_ms()
+    now_ms = agreed_ms()
     return (
         _with_effects(_operations(data), effects[turn], now_ms) if turn in effects else _operations(data)
         for turn, data in zip(batch.turn, mutations, strict=False)
