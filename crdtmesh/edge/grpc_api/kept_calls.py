@@ -62,6 +62,8 @@ class KeptCallsServicer:
             job = self._engine.runtime.jobs.find(call.id) if call.kind == CallKind.JOB else None
             if job is not None and job.run.is_running:
                 call.fraction, call.text = job.run.fraction, job.run.text
+            elif job is not None and job.reason and not job.is_final:  # it waits for a retry
+                call.reason, call.at_ms = job.reason, max(call.at_ms, job.due_ms)
         return response
 
     async def RetryCalls(  # noqa: N802

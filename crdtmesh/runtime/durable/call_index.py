@@ -41,6 +41,8 @@ class CallIndex:
         self._find = find
         self._pending: dict[EntryKey, None] = dict.fromkeys(keys)
         self._calls: dict[EntryKey, Indexed] = {}
+        # Recent values of `_calls`. Most calls have the same target as others, and share the objects that name it.
+        self._shared: dict[Indexed, Indexed] = {}
         self._by_id: dict[str, tuple[EntryKey, ...]] = {}
         self._totals: Counter[tuple[CallKind, ActorAddress, str]] = Counter()
 
@@ -72,7 +74,10 @@ class CallIndex:
         for _ in range(min(most, len(self._pending))):
             key = self._pending.popitem()[0]
             if (call := self._find(key)) is not None:
-                indexed = self._calls[key] = Indexed(call.about.kind, call.actor, call.action, call.call_id)
+                indexed = Indexed(call.about.kind, call.actor, call.action, call.call_id)
+                if len(self._shared) >= SLICE:
+                    self._shared.clear()
+                indexed = self._calls[key] = self._shared.setdefault(indexed, indexed)
                 self._totals[_group_of(indexed)] += 1
                 for name in _ids_of(key, indexed):
                     self._by_id[name] = (*self._by_id.get(name, ()), key)

@@ -129,7 +129,7 @@ class ScheduledCalls:
         """Returns the task under a key, or None if it was removed."""
         if is_block(key):
             return None if self._messages is None else self._messages.find(key)
-        view = self._replica.read(key)
+        view = self._replica.peek(key)
         return None if view is None else schedule_in(key, view.value())
 
     def clear(self, key: EntryKey, *, wall_ms: int) -> None:

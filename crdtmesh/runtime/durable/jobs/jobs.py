@@ -31,7 +31,7 @@ from crdtmesh.runtime.durable.jobs.records import CANCELLED, DROPPED, Job, Kind,
 from crdtmesh.runtime.durable.jobs.slots import Slots
 from crdtmesh.runtime.durable.jobs.store import JobStore, Record
 from crdtmesh.runtime.durable.jobs.waiters import JobWaiters
-from crdtmesh.runtime.durable.retry import JOB_DEFAULTS, decide
+from crdtmesh.runtime.durable.retry import JOB_DEFAULTS, UPGRADE_MS_MAX, decide
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallerId, CallFailure, HostId
 from crdtmesh.runtime.registry.instances import Instances
@@ -50,6 +50,8 @@ CHECK_NS: Final = 1_000_000_000
 
 SLICE: Final = 200
 """Jobs that one loop iteration reviews or places. Each takes up to 0.1 ms."""
+
+_CALL_LOST: Final = CallFailure(0, ErrorCode.STORAGE_FAILED, Outcome.UNKNOWN, "the job's argument is on no node")
 
 _WITHOUT_MAJORITY: Final = (LeaseState.ISOLATED, LeaseState.SURVIVOR)
 
@@ -226,6 +228,8 @@ class Jobs:
             self._pursue_end(record, is_overdue=is_overdue)
         elif job.node == self._here:
             self._secure(record)
+            if not record.has_call and name not in self._attempts:
+                self._await_call(job)
         elif self._is_heir(job) and not self._index.is_delayed(name):
             self._take_over(record)
         lane = self._lane_of(self._store.find(name))
@@ -262,6 +266,14 @@ class Jobs:
             self._agreement.request_ballot(job.id)
         elif self._lease.is_current:
             self._store.write(record, job._replace(is_local=False))
+
+    def _await_call(self, job: Job) -> None:
+        """Fails an own job whose call is still missing a day after it was due; it may be on a node that is down."""
+        if self._kernel.agreed_ms - job.asked_ms > UPGRADE_MS_MAX and self._lease.may_take_over:
+            self._agreement.cancel(job, _CALL_LOST)
+            self._review_after(job.id, 0)
+        else:
+            self._review_after(job.id, 60 * CHECK_NS)
 
     def _take_over(self, record: Record) -> None:
         job = record.job

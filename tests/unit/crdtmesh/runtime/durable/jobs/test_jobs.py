@@ -411,3 +411,15 @@ def test_waiting_jobs_are_packed_by_a_checkpoint_and_still_run(monkeypatch):
     for _ in range(2):
         finish(host, host.take()[0].number)
     assert [JobPhase.DONE, JobPhase.DONE] == [job(node, name).phase for name in ("j1", "j2")]
+
+
+def test_job_whose_call_never_arrives_fails_after_a_day():
+    node, _ = node_with_host(limits=(("echo", 1),))
+    submit(node)
+    submit(node, "j2")
+    node.replica.update(job(node, "j2").call_key, [Operation("clear")], ticket=None, wall_ms=node.wall_ms)
+    node.advance(23 * 3_600_000)
+    assert JobPhase.WAITING is job(node, "j2").phase
+    node.advance(2 * 3_600_000)
+    node.advance(1)
+    assert "argument is on no node" in job(node, "j2").failure.message
