@@ -312,11 +312,24 @@ class JobWork(Workload):
             return
         for node in self._ready_nodes():
             job = node.engine.runtime.jobs.find(order.id)
+            if job is None and len(self._mesh.nodes) < len(self._mesh.names):
+                return  # the only copy may be on the node that is down
             if job is not None and job.due_ms > min(each.wall_ms() for each in self._ready_nodes()) + DELAY_MS_MAX:
                 return  # a clock was wrong when the due time was set, or is wrong now
+            if job is not None and self._waits_for_a_stopped_node(node, job):
+                return
             if job is None or not job.is_final:
                 yield f"{order.id} is {job and (job.phase.value, job.node, job.label)} on {node.name}"
                 return
+
+    def _waits_for_a_stopped_node(self, node: SimulatedNode, job: Job) -> bool:
+        """Whether a node is down that the job may need: for a majority, as its local owner, or for its call."""
+        if len(self._mesh.nodes) == len(self._mesh.names):
+            return False
+        if any(each.engine.replica.lease.state is LeaseState.ISOLATED for each in self._ready_nodes()):
+            return True
+        is_protected = job.is_local and job.node not in self._mesh.nodes and len(node.engine.replica.lease.voters) > 2
+        return is_protected or (not job.is_final and node.engine.replica.peek(job.call_key) is None)
 
     def verdict(self, *, was_peaceful: bool) -> list[str]:
         """Returns the violated guarantees."""

@@ -63,7 +63,7 @@ def cancel_jobs_without_a_ballot(patch: Patch) -> None:
     original = JobAgreement._decides_alone
 
     def decides_alone(self: JobAgreement, job: Job) -> bool:
-        return self.cancellation(job) is not None or original(self, job)
+        return (job.is_claimed and self.cancellation(job) is not None) or original(self, job)
 
     patch.setattr(JobAgreement, "_decides_alone", decides_alone)
 

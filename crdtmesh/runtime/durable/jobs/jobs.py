@@ -227,9 +227,10 @@ class Jobs:
         if job.ending is not None or self._agreement.cancellation(job) is not None:
             self._pursue_end(record, is_overdue=is_overdue)
         elif job.node == self._here:
-            self._secure(record)
-            if not record.has_call and name not in self._attempts:
-                self._await_call(job)
+            if record.has_call or name in self._attempts:
+                self._secure(record)
+            else:
+                self._without_call(record)
         elif self._is_heir(job) and not self._index.is_delayed(name):
             self._take_over(record)
         lane = self._lane_of(self._store.find(name))
@@ -267,9 +268,13 @@ class Jobs:
         elif self._lease.is_current:
             self._store.write(record, job._replace(is_local=False))
 
-    def _await_call(self, job: Job) -> None:
-        """Fails an own job whose call is still missing a day after it was due; it may be on a node that is down."""
-        if self._kernel.agreed_ms - job.asked_ms > UPGRADE_MS_MAX and self._lease.may_take_over:
+    def _without_call(self, record: Record) -> None:
+        """Handles an own job whose call is missing. The call may be on a node that is down, so it waits for a day."""
+        job = record.job
+        ended = next((each for each in record.versions if each.is_final and each.generation == job.generation), None)
+        if ended is not None:  # an isolated node has finished it, and cleared the call
+            self._agreement.propose(record, job._replace(ending=ended.ending))
+        elif self._kernel.agreed_ms - job.asked_ms > UPGRADE_MS_MAX and self._lease.may_take_over:
             self._agreement.cancel(job, _CALL_LOST)
             self._review_after(job.id, 0)
         else:

@@ -2,6 +2,8 @@
 
 import pytest
 
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.update import Update
 from crdtmesh.runtime.durable.jobs import records
 from crdtmesh.runtime.durable.jobs.records import JobPhase
 from crdtmesh.runtime.errors import ErrorCode
@@ -356,3 +358,14 @@ def test_job_that_an_isolated_voter_has_accepted_is_not_taken_over():
     cluster.run(2_000)
     cluster.finish("a")
     assert ([1, 0, 0, 0, 0], b"done", None) == (cluster.started(), cluster.outcome("a"), cluster.outcome("c"))
+
+
+def test_owner_adopts_the_outcome_of_an_isolated_node_that_has_cleared_the_call():
+    cluster = Cluster(limits=ONE_SLOT)
+    cluster.submit("a", delay_ms=60_000)
+    cluster.run(0)
+    job = cluster.job("b")._replace(label="submitted:b", node="b", ending=("text", b"isolated"), is_final=True)
+    update = Update(records.key_of("j1"), records.operations(job), beside=[(job.call_key, [Operation("clear")])])
+    cluster["b"].replica.apply(update, wall_ms=cluster["b"].wall_ms)
+    cluster.run(0)
+    assert {b"isolated"} == cluster.outcomes()
