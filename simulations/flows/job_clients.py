@@ -134,7 +134,7 @@ class JobClient(ThinkingClient):
             # Only a chosen id can be submitted at two nodes at once.
             again = partial(self._later, endpoint.submit, order, rng.choice((0, job_ns, 30 * SECOND_NS)))
             self._scheduler.after(0 if order.is_named else SECOND_NS, again)
-        if rng.random() < 0.25:
+        if rng.random() < self._plan.cancels:
             self._later(endpoint.cancel, order, job_ns)
         if order.failures == ATTEMPTS:
             self._later(endpoint.retry, order, 30 * SECOND_NS)

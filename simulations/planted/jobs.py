@@ -130,13 +130,13 @@ def _only(plan: RunPlan, jobs: JobPlan, faults: FaultPlan, **changes: Any) -> Ru
 
 def short_jobs(plan: RunPlan) -> RunPlan:
     """Many short jobs, so that cancellations and repeated submissions race with their ends."""
-    jobs = JobPlan(clients=2, think_ns_mean=100 * MILLISECOND_NS, job_ns_max=10 * MILLISECOND_NS)
-    return _only(plan, jobs, FaultPlan(), faulty_ns=5 * SECOND_NS, nodes=3)
+    jobs = JobPlan(think_ns_mean=100 * MILLISECOND_NS, job_ns_max=10 * MILLISECOND_NS, limit=16, cancels=0.8)
+    return _only(plan, jobs, FaultPlan(), faulty_ns=7 * SECOND_NS, nodes=3, hostless=0)
 
 
 def one_slot(plan: RunPlan) -> RunPlan:
     """A queue in front of a single slot."""
-    jobs = JobPlan(think_ns_mean=SECOND_NS, job_ns_max=4 * SECOND_NS, limit=1)
+    jobs = JobPlan(think_ns_mean=SECOND_NS, job_ns_max=4 * SECOND_NS, limit=1, cancels=0.6)
     return _only(plan, jobs, FaultPlan(), hostless=plan.nodes - 1)
 
 

@@ -364,6 +364,7 @@ class JobPlan:
         stickiness: probability that a client stays with its node.
         job_ns_max: how long a job may take.
         limit: how many one host has at once.
+        cancels: probability that a client cancels a job.
         poison: probability that a job crashes its host.
     """
 
@@ -372,6 +373,7 @@ class JobPlan:
     stickiness: float = 0.5
     job_ns_max: int = 15 * SECOND_NS
     limit: int = 4
+    cancels: float = 0.25
     poison: float = 0.0
 
 
