@@ -1,0 +1,158 @@
+"""Consumer groups share their messages among hosts and nodes, and survive the renaming of their action."""
+
+import pytest
+
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.definition import Channel, Kind
+from crdtmesh.runtime.messaging.consumers import WINDOW_MAX
+from crdtmesh.runtime.workflow import Broadcast
+from tests.unit.crdtmesh.runtime.durable.test_durable_messages import BILLS, TOPIC, keeping, listening
+from tests.unit.crdtmesh.runtime.mesh import CALLER, SYSTEM, TYPE_URL, definition, link_voters, run, unlink
+
+
+def send(node, *numbers):
+    for number in numbers:
+        node.calls += 1
+        broadcast = Broadcast(TOPIC, "", TYPE_URL, str(number).encode(), is_kept=True)
+        node.runtime.at(node.now_ns, node.wall_ms).publishing.send(CALLER, node.calls, SYSTEM, broadcast)
+    node.flush()
+    return node.calls
+
+
+def acknowledge(host):
+    turns = host.take()
+    host.queue.clear()
+    host.answer([(turn.number, TYPE_URL, b"", ()) for turn in turns], [])
+    return turns
+
+
+def consume(hosts, step, rounds=30):
+    """Returns by host the actions and numbers that it acknowledged."""
+    got = [[] for _ in hosts]
+    for _ in range(rounds):
+        step()
+        for index, host in enumerate(hosts):
+            got[index] += [(turn.action, int(turn.payload)) for turn in acknowledge(host)]
+    return got
+
+
+def test_hosts_of_one_node_get_equal_shares():
+    node = keeping()
+    hosts = [node.connect(listening()) for _ in range(3)]
+    send(node, *range(300))
+    got = consume(hosts, lambda: node.advance(1))
+    assert [*range(300)] == sorted(number for each in got for _, number in each)
+    assert min(map(len, got)) >= 90
+
+
+def test_hosts_of_two_nodes_share_and_the_survivor_gets_what_the_other_held():
+    a, b = keeping("a"), keeping("b")
+    hosts = [a.connect(listening()), b.connect(listening())]
+    link_voters(a, b)
+    run(6_000, a, b)
+    send(a, *range(20))
+    assert [10, 10] == [*map(len, consume(hosts, lambda: run(50, a, b), 5))]
+    send(a, *range(20, 40))
+    run(50, a, b)
+    unlink(a, b)
+    a.runtime.remote_offers_changed({})
+    (got,) = consume(hosts[:1], lambda: a.advance(500))
+    assert [*range(20, 40)] == sorted(number for _, number in got)
+
+
+@pytest.mark.parametrize("stuck_count", [1, 6])
+def test_consumer_that_never_acknowledges_delays_only_its_own_messages(stuck_count):
+    node = keeping()
+    stuck, healthy = [node.connect(listening()) for _ in range(stuck_count)], node.connect(listening())
+    send(node, *range(600))
+    (got,) = consume([healthy], lambda: node.advance(100))
+    held = [len(host.take()) for host in stuck]
+    assert max(held) <= WINDOW_MAX
+    assert 600 == len(got) + sum(held)
+    send(node, 600, 601)
+    assert [[("echo", 600), ("echo", 601)]] == consume([healthy], lambda: node.advance(1), 2)
+
+
+@pytest.mark.parametrize("changes", [{"in_order": frozenset({"echo"})}, {"is_stateful": True}])
+def test_ordered_and_single_writer_listeners_keep_one_consumer(changes):
+    node = keeping()
+    hosts = [node.connect(listening(**changes)) for _ in range(2)]
+    send(node, *range(10))
+    assert [0, 10] == sorted(map(len, consume(hosts, lambda: node.advance(25))))
+
+
+def named(action, **changes):
+    actions = frozenset({action})
+    return definition(BILLS, channels=(Channel(TOPIC, action),), actions=actions, in_order=actions, **changes)
+
+
+@pytest.mark.parametrize("old_host_stays", [False, True])
+def test_renamed_action_gets_the_old_backlog_first_and_each_message_once(old_host_stays):
+    node = keeping()
+    node.lose(node.connect(named("bill")))
+    send(node, 0, 1)
+    node.lose(node.connect(named("charge")))
+    send(node, 2)
+    if old_host_stays:
+        node.connect(named("charge"))
+    host = node.connect(named("book"))
+    send(node, 3)
+    assert [[("book", number) for number in range(4)]] == consume([host], lambda: node.advance(25))
+    assert [] == node.runtime.consumer_lags()
+
+
+def test_backlog_of_a_removed_listener_does_not_reach_the_listener_of_another_topic():
+    node = keeping()
+    node.lose(node.connect(named("bill")))
+    send(node, 0)
+    host = node.connect(definition(BILLS, channels=(Channel("returns", "refund"),), actions=frozenset({"refund"})))
+    assert [[]] == consume([host], lambda: node.advance(25), 3)
+
+
+def test_backlog_is_adopted_if_an_older_node_has_replaced_the_subscription():
+    node = keeping()
+    node.lose(node.connect(named("bill")))
+    send(node, 0)
+    operations = [Operation("remove", (["", "bills", "bill"],)), Operation("add", (["", "bills", "book"],))]
+    key = EntryKey("_mesh", f"listener\x1f{SYSTEM}\x1f{TOPIC}", "ORSet")
+    node.replica.update(key, operations, ticket=None, wall_ms=node.wall_ms)
+    node.flush()
+    assert [[("book", 0)]] == consume([node.connect(named("book"))], lambda: node.advance(25), 3)
+
+
+def test_message_that_an_older_node_stored_under_both_names_is_delivered_once():
+    node = keeping()
+    node.lose(node.connect(named("bill")))
+    node.runtime._channels.durable.change(BILLS, TOPIC, add=["book"])
+    node.runtime._channels.names_changed()
+    node.runtime._hosts._definitions.clear()  # an older node does not know that the two names are one listener
+    send(node, 0, 1)
+    assert 4 == len(node.runtime._messages)
+    assert [[("book", 0), ("book", 1)]] == consume([node.connect(named("book"))], lambda: node.advance(25))
+    assert 0 == len(node.runtime._messages)
+
+
+def test_instance_keeps_its_subscription_when_its_template_renames_the_action():
+    node, instance = keeping(), ActorAddress(SYSTEM, "bills-1", "bills")
+    host = node.connect(named("bill", kind=Kind.UNNAMED))
+    node.call(instance, "bill")
+    acknowledge(host)
+    node.lose(host)
+    send(node, 0)
+    host = node.connect(named("book", kind=Kind.UNNAMED))
+    first = consume([host], lambda: node.advance(25), 3)
+    send(node, 1)
+    assert ([[("book", 0)]], [[("book", 1)]]) == (first, consume([host], lambda: node.advance(25), 3))
+
+
+def test_lag_names_the_topic_and_the_oldest_waiting_message():
+    node = keeping()
+    host = node.connect(listening())
+    send(node, 0)
+    consume([host], lambda: node.advance(25), 2)
+    node.lose(host)
+    node.advance(60_000)
+    send(node, 1, 2)
+    assert [(BILLS, TOPIC, 2, node.wall_ms)] == [lag[:4] for lag in node.runtime.consumer_lags()]

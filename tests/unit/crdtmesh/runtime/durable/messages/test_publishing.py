@@ -1,0 +1,109 @@
+"""Subscriptions precede publishing, and an acknowledged message is never dropped silently."""
+
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.definition import Kind
+from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.messaging import subscription_sets
+from tests.unit.crdtmesh.runtime.durable.messages.test_consumer_groups import consume, send
+from tests.unit.crdtmesh.runtime.durable.test_durable_messages import BILLS, SHOP, TOPIC, keeping, listening, publish
+from tests.unit.crdtmesh.runtime.mesh import CALLER, SYSTEM, Node, deliver, link, link_voters, run, unlink
+
+MINUTE_MS = 60_000
+DAY_MS = 24 * 60 * MINUTE_MS
+
+
+def subscribe(node, actor=BILLS):
+    node.calls += 1
+    node.runtime.at(node.now_ns, node.wall_ms).publishing.subscribe(CALLER, node.calls, actor, TOPIC)
+    node.flush()
+    return node.calls
+
+
+def pair():
+    a, b = keeping("a"), keeping("b")
+    link_voters(a, b)
+    run(6_000, a, b)
+    return a, b
+
+
+def test_new_node_stores_messages_only_after_it_has_learned_the_subscriptions():
+    old, new = keeping("a"), Node("b")
+    subscribe(old)
+    new.runtime.keep_calls(are_kept=True, is_work_kept=True)
+    calls = send(new, 1), publish(new, new.connect(*SHOP), b"2")
+    new.advance(1_000)
+    assert [None, None] == [new.outcome(call) for call in calls]
+    link(old, new)
+    run(3_000, old, new)
+    assert all(new.reply(call) for call in calls)
+    assert [2] == [lag.pending for lag in old.runtime.consumer_lags()]
+
+
+def test_node_without_a_majority_publishes_five_seconds_after_its_start():
+    node = keeping()
+    subscribe(node)
+    node.enlist("b", "c")
+    node.advance(1)
+    call = send(node, 1)
+    node.advance(4_900)
+    assert node.outcome(call) is None
+    node.advance(200)
+    node.reply(call)
+
+
+def test_isolated_node_publishes_at_once():
+    a, b = pair()
+    subscribe(a)
+    deliver(a, b)
+    unlink(a, b)
+    a.advance(3_000)
+    a.reply(send(a, 1))
+
+
+def test_subscription_is_acknowledged_when_linked_nodes_have_it_or_after_two_seconds():
+    a, b = pair()
+    call = subscribe(a)
+    assert a.outcome(call) is None
+    run(1_500, a, b)
+    a.reply(call)
+    call = subscribe(a, ActorAddress(SYSTEM, "archive"))
+    a.advance(1_900)
+    assert a.outcome(call) is None
+    a.advance(200)
+    a.reply(call)
+
+
+def test_subscribing_decodes_only_the_new_subscription(monkeypatch):
+    node, decoded, decode = keeping(), [], subscription_sets.decode
+    monkeypatch.setattr(subscription_sets, "decode", lambda data: decoded.append(data) or decode(data))
+    node.connect(listening(kind=Kind.UNNAMED))
+    for number in range(30):
+        node.connect(listening(ActorAddress(SYSTEM, f"reader-{number}")))
+        node.call(ActorAddress(SYSTEM, f"bills-{number}", "bills"), "echo")
+    assert 60 == len(decoded)
+
+
+def test_full_backlog_drops_its_oldest_messages_only_after_an_hour_without_a_host():
+    node = keeping()
+    node.runtime._messages.limits.count_max = 100
+    node.lose(node.connect(listening()))
+    send(node, *range(100))
+    node.advance(59 * MINUTE_MS)
+    assert ErrorCode.LIMIT_REACHED == node.failure(send(node, 100)).code
+    node.advance(3 * MINUTE_MS)
+    node.reply(send(node, 100, 101))
+    (letter,) = node.runtime.given_up
+    assert (b"0", True) == (letter.call.payload, "10 messages" in letter.reason)
+    (got,) = consume([node.connect(listening())], lambda: node.advance(25))
+    assert [*range(10, 102)] == sorted(number for _, number in got)
+
+
+def test_each_message_waits_for_thirty_days_and_then_leaves_a_dead_letter():
+    node = keeping()
+    node.lose(node.connect(listening()))
+    send(node, 0)
+    node.advance(29 * DAY_MS)
+    send(node, 29)
+    node.advance(2 * DAY_MS)
+    assert [b"0"] == [letter.call.payload for letter in node.runtime.given_up]
+    assert [[("echo", 29)]] == consume([node.connect(listening())], lambda: node.advance(25), 3)
