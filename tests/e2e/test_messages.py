@@ -9,9 +9,10 @@ import pytest
 
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.errors import Forbidden
+from crdtmesh.trial.local_node import LocalNode
 from crdtmesh.wire.payloads import UnreadableAnswer
 from tests.e2e.cli import crdtmesh, eventually
-from tests.e2e.conftest import Nodes, Trio
+from tests.e2e.conftest import Nodes, Trio, start_trio
 
 
 async def test_a_named_subscription_gets_what_came_while_no_program_read(trio: Trio) -> None:
@@ -116,3 +117,42 @@ async def test_schedule_that_replaces_another_says_so(trio: Trio) -> None:
     assert "replaced a schedule" in ran[2].err
     async with Client(trio.a.grpc) as client:
         await client.drop_calls(*[call.id for call in await client.kept_calls() if "Tokyo" in call.times])
+
+
+async def test_three_consumers_share_a_group_and_killing_a_node_loses_no_message(nodes: Nodes) -> None:
+    trio, count = await start_trio(nodes), 3_000
+    got: dict[str, list[int]] = {node.name: [] for node in trio.all}
+
+    async def read(node: LocalNode) -> None:
+        async with Client(node.grpc) as client:
+            async for message in client.subscribe("test", "orders", name="billing"):
+                got[node.name].append(message.value)
+                await message.accept()
+
+    async def publish(client: Client, numbers: range) -> None:
+        for first in range(0, len(numbers), 50):
+            await asyncio.gather(*(client.publish("test", "orders", n, keep=True) for n in numbers[first : first + 50]))
+
+    async def have_all(numbers: range) -> bool:
+        return set(numbers) <= {number for each in got.values() for number in each}
+
+    readers = [asyncio.create_task(read(node)) for node in trio.all]
+    async with Client(trio.a.grpc) as client:
+
+        async def all_are_reading() -> bool:
+            await client.publish("test", "orders", -1, keep=True)
+            return all(got.values())
+
+        assert await eventually(all_are_reading)
+        await publish(client, range(count))
+        assert await eventually(lambda: have_all(range(count)))
+        shares = [sum(number >= 0 for number in each) / count for each in got.values()]
+        print("shares:", shares)
+        assert all(0.2 <= share <= 0.5 for share in shares), shares
+        await publish(client, range(count, count + 300))
+        await trio.c.kill()
+        await publish(client, range(count + 300, count + 600))
+        assert await eventually(lambda: have_all(range(count + 600)))
+    for reader in readers:
+        reader.cancel()
+    await asyncio.gather(*readers, return_exceptions=True)

@@ -4,7 +4,7 @@ Timers belong to the actor's owner, keep running while the actor is passivated, 
 which actors have timers (`timer_registry`). The rate is fixed: a late occurrence does not move the following ones.
 
 A timer's start is stored, so that it keeps its rhythm across restarts and changes of the owner. Otherwise a daily timer
-would never run on a node that is restarted daily. A long timer stores each occurrence, and makes up for a missed one.
+would never run on a node that is restarted daily. Most timers store each occurrence, and make up for a missed one.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -25,7 +25,7 @@ STORED_MS_MIN: Final = 5_000
 """Shorter timers store nothing, because restarts do not follow each other so closely."""
 
 LONG_MS_MIN: Final = 600_000
-"""The period from which a timer is long. One write for each occurrence is cheap then, even with 100,000 instances."""
+"""The period from which a timer is long. Only then do instances, which may be 100,000, store each occurrence."""
 
 _LEASE_RECHECK_MS: Final = 500
 
@@ -74,7 +74,8 @@ class Timers:
             self._store(address, {action: starts.get(action, now_ms) for action in stored})
         for index, (action, period_ms) in enumerate(timers):
             elapsed_ms = max(0, now_ms - starts.get(action, now_ms))
-            delay_ms = 0 if LONG_MS_MIN <= period_ms <= elapsed_ms else period_ms - elapsed_ms % period_ms
+            is_missed = period_ms <= elapsed_ms and _stores_occurrences(address, period_ms)
+            delay_ms = 0 if is_missed else period_ms - elapsed_ms % period_ms
             heappush(self._due, (now_ns + delay_ms * MS_NS, epoch, index, address))
 
     def stop(self, actor: ActorAddress) -> None:
@@ -97,9 +98,11 @@ class Timers:
             if armed is None or armed[1] != epoch:
                 continue
             action, period_ms = armed[0][index]
-            if period_ms >= LONG_MS_MIN and (delay_ms := self._claim(address, action, period_ms)):
+            if period_ms >= LONG_MS_MIN and (delay_ms := self._remaining_ms(address, action, period_ms)):
                 heappush(self._due, (now_ns + delay_ms * MS_NS, epoch, index, address))
                 continue
+            if _stores_occurrences(address, period_ms) and self._owns(address):
+                self._store(address, {**self._starts(address), action: self._kernel.agreed_ms})
             period_ns = period_ms * MS_NS
             missed = (now_ns - due_ns) // period_ns
             heappush(self._due, (due_ns + (missed + 1) * period_ns, epoch, index, address))
@@ -110,20 +113,16 @@ class Timers:
         """Returns when the next timer is due; may be early."""
         return self._due[0][0] if self._due else None
 
-    def _claim(self, actor: ActorAddress, action: str, period_ms: int) -> int:
-        """Stores an occurrence of a long timer and returns 0, or returns how many milliseconds it has to wait.
+    def _remaining_ms(self, actor: ActorAddress, action: str, period_ms: int) -> int:
+        """Returns how many milliseconds a long timer still has to wait; 0 if it runs now.
 
         A node that has just started must catch up first, because another node may have run the timer meanwhile.
         """
         if not self._kernel.lease.may_run_own_work:
             return _LEASE_RECHECK_MS
-        starts, now_ms = self._starts(actor), self._kernel.agreed_ms
-        elapsed_ms = now_ms - starts.get(action, 0)
-        if 0 <= elapsed_ms < period_ms - period_ms // 10:  # the tolerance covers clocks that drift
-            return period_ms - elapsed_ms
-        if self._owns(actor):
-            self._store(actor, {**starts, action: now_ms})
-        return 0
+        elapsed_ms = self._kernel.agreed_ms - self._starts(actor).get(action, 0)
+        is_early = 0 <= elapsed_ms < period_ms - period_ms // 10  # the tolerance covers clocks that drift
+        return period_ms - elapsed_ms if is_early else 0
 
     def _starts(self, actor: ActorAddress) -> dict[str, int]:
         """Returns by action when the stored timers started or last ran, in Unix milliseconds."""
@@ -136,6 +135,10 @@ class Timers:
         operation = Operation("set", ({**starts},)) if starts else Operation("clear")
         with suppress(ReplicationError):  # timers are best effort, also on a read-only node
             self._kernel.replica.update(_key(actor), [operation], ticket=None, wall_ms=self._kernel.wall_ms)
+
+
+def _stores_occurrences(actor: ActorAddress, period_ms: int) -> bool:
+    return period_ms >= (LONG_MS_MIN if actor.parent else STORED_MS_MIN)
 
 
 def _key(actor: ActorAddress) -> EntryKey:

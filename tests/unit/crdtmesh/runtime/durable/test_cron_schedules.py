@@ -260,7 +260,11 @@ def test_interval_schedule_waits_for_older_nodes_and_raises_the_store_format():
 
 @pytest.mark.parametrize(
     ("period_ms", "up_ms", "down_ms", "runs"),
-    [(12_000, 6_000, 1_000, [0, 1, 0, 1, 0]), (DAY_MS, DAY_MS - MINUTE_MS, 2 * MINUTE_MS, [0, 1, 1, 1, 1])],
+    [
+        (12_000, 6_000, 1_000, [0, 1, 0, 1, 0]),
+        (12_000, 4_000, 8_000, [0, 1, 1, 1]),
+        (DAY_MS, DAY_MS - MINUTE_MS, 2 * MINUTE_MS, [0, 1, 1, 1, 1]),
+    ],
 )
 def test_restarts_do_not_starve_an_interval_timer(period_ms, up_ms, down_ms, runs):
     node, seen = agreeing(), []
