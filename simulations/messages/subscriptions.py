@@ -73,6 +73,7 @@ class SubscriptionWork(Workload):
         self._confirmed: list[str] = []
         self._minority_ns = -1
         self._next_late_ns = 0
+        self._is_running = True
         self._readers = [self._reader(PARCELS, SHARED, number) for number in range(READERS)]
         self._stuck = self._reader(PARCELS, SHARED, READERS) if conditions.plan.has_stuck_reader else None
         self._clients = [
@@ -116,10 +117,20 @@ class SubscriptionWork(Workload):
             return
         if self._had_majority(began_ns):
             self._confirmed.append(name)
+        for other in self._conditions.ready():
+            self._publish_at_once(other)
+
+    def _publish_at_once(self, node: SimulatedNode) -> None:
+        """Publishes a letter at a moment when a node is likely to lack a subscription."""
+        if self._is_running:
+            node.loop.call_soon(lambda: node.loop.create_task(self._send(node, LETTERS)))
 
     async def _publish(self, node: SimulatedNode, _: PendingCalls) -> None:
+        await self._send(node, PARCELS if len(self._published) % 2 else LETTERS)
+
+    async def _send(self, node: SimulatedNode, topic: str) -> None:
         number, now_ns = len(self._published), self._scheduler.now_ns
-        message = Published(PARCELS if number % 2 else LETTERS, node.name, now_ns)
+        message = Published(topic, node.name, now_ns)
         self._published.append(message)
         request = actors_pb2.PublishRequest(topic=message.topic, keep=True)
         request.value.type_url, request.value.value = payloads.encode(number)
@@ -137,8 +148,9 @@ class SubscriptionWork(Workload):
             message.due |= confirmed
 
     def opened(self, node: SimulatedNode) -> None:
-        """Applies the run's backlog limit."""
+        """Applies the run's backlog limit, and publishes in the node's first moment."""
         node.engine.runtime._messages.limits.count_max = self._conditions.plan.backlog_max
+        node.when_ready(lambda: self._publish_at_once(node))
 
     def start(self) -> None:
         """Starts the clients and the readers."""
@@ -150,6 +162,7 @@ class SubscriptionWork(Workload):
 
     def stop(self) -> None:
         """Stops the clients, and starts the readers of the late subscriptions."""
+        self._is_running = False
         for client in self._clients:
             client.stop()
         if self._stuck is not None:

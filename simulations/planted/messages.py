@@ -201,7 +201,7 @@ def _restarts(count: int, down_s: int) -> FaultPlan:
 
 def sales_with_restarts(plan: RunPlan) -> RunPlan:
     """The only host of a target is restarted, and stays down until the others notice."""
-    return _only(plan, "outbox", _restarts(3, 15))
+    return replace(_only(plan, "outbox", _restarts(4, 20), 500), faulty_ns=2 * plan.faulty_ns)
 
 
 def sales_with_restarts_on_lossy_links(plan: RunPlan) -> RunPlan:

@@ -6,7 +6,7 @@ events that this one lacked, and waits in a batch until they are confirmed. So a
 state that the read shows.
 
 It asks as many voters with a link as the level needs, those first that were not slow of late. After a fifth of the
-time, or two seconds, it asks all others too, and those that did not answer once more, urgently: a voter that lacks the
+time, or two seconds, it asks all others too, and those that did not answer repeatedly, urgently: a voter that lacks the
 events says so and is sent the entries. A question for their state is repeated until it is over, ever more rarely.
 
 A write under a ballot counts where no higher one was promised. `prepare` asks a majority to promise a ballot; after a
@@ -34,7 +34,7 @@ from crdtmesh.replication.quorum import messages as quorum_wire
 from crdtmesh.replication.quorum.ballot_selection import BallotSelection
 from crdtmesh.replication.quorum.recovery import Recovery
 from crdtmesh.replication.quorum.request_sender import RequestSender
-from crdtmesh.replication.quorum.requests import Batch, QuorumRead, Waiter, count
+from crdtmesh.replication.quorum.requests import ASK_AGAIN_NS, Batch, QuorumRead, Waiter, count
 from crdtmesh.replication.quorum.voter_lists import VoterLists, needed_of
 from crdtmesh.replication.quorum.voter_registrations import VoterRegistrations
 from crdtmesh.replication.quorum.voter_selection import VoterSelection
@@ -372,8 +372,8 @@ class Coordinator:
             self._kernel.timers.cancel((Timer.LEVEL, batch.number))
 
     def _tick_batch(self, batch: Batch, now_ns: int) -> None:
-        if batch.widen_ns is not None and batch.widen_ns <= now_ns:
-            batch.widen_ns = None
+        if (batch.again_ns if batch.widen_ns is None else batch.widen_ns) <= now_ns:
+            batch.widen_ns, batch.again_ns = None, now_ns + ASK_AGAIN_NS
             late = [peer for peer in batch.asked if peer not in batch.acks]
             self._choice.late(late)
             for peer in late:

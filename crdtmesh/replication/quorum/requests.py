@@ -1,7 +1,7 @@
 """Requests of the coordinator: each is one question to the voters, with the calls that wait for it."""
 
 from collections.abc import Hashable, Iterable
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
@@ -10,6 +10,10 @@ from crdtmesh.replication.levels import Level
 from crdtmesh.replication.outputs import Committed, EntryKey, ReadAt
 from crdtmesh.replication.quorum.messages import Claim
 from crdtmesh.replication.state.shard import Shard
+
+ASK_AGAIN_NS: Final = 10_000_000_000
+"""Interval at which a write's request is repeated. A voter may have lost or ignored the first two, and the write of a
+durable call would otherwise wait for its deadline of ten minutes."""
 
 
 class Waiter(NamedTuple):
@@ -40,6 +44,7 @@ class Batch:
         asked: peers that were asked over the link that is up now.
         is_own_done: this node has the events on disk.
         widen_ns: when further voters are asked; None when that was done.
+        again_ns: when the voters that have not answered are asked again, after that.
         claims: the ballots under which the events were written, each once.
         refused: by claim, the voters that have promised a higher ballot, this node among them.
         patient_until_ns: until then voters that are away may come back, and decide between those that confirm and those
@@ -48,6 +53,7 @@ class Batch:
 
     __slots__ = (
         "acks",
+        "again_ns",
         "asked",
         "claims",
         "events",
@@ -70,6 +76,7 @@ class Batch:
         self.is_own_done = False
         self.widen_ns: int | None = widen_ns
         self.patient_until_ns = widen_ns
+        self.again_ns = widen_ns + ASK_AGAIN_NS
         self.claims: dict[Claim, None] = {}
         self.refused: dict[Claim, dict[str, None]] = {}
 
@@ -93,7 +100,7 @@ class Batch:
     def due_ns(self) -> int:
         """When to look at the batch again, while calls wait."""
         deadline_ns = min(waiter.deadline_ns for waiter in self.waiters)
-        return deadline_ns if self.widen_ns is None else min(self.widen_ns, deadline_ns)
+        return min(self.again_ns if self.widen_ns is None else self.widen_ns, deadline_ns)
 
     def refusals(self, claims: tuple[Claim, ...], voters: frozenset[str]) -> int:
         """How many of the voters that have the events do not confirm them under all of these claims."""

@@ -136,6 +136,18 @@ def test_after_a_fifth_of_the_time_further_peers_are_asked() -> None:
     assert ["write"] == mesh["a"].committed, "the other one lacked the events, said so, and was sent the entry"
 
 
+def test_write_with_a_long_timeout_is_requested_until_a_voter_answers() -> None:
+    mesh = voting("abc")
+    event = mesh.update("a", LIST, add("milk")).event
+    mesh["a"].replica.acknowledge("write", LIST, event, level=MAJORITY, timeout_ns=600 * 10**9, now_ns=mesh.now_ns)
+    for _ in range(3):
+        mesh["a"].sync()
+        mesh.take_sent("a")  # all of it is lost
+        mesh.advance(11)
+    mesh.drain()
+    assert ["write"] == mesh["a"].committed
+
+
 def test_peer_that_was_slow_is_asked_last() -> None:
     mesh = voting("abc")
     mesh.acknowledge("a", LIST, add("milk"), level="majority", ticket="first")
