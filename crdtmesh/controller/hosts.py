@@ -10,7 +10,7 @@ from crdtmesh.controller.api import Api, ApiError
 from crdtmesh.controller.fields import MISSING_CONFIG_MAP, MISSING_SECRET, Rejected
 from crdtmesh.controller.names import Json
 from crdtmesh.controller.observation import is_deleted
-from crdtmesh.controller.resources import ActorHost, annotated_system, read_host
+from crdtmesh.controller.resources import REPLICAS_MAX, ActorHost, annotated_system, read_host
 from crdtmesh.controller.scaling import HostSize
 from crdtmesh.controller.shared import Keys
 
@@ -64,12 +64,12 @@ class HostWriter:
         self._node_image = node_image
         self._store = store
 
-    async def admit(self, host: Host) -> None:
+    async def admit(self, host: Host, *, replicas_max: int) -> None:
         """Sets a wanted host's `spec` if all of its objects can be written, and its `rejection` otherwise."""
         assert host.resource is not None
         try:
             spec = read_host(host.resource)
-            _check_system(spec, host.system)
+            _check_system(spec, host.system, replicas_max)
             await self._check_references(spec)
             await self._check_objects(spec, host.size.current)
         except Rejected as rejection:
@@ -155,7 +155,9 @@ class HostWriter:
                 raise
 
 
-def _check_system(spec: ActorHost, system: str) -> None:
+def _check_system(spec: ActorHost, system: str, replicas_max: int) -> None:
+    if spec.replicas > replicas_max:
+        raise Rejected(f"spec.replicas: a system has at most {REPLICAS_MAX} pods, of which {replicas_max} are left")
     if spec.system != system:
         raise Rejected(
             f"annotation {names.GROUP}/actor-system: the host's volumes belong to {system}; "

@@ -50,7 +50,7 @@ def pod_state(pod: Json, stateful_set: Json | None, report: NodeReport | None, *
         is_node_ready=bool(node_status(pod).get("ready")),
         is_terminating=is_deleted(pod),
         is_outdated=is_outdated,
-        unready_s=0.0 if is_ready else (now - since).total_seconds(),
+        steady_s=(now - since).total_seconds(),
         node=report,
     )
 

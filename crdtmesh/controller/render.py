@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+import json
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -54,7 +55,7 @@ def read_documents(data: bytes) -> list[Json]:
     if len(data) > FILE_BYTES_MAX:
         raise Rejected(f"expected a file of at most {FILE_BYTES_MAX >> 20} MiB")
     try:
-        documents = [each for each in yaml.load_all(decode(data), _Loader) if each is not None]
+        documents = [each for each in _parsed(decode(data)) if each is not None]
     except (yaml.YAMLError, UnreadableText, ValueError, RecursionError) as error:
         raise Rejected(f"expected YAML or JSON: {' '.join(str(error).split()):.300}") from None
     _check_values(documents)
@@ -65,6 +66,13 @@ def read_documents(data: bytes) -> list[Json]:
             [item.values for item in fields.sections("items")] if fields.text("kind") == "List" else [fields.values]
         )
     return found
+
+
+def _parsed(text: str) -> list[object]:
+    try:
+        return [json.loads(text)]  # JSON may be indented with tabs, which YAML forbids
+    except json.JSONDecodeError:
+        return list(yaml.load_all(text, _Loader))
 
 
 def as_yaml(found: Sequence[Json]) -> str:

@@ -92,7 +92,7 @@ class Pod:
     Attributes:
         is_ready, is_node_ready: the kubelet's view of the whole pod, and of the node's container.
         is_outdated: it was made from an earlier template.
-        unready_s: how long it has not been ready.
+        steady_s: how long `is_ready` has had its value.
         node: None if its node did not respond.
     """
 
@@ -101,7 +101,7 @@ class Pod:
     is_node_ready: bool
     is_terminating: bool = False
     is_outdated: bool = False
-    unready_s: float = 0.0
+    steady_s: float
     node: NodeReport | None
 
 
@@ -198,7 +198,8 @@ class _Mesh:
         report = self.report(name)
         if report is None or not self.is_settled(name) or not self.pods[name].is_ready:
             return False
-        return report.hosts > 0 or report.uptime_s >= REGISTRATION_S
+        # An application that crashes at its start is ready for a moment after each restart.
+        return self.pods[name].steady_s >= (SETTLE_S if report.hosts else REGISTRATION_S)
 
     def can_spare(self, spared: str) -> bool:
         """Returns True if all other voters run, reach each other, and have the same voter list."""
@@ -306,7 +307,7 @@ def _retire(
     if mesh.listed and name not in mesh.listed:
         return plan._replace(retiring=""), None
     pod = mesh.pods.get(name)
-    is_lost = pod is not None and pod.node is None and not pod.is_node_ready and pod.unready_s >= LOST_AFTER_S
+    is_lost = pod is not None and pod.node is None and not pod.is_node_ready and pod.steady_s >= LOST_AFTER_S
     # With two voters the other one is no majority, and a removal would rest on the controller's word alone.
     if is_lost and len(mesh.listed) > 2 and mesh.can_spare(name):
         return plan, Step(Action.REMOVE, name, "its pod is no longer wanted, and its node does not start")

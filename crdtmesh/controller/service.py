@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, Final
+from typing import Any, Final, cast
 
 import aiohttp
 import kopf
@@ -143,6 +143,7 @@ async def run(environment: Mapping[str, str], *, node_image: str) -> None:
                     settings=_settings(),
                     clusterwide=True,
                     standalone=True,
+                    identity=cast("Any", names.MANAGER),  # kopf would look up a user name, which a pod may lack
                     liveness_endpoint=f"http://{_health_host(environment)}:{HEALTH_PORT}/healthz",
                 )
             finally:

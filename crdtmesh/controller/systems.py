@@ -18,7 +18,7 @@ from crdtmesh.controller.fields import Rejected
 from crdtmesh.controller.hosts import Host, HostWriter
 from crdtmesh.controller.names import Json
 from crdtmesh.controller.observation import is_deleted
-from crdtmesh.controller.resources import ActorSystem, read_system, system_name
+from crdtmesh.controller.resources import REPLICAS_MAX, ActorSystem, read_system, system_name
 from crdtmesh.controller.scaling import Action, Decision, NodeReport, Pod, Step
 
 # `kubectl apply -f FOLDER` may create a host just before its system. A default system must not get in between.
@@ -163,7 +163,8 @@ class SystemPass:
             if self._rejection is not None:
                 host.rejection = self._inherited(self._rejection)
                 continue
-            await writer.admit(host)
+            others = sum(other.size.wanted for other in self._hosts.values() if other is not host)
+            await writer.admit(host, replicas_max=REPLICAS_MAX - others)
             if host.spec is not None:
                 await managed.set_finalizer(self._api, host.resource, is_set=True)
         return writer

@@ -15,6 +15,8 @@ from typing import Any, Final
 from google.protobuf.message import DecodeError as ProtobufError
 from pycrdt import Doc, Map, Text, XmlElement, XmlFragment, XmlText
 
+from crdtmesh.controller import render
+from crdtmesh.controller.fields import Rejected
 from crdtmesh.crdts import registry
 from crdtmesh.crdts.core import deltas
 from crdtmesh.crdts.core.dots import ReplicaTable
@@ -408,7 +410,20 @@ def _policy(data: bytes) -> None:
         Policy.parse("p", data.decode("utf-8", "replace"))
 
 
+_RESOURCES: Final = b"""apiVersion: spawn-eigr.io/v1
+kind: ActorHost
+metadata: {name: shop, annotations: {spawn-eigr.io/app-port: "8091"}}
+spec: {host: {image: shop, ports: [{containerPort: 80}]}, replicas: 3, autoscaler: {max: 5}}
+"""
+
+
+def _resources(data: bytes) -> None:
+    with suppress(Rejected):
+        render.as_yaml(render.render(render.read_documents(data), node_image="crdtmesh").objects)
+
+
 TARGETS: Final = (
+    Target("kubernetes_resources", ("crdtmesh.controller.",), lambda: [_RESOURCES], _resources),
     Target("gossip_packet", ("gossip.",), _gossip_packets, _gossip_packet),
     Target("gossip_stream", ("gossip.",), _gossip_streams, _gossip_stream),
     Target("link_session", ("crdtmesh.links.",), _sessions, _session),

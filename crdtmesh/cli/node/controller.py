@@ -74,7 +74,7 @@ def render(files: tuple[BinaryIO, ...], node_image: str, secrets: Path | None, o
         try:
             documents += rendering.read_documents(file.read(rendering.FILE_BYTES_MAX + 1))
         except Rejected as rejection:
-            raise Rejected(f"{file.name}: {rejection}") from None
+            raise Rejected(f"{getattr(file, 'name', '-')}: {rejection}") from None
     if not documents:
         raise Rejected("the files contain no resources")
     found, notes = rendering.render(documents, node_image=node_image, secrets=secrets)

@@ -1,4 +1,4 @@
-"""`crdtmesh leave`: graceful leave, then the node stops."""
+"""`crdtmesh leave`: the node hands its state over, leaves the voters, and stops."""
 
 from __future__ import annotations
 
@@ -18,13 +18,14 @@ if TYPE_CHECKING:
 async def command(client: Client, *, output: str) -> None:
     """Leave the mesh gracefully and stop the node.
 
-    It stops when another node has all of its state, which may take longer than --timeout.
+    The node stops once a voter has all of its writes. That may take longer than --timeout; the node then continues by
+    itself, also after SIGTERM.
     """
     from crdtmesh.sdk.errors import CallTimeout
 
     try:
         await client.leave()
     except CallTimeout as error:
-        message = "the node is still handing its state over; it stops by itself when another one has all of it"
+        message = "the node is still handing its state over; it stops by itself once a voter has all of it"
         raise CallTimeout(message, outcome=error.outcome) from None
     click.echo(json.dumps({"left": True}) if output == "json" else "the node has left the mesh and stops")

@@ -59,3 +59,8 @@ def test_a_replaced_authority_shuts_out_whom_it_had_signed(tmp_path: Path) -> No
     security.reload_certificates()
 
     assert [False, True] == [is_let_in(each, context) for each in (thief, alice)]
+
+
+def test_api_loopback_is_refused_if_the_guarded_address_includes_loopback() -> None:
+    with pytest.raises(ConfigError, match="api_loopback"):
+        NodeConfig(api_bind="0.0.0.0", api_loopback=True)

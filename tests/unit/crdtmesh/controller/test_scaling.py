@@ -1,0 +1,293 @@
+"""Scaling decisions, against a model of StatefulSets, kubelets and the voter list."""
+
+from __future__ import annotations
+
+import random
+from dataclasses import dataclass
+
+import pytest
+
+from crdtmesh.controller import scaling
+from crdtmesh.controller.names import pod_name, split_pod_name
+from crdtmesh.controller.scaling import Action, Decision, HostSize, NodeReport, Pod, VoterPlan, decide
+
+
+@dataclass
+class ModelPod:
+    template: int
+    age: int = 0  # in ticks of a second; the node starts at age 2
+    votes: bool = False
+    expected_nodes: int = 0
+    is_terminating: bool = False
+    is_leaving: bool = False
+
+
+class Cluster:
+    """Checks at every tick that a majority is available, unless the voter list is too short to spare a node."""
+
+    def __init__(self, seed: int = 0, **wanted: int) -> None:
+        self.random = random.Random(seed)
+        self.wanted = wanted
+        self.frozen: set[str] = set()
+        self.broken: set[str] = set()
+        self.replicas: dict[str, int] = {}
+        self.pods: dict[str, ModelPod] = {}
+        self.volumes: set[str] = set()
+        self.listed: set[str] = set()
+        self.plan = VoterPlan()
+        self.template = 0
+        self.steps: list[tuple[Action, str]] = []
+        self.crash_rate = 0.0
+        self.checks_majority = False
+
+    def up(self) -> set[str]:
+        return {name for name, pod in self.pods.items() if pod.age >= 2 and not pod.is_terminating} - self.broken
+
+    def decide(self) -> Decision:
+        up, pods = self.up(), []
+        for name, pod in self.pods.items():
+            report = NodeReport(
+                voters=frozenset(self.listed),
+                missing=frozenset(self.listed - up),
+                votes=pod.votes,
+                expected_nodes=pod.expected_nodes,
+                is_ready=not pod.is_leaving,
+                uptime_s=pod.age - 2,
+                hosts=1,
+            )
+            state = Pod(
+                name=name,
+                is_ready=name in up,
+                is_node_ready=name in up,
+                is_terminating=pod.is_terminating,
+                is_outdated=pod.template != self.template,
+                steady_s=pod.age - 2,
+                node=report if name in up else None,
+            )
+            pods.append(state)
+        sizes = [
+            HostSize(name, self.wanted.get(name, 0), self.replicas.get(name, 0), name in self.frozen)
+            for name in {**self.wanted, **self.replicas}
+        ]
+        return decide(sizes, pods, self.volumes, self.plan)
+
+    def tick(self) -> Decision:
+        decision = self.decide()
+        self.plan = decision.plan
+        if self.random.random() >= self.crash_rate:  # otherwise the controller is killed after its first write
+            self.replicas.update(decision.replicas)
+            if decision.step is not None and self.random.random() >= self.crash_rate:
+                self.take(*decision.step[:2])
+        self.run_pods()
+        if self.checks_majority:
+            self.check()
+        return decision
+
+    def take(self, action: Action, name: str) -> None:
+        self.steps.append((action, name))
+        if action is Action.RESTART:
+            self.pods[name].is_terminating = True
+        elif action is Action.LEAVE:
+            assert not any(pod.is_leaving for pod in self.pods.values()), "two voters leave at once"
+            self.pods[name].is_leaving = True
+        else:
+            assert name not in self.up()
+            assert 2 * len(self.listed & self.up()) >= len(self.listed), "this removal would have to be forced"
+            self.listed.discard(name)
+
+    def run_pods(self) -> None:
+        for name, pod in list(self.pods.items()):
+            host, ordinal = split_pod_name(name)
+            pod.is_terminating |= ordinal >= self.replicas[host]
+            pod.age += 1
+            if pod.age == 2:
+                pod.votes, pod.expected_nodes = name in self.plan.voters, self.plan.expected_nodes(name)
+            if self.random.random() < 0.5:
+                continue
+            if pod.is_terminating:
+                del self.pods[name]
+            elif pod.is_leaving:  # the node leaves and exits, and the kubelet starts it again
+                self.listed.discard(name)
+                pod.is_leaving, pod.age = False, 0
+            elif name in self.up() and pod.votes:
+                self.listed.add(name)
+            elif name in self.up() and self.listed > {name}:
+                self.listed.discard(name)
+        for host, count in self.replicas.items():
+            for name in (pod_name(host, ordinal) for ordinal in range(count)):
+                self.pods.setdefault(name, ModelPod(self.template))
+                self.volumes.add(name)
+
+    def check(self) -> None:
+        assert self.listed
+        if len(self.listed) >= 3:
+            assert 2 * len(self.listed & self.up()) > len(self.listed), (self.listed, self.up())
+        for name in self.listed:
+            host, ordinal = split_pod_name(name)
+            # A pod may start with a plan that is replaced a moment later; its host must then grow again.
+            assert ordinal < self.replicas[host] or ordinal < self.decide().replicas[host], f"{name} is scaled away"
+
+    def settle(self, ticks: int = 1_000) -> Cluster:
+        wanted = {pod_name(host, ordinal) for host, count in self.wanted.items() for ordinal in range(count)}
+        for _ in range(ticks):
+            decision = self.tick()
+            is_quiet = not decision.waiting and decision.step is None and wanted == self.up() == self.pods.keys()
+            if is_quiet and all(
+                pod.age > 2 + scaling.SETTLE_S and pod.template == self.template for pod in self.pods.values()
+            ):
+                self.steps, self.taken = [], self.steps
+                self.checks_majority = bool(wanted)
+                return self
+        raise AssertionError(f"not settled: {decision}")
+
+    def run(self, ticks: int) -> Decision:
+        self.checks_majority = False
+        return [self.tick() for _ in range(ticks)][-1]
+
+
+@pytest.mark.parametrize(("replicas", "voters"), [(1, 1), (2, 2), (3, 3), (5, 3)])
+def test_new_system_starts_with_its_voters_and_needs_no_restart(replicas: int, voters: int) -> None:
+    cluster = Cluster(shop=replicas).settle()
+
+    assert {f"shop-{ordinal}" for ordinal in range(voters)} == cluster.listed
+    assert [] == cluster.taken
+    assert (1 if replicas == 1 else 3) == cluster.pods["shop-0"].expected_nodes
+
+
+def test_scaling_above_three_pods_touches_no_voter() -> None:
+    cluster = Cluster(shop=3).settle()
+    for replicas in (7, 3):
+        cluster.wanted["shop"] = replicas
+        assert [] == cluster.settle().taken
+
+
+def test_last_voter_is_restarted_while_three_still_vote_and_then_the_others_leave_from_the_end() -> None:
+    cluster = Cluster(shop=5).settle()
+    cluster.wanted["shop"] = 1
+
+    assert [(Action.RESTART, "shop-0"), (Action.LEAVE, "shop-2"), (Action.LEAVE, "shop-1")] == cluster.settle().taken
+    assert ({"shop-0"}, 1) == (cluster.listed, cluster.pods["shop-0"].expected_nodes)
+
+
+def test_growing_from_one_pod_restarts_nothing_and_ends_the_exception_for_the_sole_voter() -> None:
+    cluster = Cluster(shop=1).settle()
+    cluster.wanted["shop"] = 3
+
+    assert [] == cluster.settle().taken
+    assert VoterPlan(("shop-0", "shop-1", "shop-2")) == cluster.plan
+
+
+def test_successors_join_before_the_voters_of_a_deleted_host_leave() -> None:
+    cluster = Cluster(old=3).settle()
+    cluster.wanted["new"] = 3
+    cluster.settle()
+    del cluster.wanted["old"]
+
+    assert [Action.RESTART] * 3 + [Action.LEAVE] * 3 == [action for action, _ in cluster.settle().taken]
+    assert {"new-0", "new-1", "new-2"} == cluster.listed
+
+
+def test_voters_of_a_stopped_system_return_to_hand_over_to_another_host() -> None:
+    cluster = Cluster(old=3).settle()
+    cluster.wanted, cluster.checks_majority = {}, False
+    cluster.settle()
+    assert 3 == len(cluster.listed)
+    cluster.wanted, cluster.replicas = {"new": 1}, {}
+
+    assert {"new-0"} == cluster.settle().listed
+
+
+def test_system_whose_volumes_were_deleted_starts_again_with_new_voters() -> None:
+    decision = decide([HostSize("new", 1, 0)], [], (), VoterPlan(("old-0", "old-1", "old-2")))
+
+    assert (VoterPlan(("new-0",), "new-0"), {"new": 1}) == (decision.plan, decision.replicas)
+
+
+def test_non_voters_of_a_stopping_system_end_before_its_voters() -> None:
+    cluster = Cluster(shop=5).settle()
+    cluster.wanted["shop"] = 0
+
+    assert {"shop": 3} == cluster.decide().replicas
+
+
+def test_new_pods_do_not_vote_while_the_existing_voter_is_down() -> None:
+    cluster = Cluster(shop=1).settle()
+    cluster.broken, cluster.wanted["shop"] = {"shop-0"}, 3
+
+    assert "waiting for the voters shop-0 to respond" == cluster.run(50).waiting
+    assert ("shop-0",) == cluster.plan.voters
+    cluster.broken = set()
+    assert 3 == len(cluster.settle().listed)
+
+
+def test_nothing_is_restarted_or_retired_while_another_voter_is_down() -> None:
+    cluster = Cluster(shop=3).settle()
+    cluster.broken, cluster.wanted["shop"] = {"shop-0"}, 2
+    cluster.run(500)
+
+    assert ([], {"shop": 3}) == (cluster.steps, cluster.replicas)
+
+
+def test_unwanted_voter_that_stays_down_is_removed_by_the_remaining_majority() -> None:
+    cluster = Cluster(shop=3).settle()
+    cluster.broken, cluster.wanted["shop"], cluster.checks_majority = {"shop-2"}, 2, False
+
+    assert [(Action.REMOVE, "shop-2")] == cluster.settle().taken
+
+
+def test_one_of_two_voters_is_never_removed_while_its_volume_exists() -> None:
+    cluster = Cluster(shop=2).settle()
+    cluster.broken, cluster.wanted["shop"] = {"shop-1"}, 1
+    cluster.run(500)
+
+    assert {"shop-0", "shop-1"} == cluster.listed
+
+
+def test_pods_of_a_rejected_host_are_not_restarted() -> None:
+    cluster = Cluster(shop=3).settle()
+    cluster.frozen, cluster.template = {"shop"}, 1
+    cluster.run(50)
+
+    assert [] == cluster.steps
+
+
+def test_rollout_stops_at_the_first_pod_that_does_not_start_and_continues_after_a_fix() -> None:
+    cluster = Cluster(shop=3).settle()
+    cluster.template = 1
+    cluster.tick()
+    cluster.broken = {"shop-2"}
+    cluster.run(100)
+    assert [(Action.RESTART, "shop-2")] == cluster.steps
+
+    cluster.template = 2
+    assert "shop-2" == cluster.decide().step.pod
+    cluster.broken = set()
+    cluster.settle()
+
+
+@pytest.mark.parametrize("seed", range(40))
+def test_random_changes_keep_a_majority_and_settle_although_the_controller_is_killed(seed: int) -> None:
+    cluster = Cluster(seed, a=3).settle()
+    cluster.crash_rate = 0.2
+    for _ in range(8):
+        cluster.wanted[cluster.random.choice("ab")] = cluster.random.choice((0, 1, 1, 2, 3, 5))
+        if not any(cluster.wanted.values()):
+            cluster.wanted["a"] = 1
+        cluster.template += cluster.random.random() < 0.3
+        for _ in range(cluster.random.choice((1, 5, 15, 60))):
+            cluster.tick()
+    cluster.settle()
+
+    assert min(3, sum(cluster.wanted.values())) == len(cluster.listed)
+    assert cluster.listed == set(cluster.plan.voters)
+    assert all(cluster.pods[name].expected_nodes // 2 < len(cluster.listed) for name in cluster.listed)
+
+
+@pytest.mark.parametrize(("steady_s", "goes_on"), [(1, False), (scaling.REGISTRATION_S, True)])
+def test_rollout_waits_for_a_new_application_that_has_registered_no_actors(steady_s: float, goes_on: bool) -> None:
+    voters = ("shop-0", "shop-1")
+    report = NodeReport(voters=frozenset(voters), votes=True, expected_nodes=3, uptime_s=600, hosts=0)
+    old = Pod(name="shop-0", is_ready=True, is_node_ready=True, is_outdated=True, steady_s=600, node=report)
+    new = Pod(name="shop-1", is_ready=True, is_node_ready=True, steady_s=steady_s, node=report)
+
+    assert goes_on is (decide([HostSize("shop", 2, 2)], [old, new], voters, VoterPlan(voters)).step is not None)
