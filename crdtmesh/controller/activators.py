@@ -25,7 +25,6 @@ from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2_grpc, kept_calls_pb2
 
 # The schedules of an activator are listed in its status, and each takes a request to make.
 SCHEDULES_MAX: Final = 256
-_LISTED_MAX: Final = 10_000
 _MAKER: Final = f"operator/{credentials.CONTROLLER_NAME}"
 
 
@@ -145,9 +144,7 @@ class ActivatorPasses:
         problems = {}
         async with nodes.connected(pod, authority) as channel:
             stub: Any = actors_pb2_grpc.ActorsStub(channel)
-            request = kept_calls_pb2.ListKeptCallsRequest(limit=_LISTED_MAX)
-            listed = (await stub.KeptCalls(request, timeout=nodes.CHANGE_TIMEOUT_S)).calls
-            existing = [call for call in listed if call.kind == "schedule"]
+            existing = await _listed(stub)
             for schedule in sorted(wanted):
                 if not any(map(schedule.matches, existing)):
                     try:
@@ -157,6 +154,18 @@ class ActivatorPasses:
             for stale in _stale(existing, wanted):
                 await stub.DropCalls(kept_calls_pb2.KeptCallIds(ids=[stale]), timeout=nodes.CHANGE_TIMEOUT_S)
         return problems
+
+
+async def _listed(stub: Any) -> list[kept_calls_pb2.KeptCall]:
+    """Returns all schedules of a mesh, page by page."""
+    calls: list[kept_calls_pb2.KeptCall] = []
+    while True:
+        request = kept_calls_pb2.ListKeptCallsRequest(kind="schedule", offset=len(calls))
+        page = await stub.KeptCalls(request, timeout=nodes.CHANGE_TIMEOUT_S)
+        calls += page.calls
+        if not page.calls or len(calls) >= page.count:
+            # A schedule that becomes due between two pages moves, and may be listed twice.
+            return list({call.id: call for call in calls if call.kind == "schedule"}.values())
 
 
 def _read(resource: Json) -> tuple[Activator, Rejected | None]:

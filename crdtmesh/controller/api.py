@@ -22,6 +22,7 @@ SERVICE_ACCOUNT: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 _OWN: Final = f"apis/{names.API_VERSION}"
 _PATHS: Final = {
     "ActorHost": (_OWN, "actorhosts"),
+    names.SCALE_KIND: (_OWN, "actorhostscales"),
     "ActorSystem": (_OWN, "actorsystems"),
     "Activator": (_OWN, "activators"),
     "ConfigMap": ("api/v1", "configmaps"),

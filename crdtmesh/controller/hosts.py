@@ -26,6 +26,7 @@ class Host:
 
     Attributes:
         resource: None if only its StatefulSet or its voters' volumes are left.
+        scale: the object that its autoscaler changes, if there is one.
         spec: None if the resource is absent, deleted or rejected.
         rejection: why its pods are left alone.
     """
@@ -34,6 +35,7 @@ class Host:
     system: str
     resource: Json | None = None
     stateful_set: Json | None = None
+    scale: Json | None = None
     spec: ActorHost | None = None
     rejection: Rejected | None = None
 
@@ -68,7 +70,7 @@ class HostWriter:
         """Sets a wanted host's `spec` if all of its objects can be written, and its `rejection` otherwise."""
         assert host.resource is not None
         try:
-            spec = read_host(host.resource)
+            spec = await self._autoscaled(host, host.resource)
             _check_system(spec, host.system, replicas_max)
             await self._check_references(spec)
             await self._check_objects(spec, host.size.current)
@@ -86,8 +88,11 @@ class HostWriter:
             stateful_set, *others = self._objects(host.spec, replicas)
             for each in others:
                 await managed.ensure(self._api, each)
-            if host.spec.autoscaler is None:
-                await managed.remove(self._api, "HorizontalPodAutoscaler", host.system, host.name)
+            if host.spec.autoscaler is not None:
+                await managed.write(self._api, objects.host_scale(host.spec, replicas), host.scale)
+            else:
+                for kind in ("HorizontalPodAutoscaler", names.SCALE_KIND):
+                    await managed.remove(self._api, kind, host.system, host.name)
             host.stateful_set = await managed.write(self._api, stateful_set, await self._live(stateful_set, host))
         elif host.stateful_set is None:
             # The host is gone, but its volumes hold voters. Bare nodes run on them until their successors have joined.
@@ -95,6 +100,17 @@ class HostWriter:
             host.stateful_set = await managed.ensure(self._api, self._objects(bare, replicas)[0])
         elif not host.is_wanted and replicas != host.size.current:
             host.stateful_set = await self._api.patch(host.stateful_set, {"spec": {"replicas": replicas}})
+
+    async def _autoscaled(self, host: Host, resource: Json) -> ActorHost:
+        """Reads a host, after copying a new decision of its autoscaler into the resource."""
+        spec = read_host(resource)
+        if spec.autoscaler is None:
+            return spec
+        host.scale = await managed.read(self._api, names.SCALE_KIND, host.system, host.name)
+        if (replicas := objects.autoscaled_replicas(host.scale)) is None:
+            return spec
+        resource.update(await self._api.patch(resource, {"spec": {"replicas": replicas}}))
+        return read_host(resource)
 
     async def _live(self, wanted: Json, host: Host) -> Json | None:
         return host.stateful_set or await managed.read_like(self._api, wanted)
@@ -167,7 +183,7 @@ def _check_system(spec: ActorHost, system: str, replicas_max: int) -> None:
 
 async def remove(api: Api, host: Host) -> None:
     """Deletes the objects of a host that has no pods any more. Its volumes stay."""
-    for kind in ("HorizontalPodAutoscaler", "Service"):
+    for kind in ("HorizontalPodAutoscaler", names.SCALE_KIND, "Service"):
         await managed.remove(api, kind, host.system, host.name)
     await managed.remove(api, "Secret", host.system, names.identity_secret(host.name))
     await managed.remove(api, "StatefulSet", host.system, host.name)  # last, because it marks unfinished work

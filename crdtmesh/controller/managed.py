@@ -33,19 +33,23 @@ async def read_like(api: Api, wanted: Json) -> Json | None:
 async def write(api: Api, wanted: Json, live: Json | None, *, is_dry_run: bool = False) -> Json:
     """Creates or updates an object if it differs from `live`, and returns it as stored.
 
-    Secrets and ConfigMaps are written only if they are still as in `live`. Their new content is derived from the old,
-    so a second controller must not be able to replace an authority or a voter plan that it has not seen.
+    Kinds whose new content is derived from the old are written only if they are still as in `live`. A pass must not
+    replace an authority, a voter plan or an autoscaler's decision that it has not seen.
     """
     if is_current(wanted, live):
         assert live is not None
         return live
     metadata = {**wanted["metadata"], "annotations": {names.HASH_ANNOTATION: content_hash(wanted)}}
-    if wanted["kind"] in ("Secret", "ConfigMap"):
+    if wanted["kind"] in ("Secret", "ConfigMap", names.SCALE_KIND):
         if live is None:
             return await api.create({**wanted, "metadata": metadata}, is_dry_run=is_dry_run)
-        removed = dict.fromkeys((live.get("data") or {}).keys() - wanted["data"].keys())
+        change = {
+            part: {**dict.fromkeys(live.get(part) or ()), **wanted[part]}  # null removes an entry
+            for part in ("data", "spec", "status")
+            if part in wanted
+        }
         metadata["resourceVersion"] = live["metadata"]["resourceVersion"]
-        return await api.patch(live, {"metadata": metadata, "data": {**removed, **wanted["data"]}})
+        return await api.patch(live, {"metadata": metadata, **change})
     return await api.apply({**wanted, "metadata": metadata}, is_dry_run=is_dry_run)
 
 

@@ -11,6 +11,8 @@ GROUP: Final = "spawn-eigr.io"
 API_VERSION: Final = f"{GROUP}/v1"
 DEFAULT_SYSTEM: Final = "spawn-system"
 
+SCALE_KIND: Final = "ActorHostScale"
+
 MANAGER: Final = "crdtmesh"
 MANAGER_LABEL: Final = "app.kubernetes.io/managed-by"
 SYSTEM_LABEL: Final = f"{GROUP}/actor-system"

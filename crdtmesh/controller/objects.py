@@ -78,10 +78,30 @@ def host_objects(host: ActorHost, replicas: int, *, node_image: str, store: str,
         _object("v1", "Service", host.name, host.system, host.name, spec={"selector": pods, "ports": _ports(host)}),
     ]
     if host.autoscaler is not None:
-        version, kind = (names.API_VERSION, "ActorHost") if is_managed else ("apps/v1", "StatefulSet")
+        version, kind = (names.API_VERSION, names.SCALE_KIND) if is_managed else ("apps/v1", "StatefulSet")
         spec = _autoscaler(host.autoscaler, {"apiVersion": version, "kind": kind, "name": host.name})
         found.append(_object("autoscaling/v2", "HorizontalPodAutoscaler", host.name, host.system, host.name, spec=spec))
     return found
+
+
+def host_scale(host: ActorHost, current: int) -> Json:
+    """Returns the object through which an autoscaler sets a host's replicas.
+
+    An autoscaler can scale only an object in its own namespace, and an `ActorHost` is cluster-wide. The controller
+    copies `spec.replicas` in both directions. `status.synchronized` is the value that both last had.
+
+    Args:
+        current: the size of the host's StatefulSet.
+    """
+    status = {"replicas": current, "selector": names.selector(host.system, host.name), "synchronized": host.replicas}
+    spec = {"replicas": host.replicas}
+    return _object(names.API_VERSION, names.SCALE_KIND, host.name, host.system, host.name, spec=spec, status=status)
+
+
+def autoscaled_replicas(scale: Json | None) -> int | None:
+    """Returns the replicas that an autoscaler has set in a `host_scale` object, or None if it has changed nothing."""
+    replicas: int | None = (scale or {}).get("spec", {}).get("replicas")
+    return None if replicas == (scale or {}).get("status", {}).get("synchronized") else replicas
 
 
 def voters_config(system: str, plan: VoterPlan) -> Json:

@@ -165,7 +165,7 @@ def decide(hosts: Sequence[HostSize], pods: Sequence[Pod], volumes: Collection[s
     if not wanted:
         return Decision(plan, _stopping(hosts, mesh, plan), None, mesh.listed, "")
 
-    target = choose_voters(hosts, voters)
+    target = choose_voters(hosts, [*voters, *sorted(mesh.listed)])
     plan = _promoted(plan, target, mesh)
     step = _restart(hosts, wanted, mesh, plan)
     if step is None:

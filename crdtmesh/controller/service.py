@@ -183,7 +183,7 @@ def _registry(controller: Controller, access: Access) -> kopf.OperatorRegistry:
         controller.changed(resource.plural, event["object"], is_deleted=event["type"] == "DELETED")
 
     kopf.on.login(registry=registry)(login)
-    for plural in ("actorsystems", "actorhosts", "activators"):
+    for plural in ("actorsystems", "actorhosts", "actorhostscales", "activators"):
         kopf.on.event(names.GROUP, "v1", plural, registry=registry)(changed)
     # StatefulSets are watched, and pods are not: a cluster has far fewer of them, and their status follows the pods.
     own = {names.MANAGER_LABEL: names.MANAGER}

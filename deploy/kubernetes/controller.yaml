@@ -1,4 +1,4 @@
-# Installs the crdtmesh controller: three resource definitions, its rights, and its Deployment.
+# Installs the crdtmesh controller: its resource definitions, its rights, and its Deployment.
 # Replace `image: crdtmesh` at the end with the address of your image; the nodes use the same one.
 # The definitions have the names of Spawn's, so this controller cannot run beside Spawn's operator.
 #
@@ -155,6 +155,38 @@ spec:
               type: object
               x-kubernetes-preserve-unknown-fields: true
 ---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: actorhostscales.spawn-eigr.io
+spec:
+  group: spawn-eigr.io
+  scope: Namespaced
+  names: {kind: ActorHostScale, plural: actorhostscales, singular: actorhostscale}
+  versions:
+    - name: v1
+      served: true
+      storage: true
+      subresources:
+        scale: {specReplicasPath: .spec.replicas, statusReplicasPath: .status.replicas, labelSelectorPath: .status.selector}
+      schema:
+        openAPIV3Schema:
+          type: object
+          description: >-
+            The replicas of the ActorHost of the same name. The controller creates it for the host's autoscaler, which
+            cannot scale a cluster-wide resource, and copies changes in both directions.
+          properties:
+            spec:
+              type: object
+              properties:
+                replicas: {type: integer, minimum: 0}
+            status:
+              type: object
+              properties:
+                replicas: {type: integer}
+                selector: {type: string}
+                synchronized: {type: integer, description: The value that this object and the host last had in common.}
+---
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -177,6 +209,7 @@ metadata:
 rules:
   - {apiGroups: [spawn-eigr.io], resources: [actorsystems], verbs: [list, watch, create, patch]}
   - {apiGroups: [spawn-eigr.io], resources: [actorhosts], verbs: [list, watch, patch]}
+  - {apiGroups: [spawn-eigr.io], resources: [actorhostscales], verbs: [get, list, watch, create, patch, delete]}
   - {apiGroups: [spawn-eigr.io], resources: [activators], verbs: [list, watch]}
   - {apiGroups: [spawn-eigr.io], resources: [actorsystems/status, actorhosts/status, activators/status], verbs: [patch]}
   - {apiGroups: [""], resources: [namespaces], verbs: [get, create]}

@@ -21,7 +21,7 @@ from tests.kubernetes.volumes import entries
 
 DEPLOY = ROOT / "deploy" / "kubernetes"
 # Generous, because a step starts several Python processes on a machine that may be busy.
-STEP_TIMEOUT_S = 300
+STEP_TIMEOUT_S = 180
 
 
 class Bed:
@@ -145,7 +145,7 @@ class Load:
     async def _next_count(self) -> int:
         if self._has_actors:
             return await self._client.invoke(self._system, "till", "sell")
-        counter = self._client.counter(self._system, "sold", level="majority")
+        counter = self._client.counter(self._system, "sold", read="majority", write="majority")
         await counter.increment()
         return await counter.get()
 

@@ -11,8 +11,9 @@ import subprocess
 import sys
 
 from crdtmesh.controller import credentials
+from crdtmesh.controller.service import RESYNC_S
 from crdtmesh.identity.authority import expiry
-from crdtmesh.sdk import Client
+from crdtmesh.sdk import CallError, Client
 from crdtmesh.sdk.errors import Forbidden
 from tests.kubernetes.bed import DEPLOY, Bed
 from tests.kubernetes.volumes import entries
@@ -99,6 +100,9 @@ async def check_isolation(bed: Bed) -> None:
     pod = bed.kubelet.pod("shop-0")
     script = "import urllib.request as r; print(r.urlopen('http://127.0.0.1:9001/metrics').status)"
     assert (0, "200\n") == await pod.execute(pod.mains[0], "python", "-c", script)
+    outside = script.replace("'http://127.0.0.1:9001/metrics'", f"'https://{pod.address}:9001/metrics', context=any")
+    outside = f"import ssl; any = ssl._create_unverified_context(); {outside}"
+    assert "HTTP Error 401" in (await pod.execute(pod.mains[0], "python", "-c", outside))[1]
     spawn_sdks = ("-m", "tests.conformance", "--address", "127.0.0.1:9001", "--only", "a call with this SDK")
     assert (0, "6 of 6 cases passed\n") == await pod.execute(pod.mains[0], "python", *spawn_sdks)
     assert 0 != (await pod.execute(pod.mains[0], "ls", "/identity"))[0]
@@ -222,6 +226,11 @@ async def hosts(bed: Bed) -> None:
 
     await bed.until("the autoscaler has scaled the ActorHost", is_scaled)
     await bed.ready("stall", nodes=2, voters=2)
+    await scale(bed, 3, "stall")
+    await bed.ready("stall", nodes=3, voters=3)
+    await bed.kubectl("patch", "actorhost", "stall", "--type=merge", "--patch", '{"spec": {"autoscaler": {"max": 2}}}')
+    await bed.until("the autoscaler has scaled the ActorHost down", is_scaled)
+    await bed.ready("stall", nodes=2, voters=2)
 
 
 async def check_renewal(bed: Bed, name: str) -> None:
@@ -240,6 +249,55 @@ async def check_renewal(bed: Bed, name: str) -> None:
         return renewed not in (old, first) and in_use == int(expiry(renewed).timestamp())
 
     await bed.until("the node runs with a renewed certificate", is_renewed)
+
+
+async def faults(bed: Bed) -> None:
+    """Objects that others create, edit and delete. Then a system that is stopped and started again."""
+    await create(bed)
+    pods, pod = await bed.names(SYSTEM, "pods"), bed.kubelet.pod("shop-0")
+    assert "shop-2" in (await pod.execute(pod.sidecars[0], "crdtmesh", "status"))[1]
+    sold = await invoke(SERVICE, "till", "sell")
+
+    await bed.kubectl("create", "service", "clusterip", "taken", "--tcp=80", "-n", SYSTEM)
+    await bed.apply(host("taken"))
+    await bed.reports("actorhosts", "taken", "Accepted", "Conflict", f"Service {SYSTEM}/taken")
+    await bed.kubectl("delete", "actorhost", "taken")
+    assert "taken" in await bed.names(SYSTEM, "services")
+
+    path = f"/api/v1/namespaces/{SYSTEM}/secrets"
+    backup = await bed.plane.get(f"{path}/{SYSTEM}-authority")
+    await bed.kubectl("delete", "secret", f"{SYSTEM}-authority", f"{SYSTEM}-client", "-n", SYSTEM)
+    await bed.reports("actorhosts", "shop", "Accepted", "MissingSecret", f"{SYSTEM}-authority is missing")
+    del backup["metadata"]["resourceVersion"]
+    await bed.plane.request("POST", path, backup)
+    await bed.kubectl("delete", "service/shop", f"configmap/{SYSTEM}-voters", "-n", SYSTEM, "--ignore-not-found")
+    await bed.kubectl("annotate", "actorhost", "shop", "example.com/touched=yes")
+    await bed.ready("shop", nodes=3, voters=3)
+
+    async def is_revoked() -> bool:
+        try:
+            await invoke(SERVICE, "till", "version")
+        except CallError as error:
+            return isinstance(error, Forbidden)
+        return False
+
+    await bed.until("the Service is back, and the deleted client token is refused", is_revoked)
+    assert pods == await bed.names(SYSTEM, "pods")
+
+    await scale(bed, 0)
+    await bed.ready("shop", nodes=0, voters=0)
+    await scale(bed, 3)
+    await bed.ready("shop", nodes=3, voters=3)
+    await bed.use_client_secret(SYSTEM)
+    assert sold + 1 == await invoke(SERVICE, "till", "sell")
+
+    everything = ("get", "crdtmesh,secrets,configmaps,statefulsets,services,pdb", "-n", SYSTEM, "-o", "json")
+    await asyncio.sleep(5)
+    before = await bed.kubectl(*everything)
+    await asyncio.sleep(RESYNC_S + 5)
+    assert before == await bed.kubectl(*everything)
+    assert "pass_failed" not in (bed.kubelet.pod("crdtmesh-controller").folder / "controller.log").read_text()
+    bed.say("an idle controller has written nothing")
 
 
 async def crdtmesh(*arguments: str, given: str = "") -> str:
@@ -301,4 +359,4 @@ async def manifests(bed: Bed) -> None:
     bed.say("one-node.yaml has started twice on its volume")
 
 
-SCENARIOS = {each.__name__: each for each in (short, lifecycle, hosts, rendered, manifests)}
+SCENARIOS = {each.__name__: each for each in (short, lifecycle, hosts, faults, rendered, manifests)}

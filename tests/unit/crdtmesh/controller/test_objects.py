@@ -97,8 +97,15 @@ def test_variables_that_the_controller_sets_cannot_be_overridden(variable: str) 
 def test_autoscaler_targets_the_host_and_exists_only_if_it_is_asked_for() -> None:
     spec = objects_of(full_host())["HorizontalPodAutoscaler"]["spec"]
 
-    assert ("ActorHost", 3, 12) == (spec["scaleTargetRef"]["kind"], spec["minReplicas"], spec["maxReplicas"])
+    assert ("ActorHostScale", 3, 12) == (spec["scaleTargetRef"]["kind"], spec["minReplicas"], spec["maxReplicas"])
     assert "HorizontalPodAutoscaler" not in objects_of(host())
+
+
+def test_only_a_change_by_the_autoscaler_is_copied_to_the_host() -> None:
+    scale = objects.host_scale(read_host(full_host()), 3)
+
+    assert (None, None) == (objects.autoscaled_replicas(None), objects.autoscaled_replicas(scale))
+    assert 5 == objects.autoscaled_replicas({**scale, "spec": {"replicas": 5}})
 
 
 def test_size_and_ignored_fields_do_not_change_the_pod_template() -> None:

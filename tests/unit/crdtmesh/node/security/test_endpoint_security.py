@@ -7,7 +7,10 @@ import ssl
 from pathlib import Path
 from typing import Final
 
+import pytest
+
 from crdtmesh.config.settings import NodeConfig
+from crdtmesh.errors import ConfigError
 from crdtmesh.identity.authority import Authority, new_request
 from crdtmesh.identity.names import Name, Role
 from crdtmesh.node.security.endpoint_security import EndpointSecurity
