@@ -43,7 +43,7 @@ async def write(api: Api, wanted: Json, live: Json | None, *, is_dry_run: bool =
     if wanted["kind"] in ("Secret", "ConfigMap", names.SCALE_KIND):
         if live is None:
             return await api.create({**wanted, "metadata": metadata}, is_dry_run=is_dry_run)
-        change = {
+        change: Json = {
             part: {**dict.fromkeys(live.get(part) or ()), **wanted[part]}  # null removes an entry
             for part in ("data", "spec", "status")
             if part in wanted
