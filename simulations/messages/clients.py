@@ -20,7 +20,7 @@ class NodeClient(ThinkingClient):
     def __init__(self, conditions: Conditions, name: tuple[str, int], call: Call) -> None:
         rng = conditions.streams.stream("messages", *name)
         super().__init__(conditions.plan, conditions.mesh, rng=rng, scheduler=conditions.scheduler)
-        self._nodes = conditions.mesh.nodes
+        self._cluster = conditions.mesh
         self._make = call
         self._busy_at: SimulatedNode | None = None
         self._pending: dict[str, PendingCalls] = {}
@@ -32,7 +32,7 @@ class NodeClient(ThinkingClient):
             self._done()
 
     def _call(self) -> None:
-        node = self._nodes.get(self._node)
+        node = self._cluster.nodes.get(self._node)
         if node is None or not node.is_ready:
             self._think()
             return

@@ -168,6 +168,9 @@ class Scheduler:
             self._ageing.declare(definition)
             if definition.crons and not definition.has_instances:
                 self._with_crons[definition.address] = None
+            if definition.timers and definition.is_eager and not (definition.is_stateful or definition.has_instances):
+                # Only stateful actors are activated when they are registered, which starts their timers.
+                self._timed.remember(definition.address, wall_ms=self._kernel.wall_ms)
         self.owners_changed()
 
     def owners_changed(self) -> None:

@@ -266,10 +266,11 @@ def test_interval_schedule_waits_for_older_nodes_and_raises_the_store_format():
         (DAY_MS, DAY_MS - MINUTE_MS, 2 * MINUTE_MS, [0, 1, 1, 1, 1]),
     ],
 )
-def test_restarts_do_not_starve_an_interval_timer(period_ms, up_ms, down_ms, runs):
+@pytest.mark.parametrize("is_stateful", [False, True])
+def test_restarts_do_not_starve_an_interval_timer(is_stateful, period_ms, up_ms, down_ms, runs):
     node, seen = agreeing(), []
     for _ in runs:
-        host = node.connect(definition(REPORT, timers=(("echo", period_ms),), is_eager=True, is_stateful=True))
+        host = node.connect(definition(REPORT, timers=(("echo", period_ms),), is_eager=True, is_stateful=is_stateful))
         after(node, 1)
         count = ticks(host)
         after(node, up_ms)
