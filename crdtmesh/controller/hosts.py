@@ -89,7 +89,9 @@ class HostWriter:
             for each in others:
                 await managed.ensure(self._api, each)
             if host.spec.autoscaler is not None:
-                await managed.write(self._api, objects.host_scale(host.spec, replicas), host.scale)
+                assert host.resource is not None
+                scale = objects.host_scale(host.spec, host.resource["spec"]["replicas"], replicas)
+                await managed.write(self._api, scale, host.scale)
             else:
                 for kind in ("HorizontalPodAutoscaler", names.SCALE_KIND):
                     await managed.remove(self._api, kind, host.system, host.name)

@@ -84,17 +84,18 @@ def host_objects(host: ActorHost, replicas: int, *, node_image: str, store: str,
     return found
 
 
-def host_scale(host: ActorHost, current: int) -> Json:
+def host_scale(host: ActorHost, asked: int, current: int) -> Json:
     """Returns the object through which an autoscaler sets a host's replicas.
 
     An autoscaler can scale only an object in its own namespace, and an `ActorHost` is cluster-wide. The controller
     copies `spec.replicas` in both directions. `status.synchronized` is the value that both last had.
 
     Args:
+        asked: `spec.replicas` of the resource, even if it is outside the autoscaler's bounds.
         current: the size of the host's StatefulSet.
     """
-    status = {"replicas": current, "selector": names.selector(host.system, host.name), "synchronized": host.replicas}
-    spec = {"replicas": host.replicas}
+    status = {"replicas": current, "selector": names.selector(host.system, host.name), "synchronized": asked}
+    spec = {"replicas": asked}
     return _object(names.API_VERSION, names.SCALE_KIND, host.name, host.system, host.name, spec=spec, status=status)
 
 

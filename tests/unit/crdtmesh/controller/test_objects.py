@@ -102,7 +102,7 @@ def test_autoscaler_targets_the_host_and_exists_only_if_it_is_asked_for() -> Non
 
 
 def test_only_a_change_by_the_autoscaler_is_copied_to_the_host() -> None:
-    scale = objects.host_scale(read_host(full_host()), 3)
+    scale = objects.host_scale(read_host(full_host()), 2, 3)
 
     assert (None, None) == (objects.autoscaled_replicas(None), objects.autoscaled_replicas(scale))
     assert 5 == objects.autoscaled_replicas({**scale, "spec": {"replicas": 5}})
