@@ -95,6 +95,7 @@ async def test_jobs_finish_within_the_drain_timeout_and_start_again_after_it(com
 
         async def start(drain_s):
             host = await asyncio.create_subprocess_exec(*command, node.grpc, drain_s, stdout=asyncio.subprocess.PIPE)
+            exits.push_async_callback(host.communicate)
             exits.callback(lambda: host.returncode is not None or host.kill())
             return host
 
