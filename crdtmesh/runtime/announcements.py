@@ -16,6 +16,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
+from crdtmesh.common.retry_policy import parse_policies, policies_text
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey
@@ -67,6 +68,13 @@ def announcement(start_id: bytes, offers: Offers, topics: Sequence[Topic] = ()) 
     ]
     if slots:
         entry["slots"] = slots
+    retries: list[PlainValue] = [
+        [offer.address.system, offer.address.name, policies_text(dict(offer.retries))]
+        for offer in offers
+        if offer.retries
+    ]
+    if retries:
+        entry["retries"] = retries
     if topics:
         entry["topics"] = [list(topic) for topic in topics]
     return Operation("set", (entry,))
@@ -201,6 +209,7 @@ def _read(value: Any) -> _Entry | None:
         for system, name, count, pairs in value.get("slots", ()):
             job_hosts[system, name] = max(0, int(count))
             limits[system, name] = tuple((str(action), max(0, int(limit))) for action, limit in pairs)
+        retries = {(system, name): parse_policies(text) for system, name, text in value.get("retries", ())}
         offers = [
             ActorOffer(
                 address=ActorAddress(system, name),
@@ -210,6 +219,7 @@ def _read(value: Any) -> _Entry | None:
                 state=StateKind[state],
                 is_available=is_available,
                 channels=tuple(Channel(topic, action) for topic, action in channels),
+                retries=retries.get((system, name), ()),
                 job_hosts=job_hosts.get((system, name)),
                 limits=limits.get((system, name), ()),
                 consumers=tuple(consumers.get((system, name), ())),

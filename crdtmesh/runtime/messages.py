@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple, NewType, TypeAlias
 
+from crdtmesh.common.retry_policy import RetryPolicy
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import InvalidOperation
@@ -292,6 +293,7 @@ class ActorOffer:
         channels: topics that it listens to.
         consumers: (action, host) for each host that shares the messages of an action; see `messaging.consumers`.
         job_hosts: how many of its hosts accept jobs; None if the node does not announce that.
+        retries: the retry policies of its actions, for a node that dispatches its tasks without a host.
         limits: (action, how many jobs one host runs at once), where that is not the default.
     """
 
@@ -305,6 +307,7 @@ class ActorOffer:
     consumers: tuple[tuple[str, int], ...] = ()
     job_hosts: int | None = None
     limits: tuple[tuple[str, int], ...] = ()
+    retries: tuple[tuple[str, RetryPolicy], ...] = ()
 
 
 Offers: TypeAlias = Sequence[ActorOffer]

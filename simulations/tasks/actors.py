@@ -2,7 +2,7 @@
 
 | actor | state | hosts |
 |---|---|---|
-| `tally`, and the instances of `share` | replicated | all |
+| `scorer`, and the instances of `share` | replicated | all |
 | `porter` | none | all |
 | `vault` | opaque: the numbers of its calls | all |
 | `hermit` | replicated | the first node only, so it often has none |
@@ -23,7 +23,7 @@ from simulations.tasks.history import Task, TaskHistory, TaskRun
 from simulations.world.hosts import HandlerFailed
 from simulations.world.scheduler import Scheduler
 
-TALLY: Final = "tally"
+TALLY: Final = "scorer"
 SHARE: Final = "share"
 PORTER: Final = "porter"
 VAULT: Final = "vault"

@@ -121,6 +121,7 @@ class Dispatcher:
         self._sources = sources
         self._terms = terms
         self._hosts = instances.hosts
+        self._offers = instances.remote_offers
         self._workflows = workflows
         self._router = router
         self._completions = completions
@@ -422,7 +423,8 @@ class Dispatcher:
         task, defaults = run.task, self._terms[run.task.about.kind].defaults
         if not is_charged:
             return Retry(defaults.policy.backoff_ms * MS_NS, attempts)
-        definition = self._hosts.definition(run.queue.actor)
-        declared = None if definition is None else definition.retry_policy(task.action)
+        actor = run.queue.actor
+        offer = (None if self._hosts.has_host(actor) else self._offers.offer(actor)) or self._hosts.definition(actor)
+        declared = None if offer is None else dict(offer.retries).get(task.action)
         age_ms = self._kernel.agreed_ms - task.at_ms
         return decide(defaults, declared, failure, attempts=attempts, age_ms=age_ms, name=task.key.key)

@@ -165,6 +165,7 @@ class Hosts:
                 state=definition.state,
                 is_available=definition.is_available,
                 channels=definition.channels,
+                retries=definition.retries,
                 job_hosts=sum(not host.is_finishing for host in self.equals(address)),
                 limits=definition.limits,
             )

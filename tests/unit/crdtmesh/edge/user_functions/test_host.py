@@ -23,6 +23,9 @@ class Engine:
         self.failures: list[tuple[int, str, int]] = []
         self.is_offered = False
 
+    def agreed_ms(self) -> int:
+        return 1_700_000_000_000
+
     def open_host(self, sink: Any, definitions: Any, *, keeps_state: bool) -> int:
         self.is_offered = True
         return 1

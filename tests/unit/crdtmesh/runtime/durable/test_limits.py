@@ -1,0 +1,52 @@
+"""Limits of durable calls, their counts, and the selection of rows in lists."""
+
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.durable.call_list import SHOWN_MS_MAX, Selection
+from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.messages import CallExtra
+from crdtmesh.runtime.state.durable_calls import DELAY_MS_MAX, plain
+from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, SYSTEM, Node
+
+DAY_MS = 24 * 3_600_000
+
+
+def store(node, actor, at_ms):
+    node.runtime._scheduler.schedules.add(at_ms, plain(actor, "echo", "", b"", {}, None), wall_ms=node.wall_ms)
+    node.advance(1)
+
+
+def rows(node, selection, count=10):
+    calls = node.runtime._scheduler.list
+    return calls.rows(count, calls.told(), selection)
+
+
+def test_due_time_beyond_the_limit_is_refused_and_a_stored_one_is_listed() -> None:
+    node = Node()
+    node.connect()
+    call = node.call(ECHO, "echo", extra=CallExtra({}, None, scheduled_ms=node.wall_ms + DELAY_MS_MAX + 1))
+    assert (ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED) == node.failure(call)[1:3]
+    store(node, ECHO, 1 << 62)
+    assert [SHOWN_MS_MAX] == [row.at_ms for row in rows(node, Selection())[0]]
+
+
+def test_only_the_call_of_an_actor_that_never_appears_becomes_a_dead_letter() -> None:
+    node = Node()
+    node.lose(node.connect())
+    for actor in (ECHO, ActorAddress(SYSTEM, "typo")):
+        store(node, actor, node.wall_ms)
+    node.advance(DAY_MS - 1_000)
+    assert [] == list(node.runtime.given_up)
+    node.advance(2_000)
+    (letter,) = node.runtime.given_up
+    assert letter.reason.startswith("unknown_actor: no host has declared actor shop/typo")
+
+
+def test_counts_and_selections_tell_delayed_waiting_and_running_calls_apart() -> None:
+    node = Node()
+    node.connect()
+    for actor, delay_ms in ((ECHO, 0), (ECHO, DAY_MS), (ECHO, 2 * DAY_MS), (STOCK._replace(name="away"), 0)):
+        store(node, actor, node.wall_ms + delay_ms)
+    counts = {row.actor.name: (row.waiting, row.delayed, row.running) for row in node.runtime.calls.counts()}
+    assert {"echo": (0, 2, 1), "away": (1, 0, 0)} == counts
+    found, total = rows(node, Selection(phase="waiting", actor="shop/echo", offset=1))
+    assert (2, [2]) == (total, [round((row.at_ms - node.wall_ms) / DAY_MS) for row in found])
