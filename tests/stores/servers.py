@@ -45,6 +45,7 @@ class Server:
         self.data = self.folder / "data"
         self.certificate, self.key = self.folder / "server.pem", self.folder / "server.key"
         [self.port] = free_ports(1)
+        self.has_tls = True
         self._process = None
 
     def __enter__(self):
@@ -151,7 +152,7 @@ class Postgresql(Server):
             "listen_addresses": "127.0.0.1",
             "unix_socket_directories": "",
             "dynamic_shared_memory_type": "mmap",
-            "ssl": "on",
+            "ssl": "on" if self.has_tls else "off",
             "ssl_cert_file": self.certificate,
             "ssl_key_file": self.key,
         }
@@ -189,7 +190,7 @@ class Mariadb(Server):
         return [
             *(program("mariadbd"), "--no-defaults", f"--datadir={self.data}", f"--socket={self.folder}/socket"),
             *("--bind-address=127.0.0.1", f"--port={self.port}", *self.SMALL),
-            *(f"--ssl-cert={self.certificate}", f"--ssl-key={self.key}"),
+            *((f"--ssl-cert={self.certificate}", f"--ssl-key={self.key}") if self.has_tls else ()),
         ]
 
     def _administrator(self, place):

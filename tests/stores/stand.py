@@ -12,8 +12,11 @@ from crdtmesh.persistence.sql.store import SqlOptions, SqlStore
 from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore
 from crdtmesh.persistence.store_files import DATABASE_NAME
 
-# A live holder renews twenty times while it is watched, so that a loaded machine does not make it look dead.
-QUICK = LeaseTimes(renewal_s=0.05, watch_s=1.0, expiry_s=1.5)
+PATIENT = LeaseTimes(renewal_s=0.05, watch_s=30, expiry_s=30)
+"""Nobody waits this long for a live holder, and a loaded machine does not make it look dead."""
+
+QUICK = LeaseTimes(renewal_s=0.05, watch_s=0.5, expiry_s=1.0)
+"""For a test that waits for a dead holder."""
 
 OLD_KEY, NEW_KEY = ({key_id(key): key} for key in (b"o" * 32, b"n" * 32))
 
@@ -57,7 +60,7 @@ class Stand:
         self._stores = []
 
     def options(self, **settings):
-        return SqlOptions(**{"url": self.url, "node": "a", "cluster": "shops", "times": QUICK, **settings})
+        return SqlOptions(**{"url": self.url, "node": "a", "cluster": "shops", "times": PATIENT, **settings})
 
     def store(self, completion, **settings):
         if self.server is None:

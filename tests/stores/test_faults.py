@@ -12,7 +12,7 @@ from crdtmesh.persistence.base import LogRecord, StateRecord
 from crdtmesh.persistence.errors import StoreTooNew, StoreUnreachable, StoreUnusable
 from crdtmesh.persistence.sql import store as sql_store
 from crdtmesh.persistence.sql.connection import connect
-from tests.stores.stand import NEW_KEY, wait_until
+from tests.stores.stand import NEW_KEY, QUICK, wait_until
 
 
 def test_writes_wait_through_a_crash_of_the_database_and_are_stored_once(database):
@@ -99,7 +99,7 @@ def test_running_store_notices_a_set_back_and_its_next_start_is_like_a_restore(d
     wait_until(lambda: opened.store.is_lost)
     assert "was set back" in opened.write(LogRecord(b"refused"))
     opened.store.close()
-    again = database.open(**settings)
+    again = database.open(**settings, times=QUICK)
     assert (True, [StateRecord(b"R", b"of a backup")]) == (again.meta.is_set_back, again.records)
     assert opened.meta.disk_id != again.meta.disk_id
     again.store.close()
@@ -166,6 +166,21 @@ def test_tls_verifies_the_name_of_the_server(database):
         url = dataclasses.replace(database.url, host="localhost", options=given)
         with contextlib.closing(connect(url, url.password)) as connection:
             assert version == (connection.query(in_use[url.kind])[0][0] or "")
+
+
+def test_server_without_tls_is_accepted_only_if_tls_is_not_required(database):
+    server = database.server
+    try:
+        server.kill()
+        server.has_tls = False
+        server.start()
+        database.filled(LogRecord(b"1"))
+        with pytest.raises(StoreUnusable, match="SSL"):
+            database.open(url=dataclasses.replace(database.url, options={"sslmode": "require"}))
+    finally:
+        server.kill()
+        server.has_tls = True
+        server.start()
 
 
 def test_missing_privilege_is_refused_at_the_start(database):

@@ -7,7 +7,7 @@ import pytest
 
 from crdtmesh.persistence.base import LogRecord, StateRecord
 from crdtmesh.persistence.errors import StoreInUse
-from tests.stores.stand import QUICK, wait_until
+from tests.stores.stand import PATIENT, QUICK, wait_until
 
 FROZEN = dataclasses.replace(QUICK, renewal_s=600)
 """A holder that never renews its lease."""
@@ -25,7 +25,7 @@ def test_nodes_that_start_at_once_on_an_empty_database_get_a_store_each(database
 def test_frozen_predecessor_cannot_write(database, record):
     first = database.open(times=FROZEN)
     first.write(LogRecord(b"first"))
-    second = database.open()
+    second = database.open(times=QUICK)
     assert "another process has taken the store of node 'a'" in first.write(record)
     assert first.store.is_lost
     first.store.close()
@@ -40,10 +40,9 @@ def test_holder_keeps_its_store_although_its_lease_looks_expired_after_a_databas
     database.server.kill()
     wait_until(lambda: holder.store.outage)
     database.server.start()
-    patient = dataclasses.replace(QUICK, watch_s=10)
-    assert database.open(node="pod-2", pool="shop", times=patient).meta.is_fresh
+    assert database.open(node="pod-2", pool="shop").meta.is_fresh
     with pytest.raises(StoreInUse, match="in use by another process"):
-        database.open(times=patient)
+        database.open()
     assert None is holder.write(LogRecord(b"1"))
 
 
@@ -53,7 +52,9 @@ def test_claim_waits_for_the_lease_of_a_dead_voter_instead_of_taking_a_store_who
     database.filled(LogRecord(b"left"), node="pod-2", pool="shop")
     dead.store.close()
     database.sql("UPDATE crdtmesh_stores SET holder = 'killed', has_left = FALSE WHERE node = 'pod-1'")
-    claimed = [database.open(node=f"pod-{number}", pool="shop") for number in (3, 4, 5)]
+    claimed = [
+        database.open(node=f"pod-{number}", pool="shop", times=PATIENT if number > 3 else QUICK) for number in (3, 4, 5)
+    ]
     assert ["pod-1", "pod-2", "pod-5"] == [each.meta.node for each in claimed]
     assert [[LogRecord(b"voter")], [LogRecord(b"left")], []] == [each.records for each in claimed]
 

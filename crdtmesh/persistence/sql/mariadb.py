@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 import pymysql
-from pymysql.constants import CLIENT
+from pymysql.constants import CLIENT, CR
 
 from crdtmesh.common.database_urls import DatabaseUrl
 from crdtmesh.persistence.errors import StorageError, StoreFailed, StoreUnreachable
@@ -38,22 +38,12 @@ class MariadbConnection:
 
     def __init__(self, url: DatabaseUrl, password: str) -> None:
         try:
-            self._connection = pymysql.connect(
-                host=url.host or "localhost",
-                port=url.port,
-                unix_socket=url.options.get("unix_socket"),
-                database=url.database,
-                user=url.user or None,
-                password=password.encode(),  # PyMySQL would encode a text as Latin-1
-                connect_timeout=int(url.options.get("connect_timeout", CONNECT_TIMEOUT_S)),
-                read_timeout=REPLY_TIMEOUT_S,
-                write_timeout=REPLY_TIMEOUT_S,
-                autocommit=True,
-                client_flag=CLIENT.FOUND_ROWS,
-                sql_mode=None,
-                init_command=_SESSION,
-                **_tls_settings(url),
-            )
+            try:
+                self._connection = _connected(url, password, _tls_context(url))
+            except pymysql.OperationalError as error:
+                if error.args[0] != CR.CR_SSL_CONNECTION_ERROR or url.options.get("sslmode", "prefer") != "prefer":
+                    raise
+                self._connection = _connected(url, password, None)  # the server has no TLS
         except (pymysql.Error, OSError) as error:
             raise StoreUnreachable(_message(error)) from None
         self._cursor = self._connection.cursor()
@@ -120,14 +110,34 @@ class MariadbConnection:
             self._connection.close()
 
 
-def _tls_settings(url: DatabaseUrl) -> dict[str, Any]:
-    """Translates `sslmode`, with the meaning that it has in PostgreSQL."""
+def _connected(url: DatabaseUrl, password: str, tls: ssl.SSLContext | None) -> "pymysql.Connection[Any]":
+    return pymysql.connect(
+        host=url.host or "localhost",
+        port=url.port,
+        unix_socket=url.options.get("unix_socket"),
+        database=url.database,
+        user=url.user or None,
+        password=password.encode(),  # PyMySQL would encode a text as Latin-1
+        connect_timeout=int(url.options.get("connect_timeout", CONNECT_TIMEOUT_S)),
+        read_timeout=REPLY_TIMEOUT_S,
+        write_timeout=REPLY_TIMEOUT_S,
+        autocommit=True,
+        client_flag=CLIENT.FOUND_ROWS,
+        init_command=_SESSION,
+        ssl=tls,
+        ssl_disabled=tls is None,
+    )
+
+
+def _tls_context(url: DatabaseUrl) -> ssl.SSLContext | None:
+    """Translates `sslmode`, with the meaning that it has in PostgreSQL.
+
+    PyMySQL's own `prefer` would load all authorities of the system for each attempt, four times a second in an outage.
+    """
     options = url.options
     mode, authority = options.get("sslmode", "prefer"), options.get("sslrootcert", "system")
     if mode == "disable":
-        return {"ssl_disabled": True}
-    if mode == "prefer" and "sslcert" not in options:
-        return {}
+        return None
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = mode == "verify-full"
     try:
@@ -141,7 +151,7 @@ def _tls_settings(url: DatabaseUrl) -> dict[str, Any]:
             context.load_cert_chain(options["sslcert"], options.get("sslkey"))
     except OSError as error:
         raise StoreUnreachable(f"a file of sslrootcert, sslcert or sslkey can't be read: {error}") from None
-    return {"ssl": context}
+    return context
 
 
 def _literal(key: bytes | int) -> str:
