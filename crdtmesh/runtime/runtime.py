@@ -580,6 +580,8 @@ class Runtime:
         self._workflows.run(now_ns=self._kernel.now_ns)
         self._scheduler.settle()
         self.jobs.settle()
+        # A call that these two have started may have ended at once, and `take_outgoing` would drop its reply.
+        self._workflows.run(now_ns=self._kernel.now_ns)
 
     def tick(self, *, now_ns: int, wall_ms: int) -> None:
         """Does the work that is due; a part that has nothing to do is not asked."""

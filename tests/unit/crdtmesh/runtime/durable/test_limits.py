@@ -50,3 +50,17 @@ def test_counts_and_selections_tell_delayed_waiting_and_running_calls_apart() ->
     assert {"echo": (0, 2, 1), "away": (1, 0, 0)} == counts
     found, total = rows(node, Selection(phase="waiting", actor="shop/echo", offset=1))
     assert (2, [2]) == (total, [round((row.at_ms - node.wall_ms) / DAY_MS) for row in found])
+
+
+def test_call_that_fails_at_once_when_it_gets_a_free_slot_is_retried() -> None:
+    # The slot is freed in the last step of a loop iteration, after which replies to the node itself were dropped.
+    node = Node(mailbox_max=1)
+    host = node.connect()
+    store(node, ECHO, node.wall_ms)
+    node.runtime._scheduler.schedules.add(0, plain(ECHO, "new", "", b"", {}, None), wall_ms=node.wall_ms)
+    node.advance(1)
+    (turn,) = host.take()
+    node.runtime.host_answered(host.id, [(turn.number, "", b"", ())])
+    node.runtime.take_outgoing()
+    node.advance(1)
+    assert [("waiting", "unknown_action")] == [(row.phase, row.reason[:14]) for row in rows(node, Selection())[0]]
