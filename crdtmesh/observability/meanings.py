@@ -43,6 +43,23 @@ storage.failed
     The disk refused a write. The node is [read-only](operations/storage.md#read-only) from then on.
   > Free space or fix the disk, then restart the node.
 
+store.unreachable
+    The database that holds the node's store does not answer. Calls wait until it does.
+  > Check the database and the network; see `reason`.
+
+store.not_moved
+    The data directory already holds a store, so the configured database is not used.
+  > To move the store, run the commands that `crdtmesh status` shows.
+
+store.set_back
+    The database lost commits of this node, which started as from a backup. Acknowledged writes that no other node has
+    are lost.
+  > Use synchronous replication for a database that fails over.
+
+store.unsafe
+    The database runs with a setting under which its crash can lose acknowledged writes.
+  > Change the setting that the warning names.
+
 data.elsewhere
     The node starts empty, but another node's data is next to its directory. The machine was probably renamed.
   > To continue with that data, start the node with `--name OLDNAME`.
