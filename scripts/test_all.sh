@@ -84,6 +84,7 @@ background computing "${PYTEST[@]}" -n logical --dist worksteal tests/simulation
 stage "contract, conformance, interop" \
     pytest -n 3 --dist loadscope --no-loadscope-reorder tests/interop tests/contract tests/conformance
 stage "e2e" e2e tests/e2e "${QUICK_E2E[@]/#/--ignore=}"
+stage "stores" e2e tests/stores
 stage "web UI" env PYTHON="$(realpath -s "$PYTHON")" tests/page/run.sh
 stage "editors, sdks" sdks
 stage "oldest dependencies" oldest

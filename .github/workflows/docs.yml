@@ -26,6 +26,6 @@ jobs:
       - run: make docs PYTHON=python
       - uses: actions/upload-pages-artifact@v4
         with:
-          path: build/site
+          path: build/docs/site
       - id: deployment
         uses: actions/deploy-pages@v4
