@@ -205,8 +205,10 @@ def sales_with_restarts(plan: RunPlan) -> RunPlan:
 
 
 def sales_with_restarts_on_lossy_links(plan: RunPlan) -> RunPlan:
-    """Publishers restart while pushes are lost, so earlier messages wait for a repair."""
-    return replace(_only(plan, "outbox", _restarts(8, 1), 100), payload_loss=PathShape(loss=0.3))
+    """Publishers restart with messages that they have not pushed, and these wait for a repair that may be lost."""
+    plan = _only(plan, "outbox", _restarts(5, 1), 300)
+    slow = replace(plan.replication, push_interval_ns=SECOND_NS, repair_interval_ns=5 * SECOND_NS, repair_chunk_bytes=1)
+    return replace(plan, faulty_ns=2 * plan.faulty_ns, replication=slow, payload_loss=PathShape(loss=0.1))
 
 
 def subscriptions_with_restarts(plan: RunPlan) -> RunPlan:

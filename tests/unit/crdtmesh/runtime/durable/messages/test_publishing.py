@@ -107,3 +107,23 @@ def test_each_message_waits_for_thirty_days_and_then_leaves_a_dead_letter():
     node.advance(2 * DAY_MS)
     assert [b"0"] == [letter.call.payload for letter in node.runtime.given_up]
     assert [[("echo", 29)]] == consume([node.connect(listening())], lambda: node.advance(25), 3)
+
+
+def test_ordered_listener_fetches_the_messages_of_an_earlier_run_first():
+    publisher, listener = keeping("a"), keeping("b")
+    host = listener.connect(listening(in_order=frozenset({"echo"})))
+    publisher.connect(*SHOP)  # a node with a host keeps its lease, and so publishes at once
+    link_voters(publisher, listener)
+    run(6_000, publisher, listener)
+    send(publisher, 1)
+    publisher.advance(50)
+    publisher.pushes.clear()
+    publisher.replica.renew_replica_id(b"a second run....")  # as a restart does
+    send(publisher, 2)
+    publisher.advance(50)
+    for push in publisher.pushes:
+        listener.replica.receive(push.payload, "a", now_ns=listener.now_ns, wall_ms=listener.wall_ms)
+    listener.advance(1)
+    listener.advance(1)
+    assert ([1], []) == ([lag.pending for lag in listener.runtime.consumer_lags()], host.take())
+    assert [[("echo", 1), ("echo", 2)]] == consume([host], lambda: run(100, publisher, listener))
