@@ -18,7 +18,9 @@ from typing import Any, Final
 
 import grpc
 from aiohttp import ClientSession
-from google.protobuf.any_pb2 import Any as AnyMessage
+from google.protobuf.descriptor_pb2 import FileDescriptorProto
+from google.protobuf.json_format import ParseDict
+from google.protobuf.message_factory import GetMessages
 
 from benchmarks.harness import Options, Side, compare_sides, progress
 from benchmarks.load import Job, drive, run_client, run_loop, verify
@@ -103,7 +105,10 @@ class Plain:
 
 @functools.cache
 def _constant() -> Any:
-    return AnyMessage(type_url="type.googleapis.com/benchmarks.Items", value=_response(1))
+    """Returns the response for shelf 1, in a class that leaves the items unparsed, as the host has no generated code."""
+    field = {"name": "items", "number": 1, "type": "TYPE_BYTES", "label": "LABEL_REPEATED"}
+    file = {"name": "items.proto", "package": "benchmarks", "message_type": [{"name": "Items", "field": [field]}]}
+    return GetMessages([ParseDict(file, FileDescriptorProto())])["benchmarks.Items"].FromString(_response(1))
 
 
 def _items(shelf: int) -> list[Item]:
