@@ -124,6 +124,9 @@ class ProjectionSources:
         self._arm = arm
         self._declared: dict[ActorAddress, ActorDefinition] = {}
         self._by_source: dict[tuple[str, str], list[ProjectionSource]] = {}
+        # For projections without tracks, the actions that other nodes have offered. Their hosts may be gone by the time
+        # this node becomes the owner, and may return.
+        self._seen_actions: dict[ActorAddress, list[Sequence[str]]] = {}
         self.requests = MajorityRequests()
         self.tracks = Tracks(kernel.replica)
         self.owned: dict[ActorAddress, OwnedProjection] = {}
@@ -149,6 +152,9 @@ class ProjectionSources:
     def owners_changed(self) -> None:
         """Starts the projections that this node has come to own."""
         for actor, definition in self._declared.items():
+            if not self.tracks.active(actor):
+                seen = self._seen_actions.setdefault(actor, [])
+                seen += [actions for actions in self.remote_actions(actor) if actions not in seen]
             if not (self._kernel.keeps_work and self._owns(actor)):
                 self._release(actor)
             elif actor not in self.owned:
@@ -265,6 +271,10 @@ class ProjectionSources:
             return
         key, stored = tracks_key(actor), self.tracks.read(actor)
         tracks, ambiguous = self._matched(owned, stored)
+        is_guess = not stored and any(track.adopted_ms for track in tracks)
+        if is_guess and not (self._kernel.records_owners or self._kernel.lease.may_take_over):
+            self._resolve_later(owned)  # the offer of an older node, with the earlier name, may be about to arrive
+            return
         try:
             if not stored:
                 self._adopt_start_times(actor, tracks)
@@ -318,7 +328,7 @@ class ProjectionSources:
             return "", True
         earlier = list(definition.handler(follow.action).was)
         # A host on an older node may still run the method under its earlier name, and will store offsets under it.
-        for remote in () if earlier else self.remote_actions(definition.address):
+        for remote in () if earlier else self._seen_actions.get(definition.address, []):
             if {each.action for each in definition.follows if each.action not in remote} == {follow.action}:
                 earlier += [action for action in remote if action not in definition.actions and action not in earlier]
         used = [name for name in (follow.action, *earlier) if offsets.is_used(follow, name)]

@@ -158,8 +158,12 @@ def test_offsets_stay_under_the_name_that_a_host_on_an_older_node_uses(monkeypat
     shop.node.runtime.remote_offers_changed(
         {"b": [ActorOffer(address=SALES, state_type="", actions=("count",), state=projection().state)]}
     )
-    monkeypatch.setattr(shop.node.runtime.projections.followings, "_owns", lambda _: True)
+    monkeypatch.setattr(shop.node.runtime.projections.followings, "_owns", lambda _: is_owner)
+    is_owner = False
     deploy(shop, "on_put")
+    is_owner = True
+    shop.node.runtime.remote_offers_changed({})  # that host restarts
+    shop.run()
     (following,) = shop.node.runtime.projections.followings.tracks.active(SALES)
     assert ("on_put", "count") == (following.follow.action, following.follow.track)
 
@@ -267,3 +271,13 @@ def test_state_too_large_for_an_event_is_a_gap():
     shop.put("ann2")
     assert ["2"] == shop.of("ann")
     assert [True] == ["too large" in gap for gap in gaps(shop)]
+
+
+def test_events_of_a_source_whose_state_expires_are_a_gap():
+    shop = shop_with("count")
+    stop(shop)
+    shop.put("ann1")
+    shop.node.update(ANN_KEY, "set", ["t", b"7", {}], ttl_ms=1_000)
+    for _ in range(3):
+        shop.node.advance(10_000)
+    assert [f"missed 2 events between 1 and 2 of {ANN}: the source was deleted"] == gaps(shop)
