@@ -105,7 +105,7 @@ class Plain:
 
 @functools.cache
 def _constant() -> Any:
-    """Returns the response for shelf 1, in a class that leaves the items unparsed, as the host has no generated code."""
+    """Returns the response for shelf 1. Its class leaves the items unparsed, and needs no generated code."""
     field = {"name": "items", "number": 1, "type": "TYPE_BYTES", "label": "LABEL_REPEATED"}
     file = {"name": "items.proto", "package": "benchmarks", "message_type": [{"name": "Items", "field": [field]}]}
     return GetMessages([ParseDict(file, FileDescriptorProto())])["benchmarks.Items"].FromString(_response(1))

@@ -12,7 +12,6 @@ from crdtmesh.runtime.state.history.reading import beginning_of, entries_of, eve
 from crdtmesh.runtime.state.history.recording import EVENT_BYTES_MAX, Emitted
 from crdtmesh.runtime.state.history.tail import PART
 from crdtmesh.runtime.state.opaque_state import OpaqueState
-from crdtmesh.runtime.turns import history_writes
 from tests.unit.crdtmesh.runtime.mesh import TYPE_URL, definition
 from tests.unit.crdtmesh.runtime.messaging.test_workflow_runner import one
 from tests.unit.crdtmesh.runtime.state.history.test_history import CART, CART_KEY, keeping, put
@@ -63,15 +62,16 @@ def test_small_events_keep_the_format_of_the_previous_release():
     assert 5 == node.format
 
 
-def test_actor_that_the_previous_layout_blocked_works_once_all_nodes_are_upgraded(monkeypatch):
+def test_actor_that_the_previous_layout_blocked_works_once_all_nodes_are_upgraded():
     node, host = keeping(history_ms=DAY_MS)
-    written = []
-    with monkeypatch.context() as patch:
-        patch.setattr(history_writes, "has_new_format", lambda _: False)
-        payloads = pictures(BLOCK)
-        while not isinstance(emit(node, host, *payloads[len(written) : len(written) + PART]), CallFailure):
-            written = payloads[: len(written) + PART]
-        assert isinstance(emit(node, host, b"x"), CallFailure)
+    node.runtime.record_owners(is_enabled=False)
+    written, payloads = [], pictures(BLOCK)
+    for start in range(0, BLOCK, PART):
+        if isinstance(emit(node, host, *payloads[start : start + PART]), CallFailure):
+            break
+        written = payloads[: start + PART]
+    assert isinstance(emit(node, host, b"x"), CallFailure)
+    node.runtime.record_owners(is_enabled=True)
     for payload in pictures(2 * BLOCK, 10):
         assert not isinstance(emit(node, host, payload), CallFailure)
         written.append(payload)
