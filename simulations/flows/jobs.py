@@ -84,7 +84,7 @@ class JobWork(Workload):
         # When each node was last absent from the voter list of any node.
         self._unlisted_ns: dict[str, int] = {}
         self._is_closed = False
-        endpoint = JobEndpoint(mesh, scheduler, trace, self._reported)
+        self._endpoint = endpoint = JobEndpoint(mesh, scheduler, trace, self._reported)
         self._clients = [
             JobClient(
                 plan,
@@ -286,6 +286,11 @@ class JobWork(Workload):
         self._job_ns_max = min(self._job_ns_max, SECOND_NS)
         for client in self._clients:
             client.stop()
+        # The last request cancels a running job, so that no later request can hide a missed wake-up of the queue.
+        for order in self._orders:
+            if order.executions and not order.executions[-1].ended_ns and not order.is_poison:
+                self._endpoint.send(self._endpoint.cancel, order.executions[-1].node, order)
+                break
 
     def close(self) -> None:
         """Ends the sampling."""

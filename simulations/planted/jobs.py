@@ -29,12 +29,8 @@ def start_jobs_before_catching_up(patch: Patch) -> None:
 
 def take_over_jobs_of_a_live_owner(patch: Patch) -> None:
     """A job stays with its recorded owner while that node lives, whatever the hash says."""
-    patch.setattr(Failover, "is_missing", lambda self, node: True)
-
-
-def take_over_jobs_right_after_a_partition(patch: Patch) -> None:
-    """A node acts only on failures that it has observed while it had a majority."""
-    patch.setattr(LeaseView, "may_take_over", property(lambda self: self.is_current))
+    # Only the first attempt is taken, or the nodes would take the job from each other forever.
+    patch.setattr(Failover, "is_orphan", lambda self, job: job.run.is_running and job.attempt == 1)
 
 
 def never_take_over_jobs(patch: Patch) -> None:
@@ -136,8 +132,14 @@ def short_jobs(plan: RunPlan) -> RunPlan:
 
 def one_slot(plan: RunPlan) -> RunPlan:
     """A queue in front of a single slot."""
-    jobs = JobPlan(think_ns_mean=SECOND_NS, job_ns_max=4 * SECOND_NS, limit=1, cancels=0.6)
-    return _only(plan, jobs, FaultPlan(), hostless=plan.nodes - 1)
+    jobs = JobPlan(think_ns_mean=SECOND_NS, job_ns_max=8 * SECOND_NS, limit=1)
+    return _only(plan, jobs, FaultPlan(), faulty_ns=12 * SECOND_NS, hostless=plan.nodes - 1)
+
+
+def long_jobs(plan: RunPlan) -> RunPlan:
+    """Jobs of some seconds on three nodes, and nothing goes wrong."""
+    jobs = JobPlan(think_ns_mean=SECOND_NS, job_ns_max=3 * SECOND_NS, cancels=0.0)
+    return _only(plan, jobs, FaultPlan(), faulty_ns=10 * SECOND_NS, nodes=3, hostless=0)
 
 
 def poison_jobs(plan: RunPlan) -> RunPlan:
@@ -171,17 +173,16 @@ def one_of_two_stays_down(plan: RunPlan) -> RunPlan:
 
 PLANTED: Sequence[Planted] = (
     Planted(blame_every_job_for_a_crash, poison_jobs),
-    Planted(cancel_jobs_without_a_ballot, short_jobs),
+    Planted(cancel_jobs_without_a_ballot, short_jobs, first=4),
     Planted(confirm_job_outcomes_under_old_ballots, short_jobs),
     Planted(free_a_slot_before_its_handler_has_ended, one_slot),
     Planted(let_the_survivor_of_two_wait, one_of_two_stays_down),
-    Planted(never_take_over_jobs, an_owner_stays_down),
+    Planted(never_take_over_jobs, an_owner_stays_down, first=2),
     Planted(overwrite_a_proposed_job_outcome, short_jobs),
     Planted(report_job_outcomes_unconfirmed, jobs_in_partitions),
     Planted(stall_the_queue_after_a_cancelled_job, one_slot),
-    Planted(start_chosen_job_ids_unclaimed, short_jobs),
+    Planted(start_chosen_job_ids_unclaimed, short_jobs, first=2),
     Planted(start_jobs_before_catching_up, queued_jobs_in_crashes),
-    Planted(take_over_jobs_of_a_live_owner, jobs_in_partitions),
-    Planted(take_over_jobs_right_after_a_partition, jobs_in_partitions),
+    Planted(take_over_jobs_of_a_live_owner, long_jobs),
 )
 """All of them."""

@@ -63,7 +63,9 @@ class Failover:
 
     def is_orphan(self, job: Job) -> bool:
         """Whether the owner of a job has failed."""
-        return job.node in self.failed and self._has_failed(job.node)
+        if job.node in self.failed and not self._has_failed(job.node):
+            self.failed -= {job.node}  # this job is skipped now, so `update` must report its owner again
+        return job.node in self.failed
 
     def is_protected(self, job: Job) -> bool:
         """Whether another node has accepted the job without a majority, and may therefore have decided it alone.

@@ -5,6 +5,7 @@ import pytest
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.durable.jobs import records
+from crdtmesh.runtime.durable.jobs.failover import Failover
 from crdtmesh.runtime.durable.jobs.records import JobPhase
 from crdtmesh.runtime.errors import ErrorCode
 from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster
@@ -73,13 +74,19 @@ def test_former_owner_cancels_its_handler_and_the_takeover_counts_no_crash():
     assert (JobPhase.RUNNING, 0, 2) == (job.phase, job.run.lost_count, job.attempt)
 
 
-def test_isolated_node_does_not_take_over_a_healthy_job():
+@pytest.mark.parametrize("is_taken", [False, True])
+def test_isolated_node_takes_a_healthy_job_after_healing_only_if_it_trusts_its_own_view(monkeypatch, is_taken):
+    if is_taken:
+        monkeypatch.setattr(Failover, "_has_failed", Failover.is_missing)
     cluster = running_at_a()
+    cluster.lose_hosts("b")
     cluster.isolate("c")
     cluster.run(2 * GRACE_MS)
+    cluster.link("b", "c")  # a majority again, while the link to the owner takes longer
+    cluster.run(3_000)
     cluster.heal()
     cluster.run(GRACE_MS)
-    assert ([1, 0, 0], False) == (cluster.started(), cluster.is_stopped("a"))
+    assert (is_taken, is_taken) == (sum(cluster.started()) > 1, cluster.is_stopped("a", 0))
 
 
 def test_id_that_two_nodes_accept_at_once_runs_once():
