@@ -73,9 +73,16 @@ sdks() {
     pytest -n 3 --dist loadfile tests/sdks tests/editors
 }
 
+# Without the control plane's programs, the tests say what is missing and are skipped.
+kubernetes() {
+    finish control-plane || true
+    pytest tests/kubernetes
+}
+
 stage "system packages" scripts/system_packages.sh "$PYTHON"
 install_oldest
 build_go
+background control-plane scripts/kubernetes_programs.sh
 scripts/test.sh
 build_wheel
 background computing "${PYTEST[@]}" -n logical --dist worksteal tests/simulation tests/attacks \
@@ -85,6 +92,7 @@ stage "contract, conformance, interop" \
     pytest -n 3 --dist loadscope --no-loadscope-reorder tests/interop tests/contract tests/conformance
 stage "e2e" e2e tests/e2e "${QUICK_E2E[@]/#/--ignore=}"
 stage "stores" e2e tests/stores
+stage "kubernetes" kubernetes
 stage "web UI" env PYTHON="$(realpath -s "$PYTHON")" tests/page/run.sh
 stage "editors, sdks" sdks
 stage "oldest dependencies" oldest
