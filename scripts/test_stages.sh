@@ -14,7 +14,6 @@ QUICK_E2E=(tests/e2e/test_{crashes,levels,readme}.py)
 
 # `background NAME COMMAND...` starts a command, and `finish NAME` waits for it and prints its output. The command has
 # the lowest priority, also as a scheduler autogroup, so that it does not starve tests with timeouts.
-# The quick command also runs on macOS, which has bash 3 and no setsid.
 LOWEST_PRIORITY='
 import contextlib, os, sys
 os.setsid()

@@ -39,6 +39,7 @@ def interpreter(version: str) -> str | None:
 
 
 def _candidates(version: str) -> Iterator[str]:
+    yield sys.executable
     if path := shutil.which(f"python{version}"):
         yield path
     pyenv = Path(os.environ.get("PYENV_ROOT", Path.home() / ".pyenv"))

@@ -10,7 +10,6 @@ from __future__ import annotations
 import contextlib
 import functools
 import getpass
-import os
 import re
 import ssl
 import sys
@@ -18,6 +17,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from crdtmesh.common.operating_system import secret_file
 from crdtmesh.common.text_files import UnreadableText, decode, has_mark
 
 HAS_PASSWORD: Final = "the private key has a password; take it away by openssl pkey -in FILE -out NEW"  # noqa: S105
@@ -91,13 +91,8 @@ def openssl_path(path: Path) -> Iterator[Path]:
     if meant == data:
         yield path
         return
-    handle = os.memfd_create("pem")  # a private key is not written to a disk a second time
-    try:
-        with open(handle, "wb", closefd=False) as file:
-            file.write(meant)
-        yield Path(f"/proc/self/fd/{handle}")
-    finally:
-        os.close(handle)
+    with secret_file(meant) as corrected:
+        yield corrected
 
 
 def _label(mark: re.Match[str]) -> str:

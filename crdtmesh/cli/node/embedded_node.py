@@ -5,13 +5,13 @@ from __future__ import annotations
 import fcntl
 import json
 import os
-import select
 import socket
 import time
 from pathlib import Path
 from typing import Final
 
 from crdtmesh.cli.support.tables import echo
+from crdtmesh.common.operating_system import wait_for_exit
 from crdtmesh.common.terminal_text import visible
 from crdtmesh.node.data.users_socket import Hello, read_hello, start_lock_of, users_socket_of
 
@@ -26,7 +26,7 @@ def await_programs(data_dir: Path, *, as_json: bool) -> None:
         if found.pid != told:
             told = found.pid
             _tell(data_dir, found, as_json=as_json)
-        _await_end(found.pid)
+        wait_for_exit(found.pid, fallback_s=_PERIOD_S)
 
 
 def _node_of_programs(data_dir: Path) -> Hello | None:
@@ -68,17 +68,3 @@ def _tell(data_dir: Path, found: Hello, *, as_json: bool) -> None:
         "waiting until that ends, ten seconds after its last program",
         err=True,
     )
-
-
-def _await_end(pid: int) -> None:
-    try:
-        process = os.pidfd_open(pid)
-    except ProcessLookupError:
-        return
-    except OSError:
-        time.sleep(_PERIOD_S)
-        return
-    try:
-        select.select([process], [], [])
-    finally:
-        os.close(process)

@@ -69,7 +69,8 @@ def _imported(name: str, directory: str) -> ModuleType:
         raise DefinitionError(f"{_place(error, directory)}{error}") from error
     except SyntaxError as error:
         # Of a file in UTF-16, which PowerShell writes, Python says no more than that it has null bytes.
-        hint = "; save the file as UTF-8" if "null bytes" in error.msg or "codec" in error.msg else ""
+        is_encoding = any(sign in error.msg for sign in ("null bytes", "codec", "Non-UTF-8"))
+        hint = "; save the file as UTF-8" if is_encoding else ""
         raise DefinitionError(
             f"module {name!r} can't be imported: {_place(error, directory)}{type(error).__name__}: {error.msg}{hint}"
         ) from error

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
-import select
 from pathlib import Path
 
+import psutil
 import pytest
 
 from benchmarks.load import Job
@@ -51,12 +52,13 @@ def test_what_a_server_started_ends_with_it(tmp_path: Path) -> None:
     ready = 'print(\'{"event": "ready", "child": %d}\' % p.pid, flush=True)'
     with Children(tmp_path) as children:
         server = children.server("s", statement(spawn, ready, FOREVER))
-        # Not our child, so it can't be waited for; its descriptor becomes readable when it ends.
-        child = os.pidfd_open(int(server.ready["child"]))
-    try:
-        assert [child] == select.select([child], [], [], 10)[0]
-    finally:
-        os.close(child)
+        child = psutil.Process(int(server.ready["child"]))
+    # It is not our child, so it may remain as a zombie if nobody reaps it.
+    with contextlib.suppress(psutil.NoSuchProcess):
+        for _ in range(100):
+            if child.status() != psutil.STATUS_ZOMBIE:
+                psutil.wait_procs([child], timeout=0.1)
+        assert psutil.STATUS_ZOMBIE == child.status()
 
 
 def test_a_server_that_ends_early_is_reported_with_its_last_words(tmp_path: Path) -> None:

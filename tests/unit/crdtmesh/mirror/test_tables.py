@@ -18,10 +18,10 @@ from crdtmesh.mirror.tables import APPLICATION_ID, COLUMNS_MAX, JOURNALS, NoMirr
 
 
 @pytest.fixture
-def database() -> sqlite3.Connection:
-    connection = sqlite3.connect(":memory:", isolation_level=None)
-    connection.row_factory = sqlite3.Row
-    return connection
+def database():
+    with closing(sqlite3.connect(":memory:", isolation_level=None)) as connection:
+        connection.row_factory = sqlite3.Row
+        yield connection
 
 
 def rows(database: sqlite3.Connection, table: str) -> list[dict[str, Any]]:
@@ -89,6 +89,7 @@ def test_a_mirror_is_made_anew_and_no_other_database_is_touched(database: sqlite
     with pytest.raises(NoMirror, match="another program"):
         Tables(other)
     assert [("notes",)] == other.execute("SELECT name FROM sqlite_schema").fetchall()
+    other.close()
 
 
 def test_objects_that_a_reader_has_added_survive_a_restart_and_stay_correct(database):
