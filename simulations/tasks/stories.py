@@ -114,7 +114,7 @@ def isolated_node_returns_during_a_long_call(seed: int) -> list[str]:
         story.advance(6)
         working = task.runs[0].node if task.runs else story.others[0]
         network.mend(cuts.pop(next(name for name in story.others if name != working)))
-        story.advance(2)
+        story.advance(20)
         network.mend(cuts[working])
         story.wait_for(lambda: task.has_succeeded, 40)
         story.advance(1)

@@ -125,14 +125,15 @@ class Call(NamedTuple):
         yield from faults(self, has, "running")
         for v in filter(net.runs, NODES):
             owns = self.seen[v][1] == v if has["owner"] else v == 1 or (v, 1) in net.dead
-            is_awaiting = self.awaits[:1] == (v,) and self.awaits not in net.dead
+            is_awaiting = self.awaits[:1] == (v,) and (self.awaits not in net.dead or self.awaits[1] in net.peers(v))
             may = (owns and v in net.current and not is_awaiting) or (v == 0 and net.is_alone(v))
             if may and v not in self.removed | self.running:
                 wrong = repeated(self, v, self.owners, is_own=v == 0)
                 if v in self.missed and v != net.away and not self.ran & net.failed:
                     wrong = wrong or f"n{v} came back, and repeats the work of a healthy node"
                 after = self._replace(running=self.running | {v}, ran=self.ran | {v}, missed=self.missed | net.gone())
-                yield f"n{v} starts the call", after._replace(wrong=wrong)
+                awaits = () if self.awaits[:1] == (v,) and v in net.current else self.awaits
+                yield f"n{v} starts the call", after._replace(wrong=wrong, awaits=awaits)
             if v in self.running:
                 yield f"n{v} completes it", self._replace(running=self.running - {v}, removed=self.removed | {v})
             for w in net.peers(v):

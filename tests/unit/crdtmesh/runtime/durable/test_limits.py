@@ -57,7 +57,7 @@ def test_call_that_fails_at_once_when_it_gets_a_free_slot_is_retried() -> None:
     node = Node(mailbox_max=1)
     host = node.connect()
     store(node, ECHO, node.wall_ms)
-    node.runtime._scheduler.schedules.add(0, plain(ECHO, "new", "", b"", {}, None), wall_ms=node.wall_ms)
+    node.runtime._scheduler.schedules.add(node.wall_ms, plain(ECHO, "new", "", b"", {}, None), wall_ms=node.wall_ms)
     node.advance(1)
     (turn,) = host.take()
     node.runtime.host_answered(host.id, [(turn.number, "", b"", ())])
