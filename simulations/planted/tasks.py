@@ -9,7 +9,6 @@ from crdtmesh.runtime.durable.attempts import Attempts
 from crdtmesh.runtime.durable.dispatcher import Dispatcher, _Run
 from crdtmesh.runtime.durable.ownership import Ownership, Permit, Queue
 from crdtmesh.runtime.durable.retry import Retry
-from crdtmesh.runtime.durable.witnesses import Witnesses
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.registry.lease_view import LeaseView
 from crdtmesh.runtime.turns.task_pins import TaskPins
@@ -46,7 +45,7 @@ def transfer_a_busy_queue(patch: Patch) -> None:
 
 def take_over_by_the_own_view(patch: Patch) -> None:
     """A takeover needs a majority that misses the owner."""
-    patch.setattr(Witnesses, "is_missing", lambda self, node: node not in self._routes.reachable)
+    patch.setattr(Ownership, "_may_replace", lambda self, owner: owner not in self._routes.reachable)
 
 
 def run_all_tasks_without_a_majority(patch: Patch) -> None:

@@ -32,6 +32,7 @@ _TRANSIENT: Final = frozenset(
         ErrorCode.DRAINING,
         ErrorCode.TIMEOUT,
         ErrorCode.PEER_LOST,
+        ErrorCode.STORAGE_FAILED,
     }
 )
 

@@ -56,3 +56,8 @@ def test_policy_out_of_range_is_refused(values) -> None:
 def test_policies_survive_the_registration_tag() -> None:
     policies = {"charge": RetryPolicy(5, 1_000, 300_000)}
     assert policies == dict(parse_policies(policies_text(policies)))
+
+
+def test_full_disk_at_the_actors_node_costs_no_attempt() -> None:
+    full = CallFailure(0, ErrorCode.STORAGE_FAILED, Outcome.NOT_APPLIED, "")
+    assert Retry(5_000_000_000, 0) == decide(CALL_DEFAULTS, None, full, attempts=0, age_ms=0, name="")
