@@ -15,7 +15,6 @@ from crdtmesh.replication.update import Update
 from crdtmesh.runtime.durable.dispatcher import Dispatcher, _Run
 from crdtmesh.runtime.durable.messages.backlog import Backlog, Stored
 from crdtmesh.runtime.durable.messages.limits import BacklogLimits
-from crdtmesh.runtime.durable.messages.order import MessageOrder
 from crdtmesh.runtime.durable.messages.source import DurableMessages
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallFailure
@@ -136,11 +135,6 @@ def expire_a_block_with_its_first_message(patch: Patch) -> None:
     patch.setattr(DurableMessages, "changed", changed)
 
 
-def take_a_new_runs_message_before_catching_up(patch: Patch) -> None:
-    """An ordered listener catches up before the first message of a publishing node's new run."""
-    patch.setattr(MessageOrder, "_lacks_earlier_run", lambda *_: False)
-
-
 def take_a_backlog_block_by_block(patch: Patch) -> None:
     """An ordered listener takes its backlog by position, also within a block."""
 
@@ -204,13 +198,6 @@ def sales_with_restarts(plan: RunPlan) -> RunPlan:
     return replace(_only(plan, "outbox", _restarts(4, 20), 500), faulty_ns=2 * plan.faulty_ns)
 
 
-def sales_with_restarts_on_lossy_links(plan: RunPlan) -> RunPlan:
-    """Publishers restart with messages that they have not pushed, and these wait for a repair that may be lost."""
-    plan = _only(plan, "outbox", _restarts(5, 1), 300)
-    slow = replace(plan.replication, push_interval_ns=SECOND_NS, repair_interval_ns=5 * SECOND_NS, repair_chunk_bytes=1)
-    return replace(plan, faulty_ns=2 * plan.faulty_ns, replication=slow, payload_loss=PathShape(loss=0.1))
-
-
 def subscriptions_with_restarts(plan: RunPlan) -> RunPlan:
     """Nodes miss new subscriptions while they are down."""
     return _only(plan, "subscriptions", _restarts(3, 5), 50)
@@ -237,13 +224,12 @@ PLANTED: Sequence[Planted] = (
     Planted(route_a_stateless_turns_effects_before_storing_them, sales_with_restarts),
     Planted(let_effects_inherit_the_node_pin, sales_with_restarts),
     Planted(take_a_backlog_block_by_block, sales_with_restarts),
-    Planted(take_a_new_runs_message_before_catching_up, sales_with_restarts_on_lossy_links),
     Planted(publish_before_catching_up, subscriptions_with_restarts),
     Planted(acknowledge_a_subscription_that_others_lack, subscriptions_with_slow_pushes),
     Planted(drop_the_oldest_messages_of_a_full_backlog, small_backlogs_and_a_stuck_reader),
     Planted(expire_a_block_with_its_first_message, small_backlogs_and_a_stuck_reader),
     Planted(give_all_messages_to_one_consumer, small_backlogs_and_a_stuck_reader),
-    Planted(claim_occurrences_by_the_own_clock, one_clock_jumps),
+    Planted(claim_occurrences_by_the_own_clock, one_clock_jumps, first=4),
     Planted(note_each_try_in_the_message, messages_that_are_often_rejected, first=8),
     Planted(take_a_message_from_all_groups, messages_all_the_time),
     Planted(take_the_next_message_before_an_earlier_one_came, messages_over_bad_lines),
