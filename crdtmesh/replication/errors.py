@@ -1,16 +1,16 @@
-"""Errors of replication's commands. Nothing that a peer sends raises: that becomes a `Rejected` event.
+"""Errors raised by replication commands. Bad input from a peer never raises; it produces a `Rejected` event.
 
     MeshError
     └── ReplicationError           carries `outcome`
         ├── StorageFailed          the disk failed earlier; this replica is read-only
-        ├── ReplicaIdLost           the replica id was seen elsewhere; a new one is awaited
+        ├── ReplicaIdLost          another process uses the replica id; a new id is needed
         ├── LimitExceeded          a key, an entry, an update or a count is above its limit
-        ├── BatchInvalid           the entries of one update can't be one event
-        ├── TtlInvalid             a ttl for an entry that can't be removed
-        ├── TokenInvalid           a session token that no node of this cluster has made
+        ├── BatchInvalid           the entries of an update cannot be changed atomically
+        ├── TtlInvalid             a ttl was given for an entry that cannot be removed
+        ├── TokenInvalid           the session token was not issued by this cluster
         └── SnapshotInUse          a caller broke the rule of one writer per key
 
-`UnknownType` and `InvalidOperation` of `crdtmesh.crdts` pass through commands unchanged; nothing was applied then.
+Commands let `UnknownType` and `InvalidOperation` from `crdtmesh.crdts` propagate. Nothing was applied in those cases.
 """
 
 from typing import Final, Literal
@@ -23,17 +23,17 @@ REPR_CHARS_MAX: Final = 64
 
 
 class ReplicationError(MeshError):
-    """Base of the errors of commands; unless `outcome` says otherwise nothing was applied."""
+    """Base class of command errors. Nothing was applied unless `outcome` says otherwise."""
 
     outcome: Outcome = "not_applied"
 
 
 class StorageFailed(ReplicationError):
-    """An earlier commit failed, so this replica takes no more updates; nothing was applied."""
+    """An earlier commit failed, so this replica accepts no more updates. Nothing was applied."""
 
 
 class ReplicaIdLost(ReplicationError):
-    """Another process writes under this replica's id; nothing was applied, retry when a new id was taken."""
+    """Another process writes under this replica's id. Nothing was applied; retry after the id has been renewed."""
 
 
 class LimitExceeded(ReplicationError):
@@ -41,22 +41,25 @@ class LimitExceeded(ReplicationError):
 
 
 class BatchInvalid(ReplicationError):
-    """The entries of one update lie in several shards or one is named twice; nothing was applied."""
+    """The entries of an update are in different shards, or an entry is listed twice. Nothing was applied."""
 
 
 class TtlInvalid(ReplicationError):
-    """A ttl was named for an entry whose type can't be removed; nothing was applied."""
+    """A ttl was given for an entry whose type cannot be removed. Nothing was applied."""
 
 
 class TokenInvalid(ReplicationError):
-    """Bytes that are no session token of this cluster; nothing was done."""
+    """The bytes are not a session token of this cluster. Nothing was done."""
 
 
 class SnapshotInUse(ReplicationError):
-    """A key with an open snapshot was updated past it, or opened twice: our own caller's mistake; nothing applied."""
+    """An update bypassed the open snapshot of its key, or a second snapshot was opened.
+
+    This is a bug in the calling code. Nothing was applied.
+    """
 
 
 def shown(value: object) -> str:
-    """The `repr` of a value, bounded, for an error message."""
+    """Returns the `repr` of a value, truncated for use in an error message."""
     text = repr(value)
     return text if len(text) <= REPR_CHARS_MAX else text[: REPR_CHARS_MAX - 1] + "…"

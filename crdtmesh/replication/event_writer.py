@@ -1,7 +1,7 @@
-"""Outlet of a replica: writes events as rows of the log and as messages to peers, and closes groups of records.
+"""Event writer: appends replication events to the log, queues them for peers, and closes commit groups.
 
-Local events wait here until the group is closed. Then they become PUSH messages, which are the log rows at the same
-time. Driven by `Replica` and the parts that apply events.
+Local events are buffered until the commit group is closed. They are then encoded as PUSH messages, and the same bytes
+are stored as log rows. `Replica` and the components that apply events call this module.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -30,16 +30,16 @@ _MILLISECOND_NS: Final = 1_000_000
 
 
 class EventWriter:
-    """Logs events, and sends them on.
+    """Logs replication events and pushes them to peers.
 
     Args:
-        expiry: is told when a peer has changed an expiry, or an entry that has expired.
+        expiry: is notified when a peer changes an expiry time or an expired entry.
 
     Attributes:
-        relay: gathers events to pass them on later, if the options say so.
-        checkpoints: write state rows beside the log.
+        relay: batches events for forwarding along the push tree, if the options enable that.
+        checkpoints: writes the state rows that replace old log rows.
         formats: records the store format that changed entries need.
-        changes: the last ones of all entries; it is told the time and the size of each event.
+        changes: the recent changes of all entries. Callers set the time and the size of each event on it.
     """
 
     def __init__(self, kernel: Kernel, expiry: Expiry) -> None:
@@ -52,24 +52,24 @@ class EventWriter:
         self._expiry: Final = expiry
         self._frames: Final = FrameEncoder()
         self._recent: Final[dict[str, RecentFrames]] = {}
-        # Local events that are applied but not yet encoded, by system and shard, until the group is closed.
+        # Local events that are applied but not yet encoded, by system and shard. Emptied when the group is closed.
         self._unsent: dict[str, dict[int, list[Event]]] = {}
         self._durability: Final = Durability(options.durability_rules)
         self._postponed_bytes = 0
-        # Records for which nobody waits are to be written now.
+        # True if the next flush must also write the postponed records, which nothing is waiting for.
         self._is_settling = False
-        # Rows of the log in the open group; a checkpoint cuts the log where a group begins.
+        # Log rows in the open commit group. A checkpoint truncates the log at the start of a group.
         self._log_rows = self._log_bytes = 0
 
-    # --- events of this replica
+    # --- local events
 
     def queue(self, shard: Shard, event: Event, *, push: bytes = b"") -> None:
-        """Takes a local event, to be logged and pushed.
+        """Queues a local event for the log and for peers.
 
         Args:
-            shard: where it was applied.
-            event: its dots and deltas.
-            push: the body of a PUSH with this event alone, if it is encoded already.
+            shard: the shard in which the event was applied.
+            event: the event's dots and deltas.
+            push: the body of a PUSH that contains only this event, if it is already encoded.
         """
         self._kernel.due.add(FlushStep.OUTLET)
         for part in event.parts:
@@ -95,7 +95,7 @@ class EventWriter:
         self._expect(shard.system, event)
 
     def _expect(self, system: str, event: Event) -> None:
-        """Has all later tickets and messages wait for the disk, if the event has to be there first."""
+        """Makes later tickets and messages wait for a `sync` event to reach the disk, or else schedules the write."""
         interval_ms = self._durability.of(system, (event,))
         if interval_ms == SYNC_MS:
             self._kernel.barrier.expect()
@@ -105,18 +105,18 @@ class EventWriter:
     # --- the log
 
     def log(self, message: bytes, events: int = 0) -> None:
-        """Has a message written to the log with the open group; one of so many events, if that is known."""
+        """Adds a message to the log in the open commit group. `events` is its event count, or 0 if unknown."""
         self._kernel.barrier.record(LogRecord(message))
         self._logged(message, events)
 
     def log_push(self, message: bytes, system: str, events: Sequence[Event]) -> None:
-        """Has a push of a peer written to the log: as soon as something waits for it, or later if its entries allow it.
+        """Logs a peer's push lazily: when something waits for it, or when the durability of its entries requires it.
 
-        Its sender has it on disk, so it may share the commit of others. A node that is sent one update after the other
-        would else spend a third of its time on commits that nobody waits for.
+        The sender already has the push on disk, so it can share a commit with later pushes. Otherwise a node that
+        receives a steady stream of updates would spend a third of its time on commits that nothing waits for.
         """
         interval_ms = self._durability.of(system, events)
-        if interval_ms == SYNC_MS and self.relay.is_on:  # it is passed on from the disk
+        if interval_ms == SYNC_MS and self.relay.is_on:  # events are forwarded only once they are on disk
             self.log(message, len(events))
         elif interval_ms == SYNC_MS:
             self._postpone(PUSHES_GATHERED_MS)
@@ -143,20 +143,20 @@ class EventWriter:
             kernel.timers.arm_by((Timer.WRITE, None), kernel.turn_ns + interval_ms * _MILLISECOND_NS)
 
     def settle(self) -> None:
-        """Has all postponed records written with the next flush."""
+        """Makes the next flush write all postponed records."""
         self._is_settling = True
         self._kernel.due.add(FlushStep.OUTLET)
 
     def give_up(self) -> None:
-        """The disk has failed: drops the events that wait to be written or sent."""
+        """Drops the events that are waiting to be written or sent. Called when the disk has failed."""
         self._kernel.timers.cancel((Timer.WRITE, None))
         self._unsent.clear()
         self.relay.clear()
 
-    # --- what was applied
+    # --- reporting changes
 
     def announce(self, changes: Sequence[Change], size_bytes: int) -> None:
-        """Reports changes, and counts their share of a message of this size as growth of their entries."""
+        """Emits `Changed` for each entry, and adds an equal share of the message's size to its size estimate."""
         for entry, _ in changes:
             entry.size_bytes += size_bytes // len(changes)
             self._expiry.noted(entry)
@@ -169,28 +169,28 @@ class EventWriter:
                 self._kernel.look_again()
 
     def announce_rows(self, system: str, names: Sequence[EntryName]) -> None:
-        """Reports entries that came as rows, without decoding them."""
-        if names:  # all are of one shard
+        """Emits `Changed` for entries that arrived as encoded rows, without decoding them."""
+        if names:  # they all belong to one shard
             self.formats.check_rows(self._kernel.systems.make(system).shard_of(names[0].key), names)
         self._kernel.events.extend([Changed(EntryKey(system, *name), WHOLE, False, 1) for name in names])
         if system == MESH_SYSTEM:
             self._kernel.look_again()
 
     def recent(self, system: str) -> RecentFrames:
-        """The frames of a system seen lately."""
+        """Returns the recently seen PUSH messages of a system."""
         return self._recent.setdefault(system, RecentFrames())
 
-    # --- before the driver takes it
+    # --- flushing
 
     def flush(self) -> None:
-        """Closes the open group if it is awaited or its time has come; then passes on the gathered events."""
+        """Closes the open commit group if it is awaited or due, then forwards the relay's batch if that is due."""
         kernel = self._kernel
         if not kernel.is_tainted:
             kernel.group = self._close_group()
             if self.checkpoints.is_running:
                 kernel.due.add(FlushStep.OUTLET)
             else:
-                kernel.due.discard(FlushStep.OUTLET)  # the records logged meanwhile are in the group
+                kernel.due.discard(FlushStep.OUTLET)  # records logged during this flush are already in the group
         if self.relay.is_on:
             gathered = self.relay.take(kernel.now_ns)
             if gathered is not None:
@@ -211,7 +211,7 @@ class EventWriter:
         return barrier.close_group()
 
     def encode_unsent(self) -> None:
-        """Logs and sends the local events since the last call."""
+        """Encodes, logs and sends the local events that were queued since the last call."""
         if not self._unsent:
             return
         systems = self._kernel.systems
@@ -225,7 +225,7 @@ class EventWriter:
         self._keep_bound()
 
     def _keep_bound(self) -> None:
-        """Has the bound of the clock on disk with the events whose stamps it covers."""
+        """Stores the hybrid clock's upper bound in the same commit group as the events whose stamps it covers."""
         bound_ms = self._kernel.systems.clock.renew_bound(now_ms=self._kernel.wall_ms)
         if bound_ms is not None:
             self._kernel.barrier.postpone(clock_record(bound_ms))
@@ -243,21 +243,21 @@ class EventWriter:
         elif not barrier.hold(None, message):
             self._kernel.outbox.push(message)
 
-    # --- passing on
+    # --- forwarding along the push tree
 
     def gather(self, system: str, sections: Iterable[messages.ShardEvents], size_bytes: int, peer: str) -> None:
-        """Gathers the events that a peer has pushed, for the neighbours."""
+        """Adds the events that a peer pushed to the batch for this node's tree neighbours."""
         self.relay.add(system, sections, size_bytes, peer)
         self._kernel.due.add(FlushStep.OUTLET)
 
     def hurry(self) -> None:
-        """From now on nothing is held for the neighbours: this node is about to stop."""
+        """Stops delaying pushes for batching, because this node is about to stop."""
         self.relay.hurry()
         self._kernel.outbox.hurry()
         self._kernel.due.add(FlushStep.OUTLET)
 
     def pass_on(self, gathered: RelayBatch, error: str | None) -> None:
-        """Sends the neighbours the events that were gathered for them, now that these are on disk."""
+        """Forwards a batch of events to the tree neighbours once it is on disk. Does nothing if the commit failed."""
         if error is not None:
             return
         systems, outbox = self._kernel.systems, self._kernel.outbox

@@ -1,8 +1,8 @@
-"""Exchange of events with peers: applies the events that they send, and sends them those that they lack.
+"""Exchanges events with peers: applies the events that they send, and sends the events that they lack.
 
-`anti_entropy` decides the questions and answers, `state.stability` which events the index may forget. Here both are
-driven, by time (`on_chore`) and by messages (`Receiver`). A peer that lacks events which the index has forgotten is
-left to `transfer`.
+`anti_entropy` decides which messages to send, and `state.stability` decides how far the dot index may be trimmed. This
+module drives both, from timers (`on_chore`) and from incoming messages (`Receiver`). A peer that lacks events which
+were already trimmed from the index gets a shard transfer (`transfer`).
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -30,18 +30,18 @@ from crdtmesh.replication.transfer.transfer import Transfer
 
 
 class Exchange:
-    """Keeps this replica and its peers alike.
+    """Keeps this replica and its peers converged.
 
     Args:
-        outlet: logs the events of peers.
-        repairer: decides about rounds and repairs.
-        quorum: knows the voters.
-        transfer: hands over whole shards.
-        long_messages: reads long messages in a thread.
+        outlet: logs the events received from peers.
+        repairer: schedules anti-entropy rounds and repairs.
+        quorum: provides the voter lists.
+        transfer: transfers whole shards.
+        long_messages: decodes large messages in a worker thread.
 
     Attributes:
-        trimmer: has the index forget old events.
-        on_chore: the method for each chore.
+        trimmer: trims old events from the dot indexes.
+        on_chore: the handler of each maintenance task.
     """
 
     def __init__(
@@ -67,19 +67,20 @@ class Exchange:
             MaintenanceTask.LACK: repairer.ask_for_lacks,
             MaintenanceTask.TRIM: self._trim,
         }
-        # Shards that are not compared, since what they lack may be being read; and since when, or when they were last.
+        # Shards that anti-entropy skips because a large message that is being decoded may contain their missing events.
+        # The value is the time at which skipping began, or at which the shard was last compared.
         self._spared: dict[tuple[str, int], int] = {}
 
-    # --- chores
+    # --- maintenance tasks
 
     def _begin_round(self) -> None:
-        """Begins to compare with a peer."""
+        """Starts an anti-entropy round, and lets quorum requests and shard transfers retry or time out."""
         self._repairer.begin_round(self._outlet.relay)
         self._quorum.ask_again()
         self._transfer.advance()
 
     def _trim(self) -> None:
-        """Has the index forget events that all members have applied."""
+        """Trims the events that all members have applied from the dot indexes."""
         is_writing, transfer = self._outlet.checkpoints.is_running, self._transfer
         trimmed = self.trimmer.tick(
             self._systems, is_held=lambda shard: is_writing or transfer.holds(shard), now_ns=self._kernel.now_ns
@@ -88,10 +89,10 @@ class Exchange:
             self._repairer.trimmed(shard)
         self._kernel.chores.arm(MaintenanceTask.TRIM, self.trimmer.next_ns)
 
-    # --- messages of peers, by kind
+    # --- peer messages, by kind
 
     def on_digest(self, source: str, packed: Sequence[PackedDigest]) -> None:
-        """A peer sends its digests: it is told the vectors of the shards that differ."""
+        """Handles a DIGEST: responds with the vectors of the shards that differ."""
         digests = unpack_digests(packed, self._systems.shards)
         for system, numbers in self._repairer.differing(digests, self._systems).items():
             held = self._systems.get(system)
@@ -107,7 +108,7 @@ class Exchange:
                         self.trimmer.agreed(source, shard)
 
     def on_push(self, source: str, push: wire.Push, system: System, frame: wire.Frame) -> None:
-        """Applies events of a peer, or of others that it passes on."""
+        """Handles a PUSH: applies the peer's own events, or the events that it forwards for other nodes."""
         if self._long_messages.hold_back(frame, source, push):
             return
         if self._long_messages.join_apart(frame, source, push, system):
@@ -129,7 +130,8 @@ class Exchange:
                     run = describe_run(shard, event.first, event.last)
                     detail = f"event {run} came from {source} with another content than before"
                     self._kernel.alarm("event_forged", detail)
-        for shard, event in fresh:  # a limit refuses an event before it is in the log, or passed on
+        # Create the entries first, so that an event over a limit is rejected before it is logged or forwarded.
+        for shard, event in fresh:
             for part in event.parts:
                 shard.entries.make(part.name, part.data_type)
         if self._outlet.relay.is_on:
@@ -142,7 +144,7 @@ class Exchange:
         apply_events(self._outlet, fresh, size_bytes, ready=self._long_messages.ready)
 
     def on_vectors(self, source: str, vectors: Vectors, system: System, _: wire.Frame) -> None:
-        """A peer sends its vectors of the shards that differ."""
+        """Handles a VECTORS, which has the peer's applied sets of the shards that differ."""
         self._systems.require_slot(system.name)  # first, because `told` remembers the vectors
         told = self._repairer.told(source, system.name, vectors)
         if told is None:
@@ -151,11 +153,11 @@ class Exchange:
         self._systems.keep(system)
         named = [number for number, _ in told]
         self._compare([(system.shard(number), theirs) for number, theirs in told], source, is_back=False)
-        # A peer that answers names all shards that differ.
+        # The response lists every shard that differs, so the remaining shards are equal.
         self._agreed(system.name, set(range(self._systems.shards)).difference(named))
 
     def on_repair(self, source: str, repair: wire.Repair, system: System, frame: wire.Frame) -> None:
-        """Joins the entries of a repair, of which this replica lacked events."""
+        """Handles a REPAIR: joins the states of entries for which this replica was missing events."""
         self._kernel.witness(repair.clock, source)
         shard = system.shard(repair.shard)
         if not repair.base.issubset(shard.applied):
@@ -179,14 +181,14 @@ class Exchange:
             self._compare([(shard, repair.applied)], source, is_back=True)
 
     def on_ack(self, source: str, ack: wire.Ack) -> None:
-        """A chunk of a repair or of a whole shard has arrived: the next ones follow."""
+        """Handles an ACK for a chunk of a repair or a shard transfer, and sends the next chunks."""
         self._repairer.on_ack(source, ack)
         self._hand_over(source)
         self._transfer.handovers.on_ack(source, ack)
         self._transfer.advance()
 
     def _compare(self, vectors: Sequence[tuple[Shard, CausalContext]], source: str, *, is_back: bool) -> None:
-        """Sends a peer the events that it lacks, and notes those that it has; but for shards that are spared."""
+        """Sends a peer the events that it lacks, and records its applied sets. Ignores shards that are skipped."""
         handovers = self._transfer.handovers
         vectors = [(shard, theirs) for shard, theirs in vectors if not self._is_spared(shard)]
         reachable: list[tuple[Shard, CausalContext]] = []
@@ -202,18 +204,19 @@ class Exchange:
         self._hand_over(source)
         self._transfer.advance()
 
-    # --- inside
+    # --- internals
 
     def _hand_over(self, peer: str) -> None:
-        """Has a peer get whole the shards whose repair had to leave entries out."""
+        """Starts a shard transfer for each repair that omitted entries because they did not fit in a message."""
         for session in self._repairer.overfull:
             self._transfer.handovers.begin(peer, session.shard, session.theirs)
         self._repairer.overfull.clear()
 
     def _is_spared(self, shard: Shard | None) -> bool:
-        """Whether a shard is left out of a comparison: a long message that is being read may bring its missing events.
+        """Returns True if anti-entropy should skip a shard because a large message for it is being decoded.
 
-        Where such messages follow without a pause, the shard is compared now and then: lost events have to be repaired.
+        That message may contain the missing events. If large messages arrive continuously, the shard is still compared
+        once per `repair_timeout_ns`, because lost events must be repaired eventually.
         """
         if shard is None:
             return False

@@ -1,4 +1,4 @@
-"""Forms of message bodies: the fields of a message stand once, for its writer and for its reader."""
+"""Declarative message formats: the fields of a body are listed once, for both encoding and decoding."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ M = TypeVar("M")
 
 
 class Field(NamedTuple):
-    """One value in a body; `read` raises `CodecError` for a value that can't be."""
+    """The encoder and decoder of one value in a body. `read` raises `CodecError` for an invalid value."""
 
     write: Callable[[Writer, Any], None]
     read: Callable[[Reader], Any]
 
 
 def integer(greatest: int) -> Field:
-    """An integer from 0 on."""
+    """Returns a field for an integer from 0 to `greatest`."""
     return Field(lambda writer, value: writer.integer(value), lambda reader: reader.integer(greatest))
 
 
@@ -30,7 +30,7 @@ BINARY: Final = Field(lambda writer, value: writer.binary(value), lambda reader:
 
 
 def many(most: int, *fields: Field) -> Field:
-    """A tuple of up to so many values; with several fields, of tuples that have one of each."""
+    """Returns a field for a tuple of at most `most` items. If several fields are given, each item is a tuple too."""
     item: Any = fields[0] if len(fields) == 1 else Fields(lambda *values: values, *fields)
 
     def write(writer: Writer, values: Any) -> None:
@@ -42,7 +42,7 @@ def many(most: int, *fields: Field) -> Field:
 
 
 class Fields(Generic[M]):
-    """The body of a message that is a tuple of its fields, in their order; those without a field here are left out."""
+    """Codec for a message that is a tuple of fields. Trailing tuple items that have no field are not encoded."""
 
     def __init__(self, make: Callable[..., M], *fields: Field) -> None:
         self._make = make
@@ -59,7 +59,7 @@ class Fields(Generic[M]):
 
 
 def body_of(table: ReplicaTable, write: Callable[[Writer, M], None], message: M) -> bytes:
-    """The body of a message."""
+    """Returns the encoded body of a message."""
     writer = Writer(table)
     write(writer, message)
     return writer.finish()

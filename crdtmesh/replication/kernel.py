@@ -1,8 +1,8 @@
-"""Kernel of a replica: the time, the timers, and the way out for the outputs of all parts.
+"""Kernel of a replica: the time, the timers and the output queues that all components share.
 
-Each part is given this object, and by name the other parts that it calls. Calls in the other direction go by tables:
-the part to call for a timer (`Replica`), a message (`Receiver`), a ticket (`takers`), and before a group is closed
-(`due`). So no part is changed after it was made.
+Each component receives the kernel, and the other components that it calls, in its constructor. Calls in the opposite
+direction use dispatch tables: for timers (`Replica`), messages (`Receiver`), tickets (`takers`) and the work before a
+commit group is closed (`due`). This avoids having to wire components together after their construction.
 """
 
 from collections.abc import Callable, Hashable
@@ -39,32 +39,32 @@ from crdtmesh.replication.task_kinds import BY_VOTER_LISTS, NEVER_NS, FlushStep,
 _MILLISECOND_NS: Final = 1_000_000
 
 Answer = Committed | CommitFailed | LevelTimeout | ReadAt
-"""The end of a wait, with its ticket."""
+"""The result of a wait, with the ticket that identifies the wait."""
 
 
 class Kernel:
     """Shared state of one replica.
 
     Args:
-        systems: all that the replica holds.
-        events: the list in which events wait for the driver, in order.
+        systems: all data that the replica holds.
+        events: the queue of core events for the driver.
 
     Attributes:
-        now_ns, wall_ms: the time, as the driver told last.
-        turn_ns: when the driver last had a turn.
-        timers: of calls that wait.
-        chores: of the parts that keep replicas alike.
-        due: parts that have work before the open group is closed. A part enters itself, or is entered by the code that
-            changes its inputs; the others are not called.
-        takers: by the type of a ticket, the part to call with the result: None on success, else the reason. All other
-            tickets are the driver's.
-        barrier: holds tickets and messages until the events that they could tell of are on disk.
-        group: the records of the group that was closed last, until the driver takes them.
+        now_ns, wall_ms: the monotonic and wall-clock time that the driver last supplied.
+        turn_ns: the time of the driver's last `tick`.
+        timers: deadlines of waiting calls and postponed work.
+        chores: deadlines of the maintenance tasks that keep replicas converged.
+        due: the components that have work to do before the open commit group is closed. A component is added by itself
+            or by the code that changes its inputs. The other components are not called.
+        takers: callbacks for internal tickets, by ticket type. A callback receives the ticket, and None on success or
+            else the reason for the failure. Tickets of all other types belong to the driver.
+        barrier: holds back tickets and messages until the events that they could reveal are on disk.
+        group: the records of the most recently closed commit group, until the driver takes them.
         outbox: messages for peers.
-        read_only_reason: why nothing is applied any more; None while all is well.
-        is_tainted: memory holds events that will never be on disk; then not even reads are acknowledged.
-        ahead: the latest stamp of each linked peer whose clock was too far ahead of this one's.
-        is_identity_lost: another process uses our replica id; updates are refused until it is renewed.
+        read_only_reason: why the replica no longer applies events; None while it is writable.
+        is_tainted: True if memory holds events that will never reach the disk. Reads then fail too.
+        ahead: the latest stamp of each linked peer whose clock was too far ahead of the local clock.
+        is_identity_lost: True if another process uses our replica id. Updates are refused until the id is renewed.
     """
 
     def __init__(
@@ -96,7 +96,7 @@ class Kernel:
         self.is_identity_lost = False
 
     def next_deadline_ns(self, expiring_ms: int) -> int | None:
-        """When something is due; None for never. Expiry goes by the wall clock."""
+        """Returns the earliest deadline, or None if there is none. `expiring_ms` is a wall-clock time."""
         due_ns = self.timers.due_ns
         if self.chores.due_ns < due_ns and self.outbox and self.read_only_reason is None:
             due_ns = self.chores.due_ns
@@ -106,14 +106,14 @@ class Kernel:
 
     @property
     def has_news(self) -> bool:
-        """Whether outputs, or records to be written, have come since the driver took all."""
+        """Whether there are outputs or records to write that the driver has not taken yet."""
         is_written = self.barrier.is_open_awaited and not self.is_tainted
         return is_written or bool(self.events) or self.outbox.has_due(self.now_ns) or FlushStep.COORDINATOR in self.due
 
-    # --- to the driver
+    # --- outputs for the driver
 
     def emit(self, event: Event) -> None:
-        """Gives the driver an event."""
+        """Queues a core event for the driver."""
         self.events.append(event)
 
     def alarm(self, kind: AlarmKind, detail: str) -> None:
@@ -121,23 +121,23 @@ class Kernel:
         self.events.append(Alarm(kind, detail))
 
     def reject(self, peer: str, reason: str, detail: str) -> None:
-        """Reports a payload that changed nothing."""
+        """Reports that a peer's payload was rejected and changed nothing."""
         self.events.append(Rejected(peer, reason, detail))
 
     def changed(self, change: Changed) -> None:
-        """Reports an entry that reads as something else than before."""
+        """Reports that the visible value of an entry has changed."""
         self.events.append(change)
         if change.key.system == MESH_SYSTEM:
             self.look_again()
 
     def look_again(self) -> None:
-        """Calls all parts that depend on the voter lists: an entry of `_mesh`, where the lists are, has changed."""
+        """Schedules all components that depend on the voter lists. Called when an entry of `_mesh` changes."""
         self.due.update(BY_VOTER_LISTS)
 
-    # --- what peers say of time, and of this replica
+    # --- checking peers' clocks and our replica id
 
     def witness(self, time: int, source: str) -> None:
-        """Keeps the clock ahead of a peer's stamp, unless that is too far ahead."""
+        """Advances the hybrid clock past a peer's stamp. Raises an alarm instead if the stamp is too far ahead."""
         if self.systems.clock.observe(time, now_ms=self.wall_ms):
             self.ahead.pop(source, None)
             return
@@ -146,12 +146,15 @@ class Kernel:
         self.ahead[source] = time
 
     def drifting(self) -> frozenset[str]:
-        """Linked peers whose latest stamp is still too far ahead; one that writes no more is caught up with."""
+        """Returns the linked peers whose latest stamp is still too far ahead of the local clock.
+
+        A peer that stops writing drops out of the result once the local clock catches up with its stamp.
+        """
         bound_ms = self.wall_ms + self.options.drift_max_ms
         return frozenset(peer for peer, time in self.ahead.items() if time >> LOGICAL_BITS > bound_ms)
 
     def check_own_dots(self, shard: Shard, context: CausalContext, source: str) -> None:
-        """Has the driver take another replica id if a peer has events of this one that were never issued here."""
+        """Requests a new replica id if a peer has dots of our replica id that this node never issued."""
         if shard.is_above(context) and not self.is_identity_lost:
             self.is_identity_lost = True
             self.alarm(
@@ -161,15 +164,15 @@ class Kernel:
             )
             self.emit(ReplicaIdNeeded())
 
-    # --- to those who wait
+    # --- tickets
 
     @property
     def is_settled(self) -> bool:
-        """Whether all that can be seen is on disk."""
+        """Whether all visible state is on disk."""
         return self.barrier.is_clear and not self.is_tainted
 
     def answer(self, answer: Answer) -> None:
-        """Gives the end of a wait to the holder of its ticket, the driver or a part."""
+        """Delivers a result to the owner of its ticket, which is the driver or a component."""
         taker = self.takers.get(type(answer.ticket))
         if taker is None:
             self.events.append(answer)
@@ -177,14 +180,14 @@ class Kernel:
             taker(answer.ticket, None if isinstance(answer, Committed) else type(answer).__name__)
 
     def answer_settled(self, read: ReadAt) -> None:
-        """Answers a read of this node's own copy, once that is on disk."""
+        """Delivers the result of a local read once the state that it saw is on disk."""
         if self.is_settled:
             self.answer(read)
         else:
             self.wait(OwnCopy(0, read))
 
     def wait(self, ticket: Hashable | None) -> None:
-        """Gives a ticket back when every event that was readable so far is on disk; at once if it is."""
+        """Completes a ticket once all events that are visible now are on disk, which may be immediately."""
         if ticket is None:
             return
         if self.is_tainted:
@@ -201,28 +204,28 @@ class Kernel:
         else:
             self.events.append(Committed(ticket) if error is None else CommitFailed(ticket, error))
 
-    # --- to peers
+    # --- messages to peers
 
     def send(self, peer: str, message: bytes) -> None:
-        """Sends a message as soon as all events that it could tell of are on disk."""
+        """Sends a message as soon as all events that it could reveal are on disk."""
         if not self.barrier.hold(peer, message):
             self.outbox.send(peer, message)
         elif self.barrier.is_open_awaited:
             self.due.add(FlushStep.OUTLET)
 
     def tell(self, peer: str, kind: messages.Kind, body: bytes, system: str = "") -> None:
-        """Sends a message of a kind, about a system or about none, as `send` does."""
+        """Adds a header to a body and passes it to `send`. `system` is empty if the message concerns no system."""
         self.send(peer, messages.header(kind, self.options.shards, system) + body)
 
-    # --- to the disk
+    # --- records for the disk
 
     def keep(self, record: Record) -> None:
-        """Has a row written with the open group."""
+        """Adds a record to the open commit group."""
         self.barrier.record(record)
         self.due.add(FlushStep.OUTLET)
 
     def require_writable(self) -> None:
-        """Refuses an update when no event can be made now.
+        """Checks that this replica can create events now.
 
         Raises:
             StorageFailed, ReplicaIdLost: nothing was changed.
@@ -235,10 +238,11 @@ class Kernel:
             raise ReplicaIdLost("the replica id is used by another process; retry when this node has taken a new one")
 
     def persisted(self, seq: int) -> bool:
-        """Releases the tickets and messages that waited for the groups up to `seq`, which are on disk.
+        """Releases the tickets and messages that waited for the commit groups up to `seq`, which are now on disk.
 
         Returns:
-            Whether there are outputs for the driver. No ticket waits for the push of a peer, as a rule.
+            True if there are outputs for the driver. There are usually none after a peer's push, because no ticket
+            waits for it.
         """
         for group in self.barrier.persisted(seq):
             for peer, message in group.sends:
@@ -251,7 +255,7 @@ class Kernel:
         return self.has_news
 
     def persist_failed(self, reason: str) -> None:
-        """A commit has failed: nothing is applied or acknowledged from here on."""
+        """Handles a failed commit: fails all waiting tickets and makes the replica read-only."""
         if self.is_tainted:
             return
         self.is_tainted = True

@@ -1,10 +1,10 @@
 """Consistency levels: how many voters an operation waits for, and which nodes are voters.
 
-A level counts *voters*. `local` is this node's disk. `to(n)`, `majority` and `all` are so many voters that have applied
-an update and have it on disk. The voter list is replicated state: an add-wins set of node names in the system `_mesh`.
-A node that caught up adds itself; it is taken off when it leaves or an operator removes it, by the word of a majority
-and one at a time (`REMOVAL_KEY`). The failure detector *never* changes the list: if both halves of a split shrank their
-count, both would be a majority.
+`local` waits for this node's disk. `to(n)`, `majority` and `all` wait until that many voters have applied an update and
+have it on disk. The voter list is replicated state: an add-wins set of node names in the system `_mesh`. A node adds
+itself once it has caught up. It is removed when it leaves or an operator removes it; removals need a majority and
+happen one at a time (`REMOVAL_KEY`). The failure detector *never* changes the list, because if both sides of a
+partition shrank their lists, each side would be a majority.
 """
 
 from typing import Final
@@ -44,33 +44,33 @@ VOTERS_PREFIX: Final = "voters/"
 VOTERS_TYPE: Final = "ORSet"
 
 ABSTAINING_KEY: Final = EntryKey(MESH_SYSTEM, "abstaining\x1f", VOTERS_TYPE)
-"""The entry with the names of nodes that hold all state and never vote."""
+"""The entry that lists the non-voters: nodes that replicate all state but never vote."""
 
 REMOVAL_KEY: Final = EntryKey(MESH_SYSTEM, "removal\x1f", "LWWRegister")
-"""The entry in which a majority writes down which node is taken off the voter lists next."""
+"""The entry in which a majority records which node is removed from the voter lists next."""
 
 FOUNDED_KEY: Final = EntryKey(MESH_SYSTEM, "founded\x1f", "LWWRegister")
-"""The entry with the name of the first voter, and for how long it was the only one."""
+"""The entry that records the name of the first voter, and how long it was the only voter."""
 
 
 def quorum(voters: int, *, min_cap: int = 0, extra: int = 0, expected_nodes: int = 0) -> int:
-    """How many voters, this node among them, make a majority.
+    """Returns the number of voters, including this node, that form a majority.
 
     Args:
         voters: length of the voter list.
-        min_cap: at least so many, as far as there are voters.
-        extra: so many beyond the majority; 1 covers one change of the list.
-        expected_nodes: size of the finished cluster; its majority is a floor that a short voter list does not lower,
-            so that two fresh nodes are not each a majority of one.
+        min_cap: a lower bound on the result, itself capped at `voters`.
+        extra: voters to add to the majority. 1 tolerates one change of the list.
+        expected_nodes: planned size of the cluster. Its majority is a lower bound even if the voter list is still
+            short, so that two new nodes cannot each be a majority of one.
     """
     counted = min(voters, max(voters // 2 + 1 + extra, min_cap))
     return max(counted, expected_nodes // 2 + 1) if expected_nodes > 0 else counted
 
 
 def needed(level: Level, voters: int, *, expected_nodes: int = 0) -> int:
-    """How many voters a level asks for, at least 1: with an empty list nobody can be counted.
+    """Returns the number of voters that a level requires.
 
-    `all` is never less than a majority would be.
+    The result is at least 1, so an empty voter list never satisfies a level. `all` never requires less than a majority.
     """
     if level.kind is LevelKind.TO:
         return level.count
@@ -83,5 +83,5 @@ def needed(level: Level, voters: int, *, expected_nodes: int = 0) -> int:
 
 
 def voters_key(system: str) -> EntryKey:
-    """The entry with the voter list of a system."""
+    """Returns the key of the entry that holds a system's voter list."""
     return EntryKey(MESH_SYSTEM, VOTERS_PREFIX + system, VOTERS_TYPE)

@@ -1,12 +1,12 @@
 """Codec of replication messages.
 
-A message is a kind, the number of shards of a system at the sender, the name of a system, and a body in the canonical
-codec of `crdts.core.codec`. Replica ids are written once for a message, and so are the names of keys and types. The
-rows of the log on disk are these same messages. A body is decoded to its end before anything is changed; not even a
-replica id of a refused message is kept.
+A message consists of its kind, the sender's number of shards per system, the name of a system, and a body in the
+canonical codec (`crdts.core.codec`). Each replica id, key and type name is written only once per message. The log on
+disk stores these same messages. A body is decoded completely before any state changes, so a rejected message leaves
+nothing behind, not even a replica id.
 
-The rooms that have messages of their own have a `messages` module too. Each of these modules says in `FORMS` how its
-kinds are read; the parts that take the messages stand in `receiver`, and for the log in `replay`.
+Subpackages with their own messages have their own `messages` module. Each of these modules lists its decoders in
+`FORMS`. The handlers are registered in `receiver`, and for the log in `replay`.
 """
 
 import enum
@@ -34,11 +34,11 @@ from crdtmesh.replication.state.unknown_types import read_store, type_of, write_
 # Kind, number of shards, length of the system's name, and the name.
 HEADER_BYTES_MAX: Final = 3 + SYSTEM_BYTES_MAX
 
-# A session number is drawn by its sender; 32 bits tell apart those of one peer that can still be on their way.
+# The sender chooses session numbers. 32 bits are enough to distinguish the sessions of one peer that can be in flight.
 SESSION_MAX: Final = (1 << 32) - 1
 
-# In place of an event's number of keys and its run, for one dot of one key: the one right after the event before it, or
-# the last one of its context, which is of one replica.
+# Short codes that replace the key count and dot range of an event with one key and one dot. With _NEXT_DOT the dot
+# directly follows the previous event. With _LAST_DOT it is the last dot of the delta's context, which has one replica.
 _NEXT_DOT: Final = 0
 _LAST_DOT: Final = KEYS_PER_EVENT_MAX + 1
 
@@ -46,7 +46,7 @@ T = TypeVar("T")
 
 
 class Kind(enum.IntEnum):
-    """First byte of a message. 1 to 5 belong to a format without shards, which no release wrote."""
+    """First byte of a message. Values 1 to 5 belong to a format without shards that was never released."""
 
     PUSH = 17
     DIGEST = 18
@@ -58,9 +58,9 @@ class Kind(enum.IntEnum):
     STAGE = 24
     TAKEOVER = 25
     AUDIT = 26
-    # Without a body: the sender has none of the receiver's pushes, and reads compressed ones (`push.compression`).
+    # Has no body. The sender accepts compressed pushes, and has no reference pushes yet (`push.compression`).
     ANEW = 27
-    # Questions to voters, and their answers; see `quorum.messages`.
+    # Requests to voters and their responses; see `quorum.messages`.
     CONFIRM = 32
     CONFIRMED = 33
     LACKS = 34
@@ -83,11 +83,11 @@ Body = bytes | list[Scalar]
 
 
 class Form(NamedTuple):
-    """How the body of a kind of message is read; a kind without a body has none.
+    """The decoder for one kind of message. Kinds without a body do not have one.
 
     Attributes:
-        read: gives the message of a body.
-        shards: the numbers of the shards that it names, if it is about a system; None for a kind that is about none.
+        read: decodes a body.
+        shards: returns the shard numbers that a decoded message mentions. None if the kind does not concern a system.
     """
 
     read: Callable[[Reader], Any]
@@ -95,12 +95,12 @@ class Form(NamedTuple):
 
 
 class Frame(NamedTuple):
-    """A message before its body is read.
+    """A message whose header is parsed and whose body is not yet decoded.
 
     Attributes:
-        shards: how many shards its sender splits a system into.
-        system: which one it is about; empty when it is about all.
-        body: in the canonical codec, or the items of it.
+        shards: the sender's number of shards per system.
+        system: the system that the message concerns; empty if it concerns no particular system.
+        body: bytes in the canonical codec, or the already unpacked items.
     """
 
     kind: Kind
@@ -111,28 +111,29 @@ class Frame(NamedTuple):
 
 
 ShardEvents = tuple[int, Sequence[Event]]
-"""The number of a shard, and events of it."""
+"""A shard number and events of that shard."""
 
 
 class Push(NamedTuple):
-    """Events by shard, and the sender's clock when it wrote them."""
+    """Events grouped by shard, and the sender's hybrid clock at the time of encoding."""
 
     clock: int
     sections: tuple[ShardEvents, ...]
 
 
 class Repair(NamedTuple):
-    """A chunk of a repair of one shard, legal on its own.
+    """One chunk of the repair of a shard. Each chunk can be applied without the others.
 
     Attributes:
-        chunk: counts from 0.
-        clock: the sender's.
-        base: those dots of the receiver's announced vector that the sender knows and none of the entries holds. It is
-            part of every entry's context, and the receiver must have applied it.
+        chunk: position in the session, from 0.
+        clock: the sender's hybrid clock.
+        base: the dots of the receiver's announced vector that the sender knows and that are not live in any of the
+            entries. They are part of every entry's context, and the receiver must have applied them.
         entries: states to join, without the events that the receiver has applied.
-        spans: events of several keys among them: first and last dot.
-        applied: the sender's applied events, in the last chunk of a session whose receiver has more; else None.
-        wants_ack: more follows when this one has arrived.
+        spans: first and last dot of each multi-key event among the entries.
+        applied: the sender's applied set, which asks for a repair in return. It is set only in the last chunk of a
+            session, and only if the receiver has events that the sender lacks.
+        wants_ack: whether the sender waits for an ACK of this chunk before it sends more.
     """
 
     shard: int
@@ -147,14 +148,14 @@ class Repair(NamedTuple):
 
 
 class Ack(NamedTuple):
-    """A chunk, and all before it, has been applied."""
+    """Acknowledges a chunk and all chunks before it."""
 
     session: int
     chunk: int
 
 
 class NameWriter:
-    """Writes each text once, and its place from then on, which is a number."""
+    """Writes each distinct string once, and refers to it by index after that."""
 
     __slots__ = ("_places", "_writer")
 
@@ -184,7 +185,7 @@ class NameReader:
         self._texts: list[str] = []
 
     def read(self) -> str:
-        """The next text."""
+        """Returns the next string."""
         if not self._reader.is_at_text:
             return self._texts[self._reader.integer(len(self._texts) - 1)]
         text = self._reader.text()
@@ -194,16 +195,16 @@ class NameReader:
         return text
 
     def read_entry(self) -> tuple[EntryName, AnyType]:
-        """The next two texts, as the key and the type of an entry."""
+        """Reads the key and the type name of an entry, and returns its name and data type."""
         name = EntryName(self.read(), self.read())
         return name, type_of(name.type_name)
 
 
-# --- the frame around a body
+# --- headers
 
 
 def header(kind: Kind, shards: int, system: str = "") -> bytes:
-    """The first bytes of a message."""
+    """Returns the header of a message."""
     name = system.encode()
     return bytes((kind, shards - 1, len(name))) + name
 
@@ -225,16 +226,17 @@ def open_message(message: bytes) -> Frame:
 
 
 def decode(body: Body, table: ReplicaTable, read: Callable[[Reader], T]) -> T:
-    """Reads a body to its end.
+    """Decodes a whole body.
 
-    A body that brings new replica ids is first read against a table of its own, so that a refused one leaves no trace.
+    A body with new replica ids is first decoded against a scratch table, so that an invalid body does not add its ids
+    to `table`.
 
     Raises:
         CodecError: nothing was changed.
     """
     items = unpack_message(body) if isinstance(body, bytes) else body
     ids = items[1] if len(items) > 1 else None
-    if type(ids) is not bytes or (ids not in table and not _are_known(ids, table)):  # mostly it is one
+    if type(ids) is not bytes or (ids not in table and not _are_known(ids, table)):  # usually a single id
         read_all(items, ReplicaTable(), read)
     return read_all(items, table, read)
 
@@ -244,7 +246,7 @@ def _are_known(ids: bytes, table: ReplicaTable) -> bool:
 
 
 def read_all(items: list[Scalar], table: ReplicaTable, read: Callable[[Reader], T]) -> T:
-    """Reads the items of a body to their end. New replica ids stay in the table, even if the reading fails."""
+    """Decodes all items of a body. New replica ids stay in the table even if decoding fails."""
     reader = Reader(items, table)
     result = read(reader)
     reader.finish()
@@ -257,7 +259,8 @@ def read_all(items: list[Scalar], table: ReplicaTable, read: Callable[[Reader], 
 def write_push(writer: Writer, clock: int, sections: Sequence[ShardEvents]) -> None:
     """Writes the body of a `Push`.
 
-    An event begins with its number of keys and its run; most are one dot of one key, which one number says instead.
+    An event starts with its key count and its dot range. Most events have one key and one dot, and start with a short
+    code instead.
     """
     names = NameWriter(writer)
     writer.integer(clock)
@@ -286,7 +289,7 @@ def read_push(reader: Reader) -> Push:
     """Reads the body of a `Push`.
 
     Raises:
-        CodecError: the body is malformed, or an event claims dots that its deltas don't speak for.
+        CodecError: the body is malformed, or an event claims dots that are not in the contexts of its deltas.
     """
     names = NameReader(reader)
     clock = reader.integer()
@@ -301,7 +304,7 @@ def read_events(reader: Reader, names: NameReader) -> tuple[Event, ...]:
     """Reads the events of one shard.
 
     Raises:
-        CodecError: the bytes are malformed, or an event claims dots that its deltas don't speak for.
+        CodecError: the bytes are malformed, or an event claims dots that are not in the contexts of its deltas.
     """
     events: list[Event] = []
     for _ in range(reader.count()):
@@ -417,29 +420,29 @@ def _read_entry(reader: Reader, names: NameReader) -> EntryState:
 
 
 def write_runs(writer: Writer, spans: Sequence[tuple[Dot, Dot]]) -> None:
-    """Writes runs of dots."""
+    """Writes dot ranges."""
     writer.integer(len(spans))
     for first, last in spans:
         _write_run(writer, first, last)
 
 
 def read_runs(reader: Reader) -> tuple[tuple[Dot, Dot], ...]:
-    """Reads runs of dots."""
+    """Reads dot ranges."""
     return tuple(_read_run(reader) for _ in range(reader.count()))
 
 
-# --- whole messages, without their headers
+# --- complete bodies
 
 
 def encode_push(table: ReplicaTable, clock: int, sections: Sequence[ShardEvents]) -> bytes:
-    """The body of a PUSH."""
+    """Returns the body of a PUSH."""
     writer = Writer(table)
     write_push(writer, clock, sections)
     return writer.finish()
 
 
 def encode_repair(table: ReplicaTable, repair: Repair) -> bytes:
-    """The body of a REPAIR."""
+    """Returns the body of a REPAIR."""
     writer = Writer(table)
     write_repair(writer, repair)
     return writer.finish()
@@ -448,11 +451,11 @@ def encode_repair(table: ReplicaTable, repair: Repair) -> bytes:
 ACK: Final = Fields(Ack, integer(SESSION_MAX), integer(SESSION_MAX))
 
 
-# --- how each kind is read
+# --- decoders by kind
 
 
 def one_shard(message: Any) -> tuple[int]:
-    """The number in `shard`, which most messages about a system have."""
+    """Returns the shard numbers of a message that has a single `shard` field, for use as `Form.shards`."""
     return (message.shard,)
 
 
@@ -465,4 +468,4 @@ FORMS: Final[Mapping[Kind, Form]] = {
     Kind.REPAIR: Form(read_repair, one_shard),
     Kind.ACK: Form(ACK.read),
 }
-"""By kind."""
+"""The decoder of each message kind that this module defines."""

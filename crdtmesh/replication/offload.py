@@ -1,14 +1,15 @@
-"""Work beside the loop: the one way in which the cores have something long done.
+"""Offloading: how the cores run expensive work in a worker thread.
 
-To make, encode, read or join 100,000 elements takes up to a second, in which a node would answer nobody. So such work
-has three steps:
+Creating, encoding, decoding or joining 100,000 elements takes up to a second, during which a node could not respond.
+Such work is therefore split into three steps:
 
-1. On the loop a part of the replica makes an `OffloadedWork`, with copies of the entries as they are now, and emits it.
-2. The driver calls `work` in a thread. It changes nothing that others see.
-3. Back on the loop the driver calls `use`, by `Replica.worked`. A result that changes entries is taken if they are
-   still as they were; else the work is done again, in its turn at the latest.
+1. On the event loop, a component creates an `OffloadedWork` with copies of the current entries, and emits it.
+2. The driver calls `work` in a thread. This changes no shared state.
+3. Back on the loop, the driver calls `use` through `Replica.worked`. A result that changes entries is used only if the
+   entries have not changed since step 1. Otherwise the work is repeated, as a last resort on the loop.
 
-So a replica does the same with and without a thread. `ReplicationOptions.is_long` says which work is long.
+A replica therefore reaches the same state with and without a thread. `ReplicationOptions.is_long` decides which work is
+offloaded.
 """
 
 from collections.abc import Callable
@@ -19,32 +20,34 @@ from mypy_extensions import mypyc_attr
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class OffloadedWork:
-    """Long work, and an event of a replica that asks its driver for a thread."""
+    """Expensive work. It is also the core event that asks the driver to run the work in a thread."""
 
     __slots__ = ()
 
     def work(self) -> None:
-        """Does the long part, on copies; in a thread."""
+        """Does the expensive part, on copies. Runs in a worker thread."""
         raise NotImplementedError
 
     def use(self) -> None:
-        """Takes the result, on the loop; also where `work` has raised, and left none."""
+        """Applies the result, on the event loop. Also called if `work` raised and left no result."""
         raise NotImplementedError
 
     def changes_state(self) -> bool:
-        """Whether `use` may write or send state, which a replica whose disk has failed must not."""
+        """Returns True if `use` may write or send state, which is not allowed after the disk has failed."""
         return True
 
 
 class DeferredMessage(OffloadedWork):
-    """A message to a peer, or an answer to a caller, that is yet to be encoded.
+    """A message to a peer, or a reply to a caller, that is encoded in a worker thread.
 
-    Its content is true of the moment when it was noted, as with every message that was on its way for a while.
+    Its content reflects the moment when the copies were taken. To the receiver this looks like any other delay in
+    transit.
 
     Args:
-        encode: makes the bytes, of copies.
-        send: takes the bytes; None if `encode` has raised.
-        is_answer: it is for a caller, who learns in any case that the disk has failed, as after a short read.
+        encode: produces the bytes from copies of the state.
+        send: receives the bytes, or None if `encode` raised.
+        is_answer: True for a reply to a caller. It is delivered even after a disk failure, so that the caller learns of
+            the failure just as with a small read.
     """
 
     __slots__ = ("_body", "_encode", "_is_answer", "_send")
@@ -58,13 +61,13 @@ class DeferredMessage(OffloadedWork):
         self._body: bytes | None = None
 
     def work(self) -> None:
-        """Encodes it."""
+        """Encodes the message."""
         self._body = self._encode()
 
     def use(self) -> None:
-        """Sends it."""
+        """Sends the message."""
         self._send(self._body)
 
     def changes_state(self) -> bool:
-        """A message tells a peer of state."""
+        """Returns True for a message to a peer, because such a message reveals state."""
         return not self._is_answer

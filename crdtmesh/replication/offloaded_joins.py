@@ -1,7 +1,7 @@
-"""Long joins: deltas are joined with copies of their entries beside the loop.
+"""Offloaded joins: large deltas are joined with copies of their entries in a worker thread.
 
-This is the second step of a long message. If the entries are still the same when the deltas are to be applied, the
-results take their place; else the deltas are joined once more.
+This is the second step in handling a large message, after decoding it. If the entries are unchanged when the message is
+applied, the results replace their stores. Otherwise the deltas are joined again.
 """
 
 from collections.abc import Iterable
@@ -18,7 +18,7 @@ from crdtmesh.replication.state.systems import System
 
 
 class _Part(NamedTuple):
-    """A delta, and the entry as it was noted: a copy of its store, and its version; none for one that was not there."""
+    """A delta, with a copy of its entry's store and the version of that copy (None if the entry had no state)."""
 
     delta: KeyDelta
     store: Any
@@ -26,10 +26,10 @@ class _Part(NamedTuple):
 
 
 class OffloadedJoin:
-    """The join of deltas of one shard, each of another entry.
+    """Joins deltas of one shard, each of which belongs to a different entry.
 
     Attributes:
-        ready: the results, by entry; empty before `work`.
+        ready: the joined stores by entry name; empty until `work` has run.
     """
 
     __slots__ = ("_known", "_parts", "_shard", "ready")
@@ -42,10 +42,10 @@ class OffloadedJoin:
 
     @classmethod
     def of(cls, message: wire.Push | wire.Repair, system: System) -> Self | None:
-        """The join of a message's deltas; None for a message that is better applied at once.
+        """Prepares the join of a message's deltas, or returns None if the message should be applied on the loop.
 
-        That is one whose events are applied already, that changes an entry several times, or that changes a Yjs
-        document, whose library keeps to its thread.
+        That is the case if its events are already applied, if it covers several shards, if it changes an entry more
+        than once, or if it changes a Yjs document, because the Yjs library is bound to one thread.
         """
         if isinstance(message, wire.Push):
             if len(message.sections) != 1:
@@ -68,13 +68,13 @@ class OffloadedJoin:
             return None  # the error is raised when the message is applied
 
     def work(self) -> None:
-        """Works it out; changes nothing that others see."""
+        """Joins the deltas with the copies. Changes no shared state."""
         known = self._known
         self.ready = {delta.name: delta.data_type.absorb(store, known, delta.delta) for delta, store, _ in self._parts}
 
     @property
     def is_current(self) -> bool:
-        """Whether it was worked out, and nothing has changed that it builds on."""
+        """Whether the join has been computed and its inputs have not changed since."""
         news = self._shard.known.difference(self._known)
         return bool(self.ready) and all(
             _is_same(self._shard.entries.find(delta.name), version) and news.isdisjoint(delta.delta.context)

@@ -1,9 +1,9 @@
-"""Long messages of peers: read and joined beside the loop, then applied in their turn.
+"""Large peer messages: decoded and joined in a worker thread, then applied in order.
 
-Reading and joining are two steps, and for each the `OffloadedMessage` goes out as an `OffloadedWork`. Long messages
-about one shard are applied in the order in which they came. All others are taken as they come, but for pushes of the
-same peer that change the entry of the long one: they wait behind it, so that nobody sees a later change without the
-earlier one.
+Decoding and joining are two steps, and the `OffloadedMessage` is emitted as an `OffloadedWork` for each. Large messages
+for one shard are applied in the order of arrival. Other messages are applied immediately, with one exception: a push
+from the same peer that changes the large message's entry waits for the large message, so that no reader sees the later
+change without the earlier one.
 """
 
 from collections.abc import Callable, Mapping
@@ -26,20 +26,22 @@ from crdtmesh.replication.state.shard import NOTHING_READY, Ready, Shard
 from crdtmesh.replication.state.systems import System, Systems, shard_number
 from crdtmesh.replication.transfer import messages as shard_wire
 
-# Messages that wait to be read. Beyond it a message is read at once, and its peer has to wait. A node that joins gets
-# the same long entries from several peers.
+# Limit on the bytes that wait to be decoded. Above it, a message is decoded on the loop, which slows its sender down. A
+# joining node may receive the same large entries from several peers.
 _WAITING_BYTES_MAX: Final = 2 * MESSAGE_BYTES_MAX
 
-# Each of them is compared with all others, and one that supersedes much may be short.
+# Limit on the number of waiting messages. Each is compared with all others, and the byte limit does not bound their
+# number, because a push that supersedes many dots can be small.
 _WAITING_MAX: Final = 1_024
 
-# A short push may remove all of a long entry. One that speaks for more dots takes more than some milliseconds to join.
+# A small push can remove all elements of a large entry. Joining a context with more dots than this takes more than a
+# few milliseconds.
 _DOTS_MAX: Final = 1_024
 
-# Where its entry changes meanwhile, every time, a message is joined in its turn after all.
+# Attempts to join a message in a thread. If its entry changes during every attempt, it is joined on the loop.
 _JOINS_MAX: Final = 4
 
-# Pushes that wait behind one of them, of at most 32 KiB as a rule; later ones don't wait.
+# Limit on the pushes (usually at most 32 KiB each) that wait for one large message. Further pushes do not wait.
 _BEHIND_MAX: Final = 1_024
 
 _READ: Final[Mapping[wire.Kind, Callable[[Reader], Any]]] = {
@@ -48,27 +50,27 @@ _READ: Final[Mapping[wire.Kind, Callable[[Reader], Any]]] = {
     wire.Kind.STAGE: shard_wire.read_stage,
 }
 
-# The first key stands behind the replica ids and some numbers.
+# Bytes to search for the first key, which comes after the replica ids and a few numbers.
 _HEAD_BYTES: Final = 16 * 1024
 
 
 class OffloadedMessage(OffloadedWork):
-    """A push or a repair, while it is read and joined.
+    """A push, repair or shard chunk that is being decoded and joined in a worker thread.
 
     Args:
-        source: the peer that sent it.
-        system: that it is about; perhaps one that is not held yet.
-        take_back: is called with it when a step is done.
-        push: the message itself, if it was read already.
+        source: the peer that sent the message.
+        system: the system that the message concerns; possibly a draft that the replica does not hold yet.
+        take_back: called with this object after each step.
+        push: the decoded message, if it is already decoded.
 
     Attributes:
-        result: the message as it was read; None before.
-        error: why it can't be read.
-        contexts: of the rows that it brings, if it is a chunk of a shard.
-        behind: later pushes, or chunks, that wait for it.
-        join: with its entries; None before it is read, and where it is joined in its turn.
-        is_waiting: whether the message is read, and waits for an earlier one of its shard.
-        key: of the first entry; most messages have one.
+        result: the decoded message; None until it is decoded.
+        error: the reason why decoding failed.
+        contexts: for a shard chunk, the contexts of its rows.
+        behind: later pushes or chunks that wait for this message.
+        join: the join with its entries; None before decoding, and if the message is joined on the loop.
+        is_waiting: whether the message is decoded and waits for an earlier message of its shard.
+        key: the key of the first entry. Most large messages have only one entry.
     """
 
     __slots__ = (
@@ -116,18 +118,18 @@ class OffloadedMessage(OffloadedWork):
         self.look()
 
     def look(self) -> None:
-        """Looks whether the system knows all replica ids of the message. If not, it is read twice; see `is_read`."""
+        """Checks whether the system knows all replica ids of the message. If not, it is decoded twice (`is_read`)."""
         self.is_known = all(each in self.system.table for each in self._ids)
 
     def work(self) -> None:
-        """Reads or joins the message."""
+        """Decodes the message, or joins it if it is already decoded."""
         if self.join is not None:
             self.join.work()
         elif self.result is None:
             self._read()
 
     def use(self) -> None:
-        """Gives the message back, as its step is done."""
+        """Passes the message to the `take_back` callback after a step."""
         self._take_back(self)
 
     def _read(self) -> None:
@@ -143,9 +145,10 @@ class OffloadedMessage(OffloadedWork):
             self.error = error
 
     def is_read(self, system: System) -> bool:
-        """Whether the result can be applied to a system. If not its replica ids are known from here on: read it again.
+        """Returns True if decoding is finished: the result can be applied to `system`, or there is an error.
 
-        As everywhere, a message that is refused leaves no replica id behind.
+        Otherwise adds the message's replica ids to the system's table, and the caller must have it decoded again. Ids
+        are added only after a successful first decoding, so that a rejected message leaves none behind.
         """
         if self.result is None and self.error is None:
             self.error = CodecError("its reading came to no end")
@@ -159,7 +162,7 @@ class OffloadedMessage(OffloadedWork):
         return False
 
     def begin_join(self, shards: int) -> bool:
-        """Begins a join with the entries as they are now; False if it was joined, or is better joined in its turn."""
+        """Prepares a join with the current entries. Returns False if it is already done or belongs on the loop."""
         if self.join is not None and self.join.is_current:
             return False
         self.join = None
@@ -172,7 +175,10 @@ class OffloadedMessage(OffloadedWork):
         return self.join is not None
 
     def comes_first(self, system: str, message: wire.Push | shard_wire.Stage) -> bool:
-        """Whether a later chunk follows this one, or a later push changes the entry that this message begins with."""
+        """Returns True if a later message must wait for this message.
+
+        A chunk waits for an earlier chunk. A push waits if it changes this message's first key.
+        """
         is_chunk = self.frame.kind is wire.Kind.STAGE
         if isinstance(message, shard_wire.Stage):
             return is_chunk
@@ -181,15 +187,15 @@ class OffloadedMessage(OffloadedWork):
 
 
 class OffloadedMessages:
-    """The long messages of a replica that are being read.
+    """Tracks the large messages that are being decoded or joined in worker threads.
 
     Args:
-        tell: gives the driver a message to work on.
-        options: say which messages are long.
+        tell: passes work to the driver.
+        options: define which messages are large.
 
     Attributes:
-        resumed: the message that is applied now.
-        apply: takes a message of which a step is done, see `take_back`.
+        resumed: the offloaded message that is being applied right now, if any.
+        apply: called with a message after each of its steps; see `take_back`.
     """
 
     def __init__(self, systems: Systems, tell: Callable[[OffloadedWork], None], options: ReplicationOptions) -> None:
@@ -199,14 +205,14 @@ class OffloadedMessages:
         self._systems = systems
         self._tell = tell
         self._messages: list[OffloadedMessage] = []
-        # So many of them came after what is applied now.
+        # How many of `_messages` arrived after the message that is being applied right now.
         self._later = 0
 
     def set_aside(self, frame: wire.Frame, source: str) -> bool:
-        """Has a long message read in a thread; False for all others."""
+        """Starts decoding a large message in a thread. Returns False if the caller must handle it on the loop."""
         size_bytes = len(frame.message)
         is_long = self._options.is_long(size_bytes) and frame.kind in _READ
-        if not is_long or not isinstance(frame.body, bytes):  # a short push comes as its items
+        if not is_long or not isinstance(frame.body, bytes):  # a compressed push arrives already unpacked
             return False
         if frame.shards != self._systems.shards or not self._has_room(size_bytes):
             return False
@@ -216,12 +222,12 @@ class OffloadedMessages:
         return True
 
     def _has_room(self, size_bytes: int) -> bool:
-        """Whether one more message may wait."""
+        """Returns True if the limits allow another message of this size to wait."""
         waiting_bytes = sum(len(message.frame.message) for message in self._messages)
         return len(self._messages) < _WAITING_MAX and waiting_bytes + size_bytes <= _WAITING_BYTES_MAX
 
     def join_apart(self, frame: wire.Frame, source: str, push: wire.Push, system: System) -> bool:
-        """Has a push that supersedes much joined in a thread, however short it is; False for all others."""
+        """Offloads the join of a push that supersedes many dots, whatever its size. Returns True if it did so."""
         is_apart = self._options.apart_bytes_min > 0 and self.resumed is None and system.name in self._systems
         if not is_apart or not _is_heavy(push) or not self._has_room(len(frame.message)):
             return False
@@ -237,7 +243,10 @@ class OffloadedMessages:
         return True
 
     def take_back(self, message: OffloadedMessage) -> list[wire.Frame]:
-        """The message and those that waited for it, to be applied; none if another step comes before."""
+        """Continues after a step, and returns the frames to apply: the message and those that waited for it.
+
+        Returns an empty list if the message needs another step or must wait for an earlier message.
+        """
         name = message.frame.system
         try:
             is_read = message.is_read(self._systems.draft(name) if name in self._systems else message.system)
@@ -255,7 +264,7 @@ class OffloadedMessages:
         return [message.frame, *message.behind]
 
     def _first_like(self, message: OffloadedMessage) -> OffloadedMessage:
-        """The first message about the shard of one; chunks of shards have the order of their peer."""
+        """Returns the oldest pending message of the same shard, or for a shard chunk the oldest from the same peer."""
         line = self._line_of(message)
         return next(each for each in self._messages if self._line_of(each) == line)
 
@@ -265,7 +274,10 @@ class OffloadedMessages:
         return message.frame.system, shard_number(message.key, self._systems.shards)
 
     def went_on(self) -> None:
-        """The message that was taken back is applied: the next one of its shard goes on."""
+        """Resumes the messages that are now first in their queues.
+
+        Called after the frames of `take_back` are applied.
+        """
         self.resumed = None
         self._later = 0
         for message in self._messages:
@@ -275,27 +287,30 @@ class OffloadedMessages:
 
     @property
     def ready(self) -> Mapping[EntryName, Ready]:
-        """The results of joining the message that is applied now, by entry, as far as they were worked out."""
+        """The precomputed joins of the message that is being applied, by entry name. May be empty."""
         return NOTHING_READY if self.resumed is None or self.resumed.join is None else self.resumed.join.ready
 
     def system_of(self, frame: wire.Frame) -> System:
-        """The system that a message is about, and that it was read for."""
+        """Returns the system that a frame concerns. For an offloaded message, this is the one it was decoded for."""
         message = self.resumed
         return self._systems.draft(frame.system) if message is None or message.frame is not frame else message.system
 
     @property
     def contexts(self) -> tuple[CausalContext, ...]:
-        """The contexts of the rows in the chunk that is applied now, if they were read."""
+        """The row contexts of the shard chunk that is being applied, if a thread has decoded them."""
         return () if self.resumed is None else self.resumed.contexts
 
     def is_reading(self, shard: Shard | None) -> bool:
-        """Whether a message is being read that may bring events which a shard lacks: peers need not send them again."""
+        """Returns True if a pending message may contain missing events of a shard, so peers need not resend them."""
         return shard is not None and any(
             self._line_of(message) == (shard.system, shard.number) for message in self._messages
         )
 
     def hold_back(self, frame: wire.Frame, source: str, message: wire.Push | shard_wire.Stage) -> bool:
-        """Has a message wait if an earlier long one of its peer comes first, unless too many do; whether it does."""
+        """Queues a message after an earlier large message from the same peer, if it must not overtake that message.
+
+        Returns True if the message was queued, and False if it need not wait or too many messages are waiting.
+        """
         for long in reversed(self._messages[: len(self._messages) - self._later]):
             if long.source == source and long.comes_first(frame.system, message):
                 if len(long.behind) == _BEHIND_MAX:
@@ -316,7 +331,7 @@ def _is_heavy(push: wire.Push) -> bool:
 
 
 def _first_text(body: bytes) -> str:
-    """The first text of a message, which is a key."""
+    """Returns the first string in a body, which is a key; empty if none is found."""
     unpacker = msgpack.Unpacker(raw=False, max_array_len=0, max_map_len=0)
     unpacker.feed(body[HEADER_SIZES.get(body[0], 1) : _HEAD_BYTES])
     try:

@@ -1,12 +1,12 @@
-"""Long updates: worked out beside the loop, on copies of their entries, and joined at once.
+"""Large updates: computed on copies of their entries in a worker thread, then applied in one step.
 
-1. `OffloadedUpdate` notes the entries, those beside them included, the next dot and the time, on the loop.
-2. `work` makes the event, the push that tells of it, and the rows of the entries.
-3. The update comes to its turn like any other, and has the `OffloadedUpdate` with it. If entries and dots are as they
-   were noted, the event is joined. Otherwise the operations are carried out as if nobody had prepared them.
+1. On the loop, `OffloadedUpdate` captures the entries, their companion entries, the next dot and the time.
+2. In a thread, `work` computes the event, its PUSH message and the new rows of the entries.
+3. The update is then applied like any other, with the `OffloadedUpdate` attached. If the entries and the next dot are
+   unchanged, the precomputed event is used. Otherwise the operations are executed from scratch.
 
-So an update does the same with and without this, in the same order. The operations of a turn go the same way, through
-its snapshot: where that shows an older state than the entry, the operations are carried out on that one.
+Offloading therefore changes neither the result nor the order of updates. The operations of an actor's turn are
+offloaded in the same way. They are computed on the turn's snapshot, which may be older than the entry.
 """
 
 from __future__ import annotations
@@ -31,11 +31,11 @@ from crdtmesh.replication.state.shard import Change, Ready, Shard
 from crdtmesh.replication.update import Update
 
 OFFLOAD_OPERATIONS_MIN: Final = 64
-"""More of them take more than some milliseconds."""
+"""An update with more operations than this takes more than a few milliseconds, so it is offloaded."""
 
 
 class _Part(NamedTuple):
-    """An entry, a copy of it as it was noted, the view that its operations are computed on, and these."""
+    """An entry, its captured copy, the view on which its operations are computed, and the operations."""
 
     entry: Entry
     copy: EntryView
@@ -44,17 +44,17 @@ class _Part(NamedTuple):
 
 
 class OffloadedUpdate(OffloadedWork):
-    """The event that a long update makes.
+    """Computes the event of a large update in a worker thread.
 
     Args:
-        update: the update to work out.
-        parts: the entries, those beside them included, with their operations.
-        size_bytes: roughly how much the operations add.
+        update: the update to compute.
+        parts: the entries, including companion entries, with their operations.
+        size_bytes: estimate of the bytes that the operations add.
 
     Attributes:
-        event: None before `work`, and where the update is refused or has no effect.
-        is_idle: the update has no effect.
-        push: the body of a PUSH with the event.
+        event: the result; None before `work`, and if the update is invalid or has no effect.
+        is_idle: True if the update has no effect.
+        push: the body of a PUSH that contains the event.
     """
 
     def __init__(
@@ -66,7 +66,7 @@ class OffloadedUpdate(OffloadedWork):
         size_bytes: int,
         wall_ms: int,
     ) -> None:
-        """Notes the state that the update begins with. Complexity: copies of the entries, in the time of C."""
+        """Captures the state that the update starts from. Complexity: O(entries), copied by native code."""
         self.shard, self.size_bytes = shard, size_bytes
         self.event: Event | None = None
         self.push, self.is_idle = b"", False
@@ -80,7 +80,7 @@ class OffloadedUpdate(OffloadedWork):
         self._done: list[tuple[Entry, Ready, bytes]] = []
 
     def work(self) -> None:
-        """Makes the event, its push and the rows of the entries."""
+        """Computes the event, its PUSH message and the rows of the entries."""
         table = self.shard.table
         before = self._first - 1
         mutation = LocalMutation(
@@ -105,25 +105,26 @@ class OffloadedUpdate(OffloadedWork):
         )
         self.push = messages.encode_push(table, self._clock.time, [(self.shard.number, [event])])
         for (entry, copy, seen, _), delta in changed:
-            # A mutation adds fresh dots only, so nothing that it brings was ever removed.
+            # An empty context is enough: a mutation adds only new dots, which cannot have been removed.
             ready = entry.data_type.absorb(copy.store, CausalContext(table), delta)
             if seen is not copy:
                 self._own_store, _ = entry.data_type.absorb(seen.store, CausalContext(table), delta)
-            is_document = entry.name.type_name == DOCUMENT_TYPE  # whose row is another matter: see `large_pieces`
+            # Documents are stored in several rows; see `large_pieces`.
+            is_document = entry.name.type_name == DOCUMENT_TYPE
             row = b"" if is_document else write_row(entry.name, entry.data_type, ready[0], table)
             self._done.append((entry, ready, row if len(row) > OFFLOAD_BYTES_MIN else b""))
         self.event = event
 
     def use(self) -> None:
-        """Leaves this with the update, unless its entries have changed meanwhile."""
+        """Attaches this result to the update, unless the entries have changed in the meantime."""
         if self.is_current:
-            # A twin stands in for it from here on: a cycle would keep all of this until a full collection.
+            # Keep a copy of the update, because a reference cycle would hold this memory until a full collection.
             update, self._update = self._update, self._update.leaving(self._update.beside)
             update.worked_out = self
 
     @property
     def is_current(self) -> bool:
-        """Whether the entries and the next dot are as they were noted."""
+        """Whether the entries and the next dot are unchanged since they were captured."""
         shard, view = self.shard, self._update.view
         return shard.mutation.next == self._first and all(
             entry.version == copy.version
@@ -135,7 +136,7 @@ class OffloadedUpdate(OffloadedWork):
         )
 
     def fits(self, update: Update) -> bool:
-        """Whether the event can be joined in place of an update."""
+        """Returns True if the precomputed event is still the correct result of `update`."""
         noted = self._update
         return (
             (self.event is not None or self.is_idle)
@@ -148,11 +149,11 @@ class OffloadedUpdate(OffloadedWork):
 
     @property
     def entries(self) -> list[Entry]:
-        """The entries that the update names, in order."""
+        """The entries that the update names, in order, without their companion entries."""
         return [part.entry for part in self._parts[: 1 + len(self._update.others)]]
 
     def join(self) -> list[Change]:
-        """Applies the event, as `Shard.update_all` does; once. Complexity: O(entries that are changed)."""
+        """Applies the event, like `Shard.update_all`. Call it only once. Complexity: O(changed entries)."""
         assert self.event is not None
         mutation = self.shard.mutation
         mutation.next = self.event.last + 1
@@ -167,7 +168,7 @@ class OffloadedUpdate(OffloadedWork):
 
 
 def view_of(entry: Entry, view: Snapshot | None) -> Snapshot | None:
-    """The snapshot that an update of an entry has to go through; None for none."""
+    """Returns `view` if it is a snapshot of this entry, otherwise None."""
     return view if view is not None and view.entry is entry else None
 
 

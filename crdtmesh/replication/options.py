@@ -1,117 +1,117 @@
-"""Options of a replica, and the limits on everything that a peer or a caller may make it hold."""
+"""Options of a replica, and limits on the resources that a peer or a caller can make it use."""
 
 from dataclasses import dataclass
 from typing import Final
 
 SECOND_NS: Final = 1_000_000_000
 
-# A key is a name that people write: parent, name and a separator of 256 bytes each, with room.
+# Keys are written by people. This fits a parent and a name of 256 bytes each and a separator, with space to spare.
 KEY_BYTES_MAX: Final = 1024
 
-# A cell beside an entry (`operation_ids`, `expiry`) has the entry's key and a little more as name.
+# The name of a companion entry (`operation_ids`, `expiry`) is the entry's key plus a short suffix.
 NAME_BYTES_MAX: Final = KEY_BYTES_MAX + 64
 
-# The name of a system is counted by one byte on the wire.
+# The length of a system's name is encoded in one byte.
 SYSTEM_BYTES_MAX: Final = 255
 
-# A system is a namespace that an operator configures; each costs its shards (about 2 kB each, when they are used). The
-# digests of 256 systems, 80 bytes each, are one frame.
+# A system is a namespace that an operator configures. Each shard in use costs about 2 kB. The digests of 256 systems,
+# 80 bytes each, fit in one frame.
 SYSTEMS_MAX: Final = 256
-"""Systems with entries."""
+"""Limit on the number of systems that have entries."""
 
-# A system whose last entry was removed keeps its contexts: made anew it would number its events from 1 again, and peers
-# would drop them. So names that were typed wrong cost their shards, and are not in the way of others.
+# A system keeps its contexts after its last entry is removed. If it were recreated, it would number its events from 1
+# again and peers would drop them. This higher limit keeps mistyped, empty systems from blocking new systems.
 SYSTEMS_KNOWN_MAX: Final = 4096
-"""Systems with and without entries."""
+"""Limit on the number of systems, including empty systems."""
 
-# More shards: repair, audit and a bootstrap work on smaller pieces, and each costs a vector of its own. 16 keep a shard
-# of a million keys at 62,500. The number travels in one byte.
+# With more shards, repair, audit and transfer work on smaller units, but each shard needs its own vector. With 16
+# shards, a million keys are 62,500 per shard. The shard count is encoded in one byte.
 SHARDS_DEFAULT: Final = 16
 SHARDS_MAX: Final = 256
 
 # Replica ids of one shard are bounded by `crdts.core.dots.REPLICA_CAPACITY_MAX`, the capacity of its table.
 
-# Buckets of the fingerprints of a shard: at a million keys in 16 shards one holds 15 entries, so a differing entry has
-# the fallback send 15; the sums of all, 64 KiB, are less than a hundredth of the entries.
+# Fingerprint buckets per shard. With a million keys in 16 shards a bucket holds 15 entries, so a shard transfer sends
+# 15 entries for each one that differs. All bucket hashes take 64 KiB, less than 1 % of the size of the entries.
 BUCKETS: Final = 4096
 
-# Entries at about 420 B each: 4.2 GB, more than any node we run.
+# At about 420 bytes per entry this is 4.2 GB, more than any node that we run.
 ENTRIES_PER_SHARD_MAX: Final = 10_000_000
 
-# One entry travels whole in a repair: at 4 MiB it takes 17 parts. Above 256 KiB it no longer fits one part and is worth
-# a warning, because each repair then ships all of it.
+# A repair may have to send a whole entry, which takes 17 fragments at the hard limit. An entry above the soft limit no
+# longer fits in one fragment, and causes a warning.
 ENTRY_BYTES_SOFT: Final = 256 * 1024
 ENTRY_BYTES_MAX: Final = 4 * 1024 * 1024
 
-# A Yjs document is kept in pieces and repaired by those that a peer lacks, so it may be larger: as large as a new node
-# gets it whole, in one message, with room for what others write meanwhile.
+# A Yjs document may be larger than other entries, because it is stored in pieces and a repair sends only the missing
+# pieces. A new node must still receive it in one message, with space left for concurrent writes.
 DOCUMENT_BYTES_MAX: Final = 64 * 1024 * 1024
 
-# The most that an editor puts into a document at once. Pictures are below 8 MiB, and the link takes so much of pushes.
+# The largest single update of a document. Images are below 8 MiB, which is also the limit on queued pushes per link.
 DOCUMENT_UPDATE_BYTES_MAX: Final = 8 * 1024 * 1024 - 64 * 1024
 
-# One event is at most one entry large; its dots are bounded by the operations that a turn may list.
+# Bounds the dots of one event. Its size in bytes is bounded by the size limit of an entry.
 OPERATIONS_PER_UPDATE_MAX: Final = 4096
 KEYS_PER_UPDATE_MAX: Final = 64
 
-# Each of them may have its expiry beside it, and the first the ids of its operations.
+# Each key may have a companion entry for its expiry, and the first key also has one for operation ids.
 KEYS_PER_EVENT_MAX: Final = 2 * KEYS_PER_UPDATE_MAX + 1
 
-# The entries that turns leave beside a state come with one entry, its expiry and the ids of its operations. More of
-# them take further events, which follow at once and are on disk together with the first one.
+# Limit on the companion entries that a turn writes in the same event as its state, expiry and operation ids. Further
+# companion entries go into additional events, which follow immediately and share the commit of the first event.
 COMPANIONS_PER_EVENT_MAX: Final = KEYS_PER_EVENT_MAX // 2
 
 # Coalesced pushes stop growing here: half of a typical socket buffer, and 300 to 500 small events.
 PUSH_FRAME_BYTES: Final = 32 * 1024
 
-# From here on it takes more than some milliseconds to read or write an entry, a request or a message, so a thread does
-# it: see `offload`. A frame of many small events stays below.
+# Entries, requests and messages of this size take more than a few milliseconds to encode or decode, so they are
+# offloaded (`offload`). A full frame of small events stays below this size.
 OFFLOAD_BYTES_MIN: Final = PUSH_FRAME_BYTES + 8 * 1024
 
-# The most bytes that a peer link takes as one payload.
+# The largest payload that a peer link accepts.
 PAYLOAD_BYTES_MAX: Final = 256 * 1024
 
-# A repair brings entries that belong together in one message, up to this size: one entry at its hard limit, its context
-# and the vector beside it. A larger message would hold up everything else, and comes with its whole shard instead, in
-# chunks that are applied in one step.
+# Limit on one repair message, which must hold all entries that share an event. It fits one entry at its hard limit with
+# its context and a vector. A larger message would delay all other traffic, so such entries are sent by a shard transfer
+# instead, whose chunks are applied atomically.
 REPAIR_BYTES_MAX: Final = 6 * 1024 * 1024
 
-# A message above PAYLOAD_BYTES_MAX is cut into parts and put together again. The largest holds one entry that 23 nodes
-# which were apart have each brought to its hard limit, or a document of DOCUMENT_BYTES_MAX. Two assemblies per peer,
-# for as long as it sends. Nodes of the first release take 64 MiB.
+# A message above PAYLOAD_BYTES_MAX is fragmented and reassembled. This limit fits an entry that 23 partitioned nodes
+# have each filled to its hard limit, or a document of DOCUMENT_BYTES_MAX. At most two messages per peer are reassembled
+# at a time. Nodes of the first release accept 64 MiB.
 MESSAGE_BYTES_MAX: Final = 96 * 1024 * 1024
 
-# Link-up peers. Full replication pushes to each; above about 30 it is cheaper to pass updates on (`push_interval_ns`).
+# Limit on linked peers. By default a node pushes to every peer; above about 30 peers, forwarding along a tree is
+# cheaper (`push_interval_ns`).
 PEERS_MAX: Final = 256
 
-# Per peer, the bytes of pushes that a flush may hand over before the driver took the earlier ones.
+# Limit on the bytes of pushes that are queued for one peer until the driver takes them.
 OUTGOING_BYTES_PER_PEER_MAX: Final = 8 * 1024 * 1024
 
-# Chunks of one shard that are put by until it is whole, and for how long when its sender went away: a shard of 62,500
-# entries is 7.5 MB.
+# Limits on the staged chunks of an incoming shard transfer: their size, and how long they are kept after the last
+# progress. A shard of 62,500 entries takes 7.5 MB.
 STAGED_BYTES_MAX: Final = 1024 * 1024 * 1024
 STAGED_KEPT_NS: Final = 600 * SECOND_NS
 
-# Records of updates that may wait for the disk are written at the latest when they are so large together: the bytes
-# that an idle disk takes in some 10 ms.
+# Postponed records are written once they reach this total size, which an idle disk writes in about 10 ms.
 POSTPONED_BYTES_MAX: Final = 1024 * 1024
 
-# Events that peers push are written with all that come until so long after the last turn, unless something waits for
-# them: a stream of updates shares commits. A single one that comes after a pause is written at once.
+# Unless something waits for them, pushes from peers are written up to this long after the last tick, so that a stream
+# of updates shares commits. A single push after a pause is written immediately.
 PUSHES_GATHERED_MS: Final = 20
 
-# The value that nodes take for `pushes_gathered_ns`. With an update every 1 to 2 ms a peer spends about half as much on
-# each as on one alone, since it is woken less often; and no screen shows more than 60 pictures a second.
+# The value of `pushes_gathered_ns` in real nodes. At one update every 1 to 2 ms, batching halves a peer's cost per
+# update because the peer wakes less often. The delay is less than one frame of a 60 Hz display.
 PUSHES_GATHERED_NS: Final = 10_000_000
 
-# Ten years: beyond that it is no expiry.
+# Ten years. A longer ttl is effectively no expiry.
 TTL_MS_MAX: Final = 10 * 366 * 86_400_000
 
-# Recent frames kept to tell a resent event from a doubled identity: 1,024 frames of at most 32 KiB, 4 MiB at most.
+# Limits on the recent frames that are kept to distinguish a resent event from a duplicated replica id.
 RECENT_FRAMES_MAX: Final = 1024
 RECENT_BYTES_MAX: Final = 4 * 1024 * 1024
 
-# The last changes of all entries, which `Replica.changes` tells: some 10,000 small ones.
+# Memory for the recent changes that `Replica.changes` returns: about 10,000 small changes over all entries.
 CHANGES_BYTES_MAX: Final = 8 * 1024 * 1024
 
 DIGEST_BYTES: Final = 16
@@ -119,55 +119,59 @@ DIGEST_BYTES: Final = 16
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReplicationOptions:
-    """How a replica paces itself. Unit in each name.
+    """Timing and limits of a replica. Each name includes its unit.
 
     Attributes:
-        shards: of each system; one number in the whole cluster, and for as long as its data lives: nodes and disks with
-            another one are refused.
-        pushes_gathered_ns: for so long after pushes have left the next ones wait, to leave together. Longer: less work
-            for the peers of a busy node; others see its updates later.
-        push_interval_ns: 0: updates go to all peers at once. Longer: they are gathered for so long, and passed on from
-            neighbour to neighbour (`push.tree`): the fewest bytes, and several intervals until they are everywhere.
-        push_tree: they are passed on along a tree. False: over every link, for a mesh that has few.
-        repair_interval_ns: one random peer is asked this often. Longer: lost pushes heal later. Shorter: `digest`
-            traffic of 80 bytes a system grows.
-        repair_jitter_ns: added at random to each interval, so that nodes do not ask in step; less than the interval.
-        repair_timeout_ns: a session without progress for so long is given up and counted as failed.
-        repair_sessions_max: peers that this replica repairs at once; more are told "busy" by silence.
-        repair_chunk_bytes: entries are gathered into one message of a repair until they are so large together; the
-            rest of a payload is for names, contexts and the base.
-        repair_chunks_in_flight: chunks of that size on their way to one peer before the first acknowledgement is due.
-            With the default size 4 make 768 KiB, about bandwidth times delay of 100 Mbit/s over 60 ms.
-        outgoing_bytes_per_peer_max: pushes to one peer waiting to be taken; above it they are dropped and the peer is
-            repaired instead.
-        checkpoint_log_bytes: so many bytes of log start a checkpoint: 1 MiB is about 40,000 events, which a restart
-            replays in 1 to 2 s. Larger: longer restart. Smaller: hot entries are
-            written more often.
-        checkpoint_log_rows: likewise for rows.
-        checkpoint_slice_entries: entries encoded in one flush while a checkpoint runs; bounds the pause (about 5 µs
-            for a small one). Those that came as rows are not encoded, and not counted.
-        checkpoint_slice_bytes: likewise in encoded bytes.
-        index_runs_max: slots of the index of one shard; above it events are forgotten that some peer may still lack,
-            and the peer is then sent all that differs in the shard. 20 bytes each.
-        index_age_ns: events older than this are forgotten likewise.
-        trim_interval_ns: how often the events that all members have applied are looked up, to be forgotten.
-        trim_runs_min: a smaller index is left as it is.
-        audit_interval_ns: so often one shard's entries are compared with those of a peer that has applied the same.
+        shards: shards per system. It must be the same in the whole cluster for the lifetime of the data; peers and
+            disks with a different number are rejected.
+        pushes_gathered_ns: after pushes are sent, further pushes are batched for this long. A longer time reduces the
+            load on the peers of a busy node, but they see its updates later.
+        push_interval_ns: if 0, updates are pushed to all peers directly. Otherwise they are batched for this long and
+            forwarded between neighbours (`push.tree`), which uses the fewest bytes but takes several intervals to reach
+            every node.
+        push_tree: whether forwarding follows a tree. If False it uses every link, which suits a sparse mesh.
+        repair_interval_ns: time between anti-entropy rounds, each with one random peer. A longer time repairs lost
+            pushes later. A shorter time increases the digest traffic, which is 80 bytes per system and round.
+        repair_jitter_ns: each interval is shortened by a random time up to this, so that the rounds of different nodes
+            do not synchronize. Must be less than the interval.
+        repair_timeout_ns: a repair or shard transfer is abandoned after this long without progress.
+        repair_sessions_max: number of peers that this replica repairs concurrently. Further peers get no response.
+        repair_chunk_bytes: target size of the entries in one repair message. The rest of a payload is left for names,
+            contexts and the base.
+        repair_chunks_in_flight: number of full chunks that may be in flight to one peer without an acknowledgement. The
+            defaults give 768 KiB, about the bandwidth-delay product of 100 Mbit/s and 60 ms.
+        outgoing_bytes_per_peer_max: limit on the pushes queued for one peer. Further pushes are dropped, and
+            anti-entropy repairs the peer.
+        checkpoint_log_bytes: log size that starts a checkpoint. 1 MiB is about 40,000 events, which a restart replays
+            in 1 to 2 s. A larger size slows restarts; a smaller size rewrites hot entries more often.
+        checkpoint_log_rows: number of log rows that starts a checkpoint.
+        checkpoint_slice_entries: entries that a checkpoint encodes per flush, which bounds the pause (about 5 µs per
+            small entry). Entries that are still encoded rows do not count.
+        checkpoint_slice_bytes: encoded bytes that a checkpoint writes per flush.
+        index_runs_max: limit on the dot ranges in one shard's index, at 20 bytes each. Above it, the index is trimmed
+            even if a peer still lacks the events. Such a peer then needs a shard transfer.
+        index_age_ns: events older than this are also trimmed even if a peer still lacks them.
+        trim_interval_ns: how often the events that all members have applied are trimmed from the index.
+        trim_runs_min: an index with fewer dot ranges than this is not trimmed.
+        audit_interval_ns: how often the entries of one shard are compared with a peer that has the same applied set.
         drift_max_ms: a remote stamp further ahead than this does not advance the local clock.
-        expected_nodes: size of the finished cluster, 0 if it is not known. Its majority is a floor that a short voter
-            list does not lower: two fresh nodes that do not know each other yet are not each a majority of one.
-        ttl_rules: (pattern of keys, milliseconds): each update of such an entry has it live for so long from then on;
-            the first that fits. Nodes may have different ones; each has its own updates keep them.
-        expiry_wait_ms_max: an expired entry is hidden, and removed when all voters have told that it is over by their
-            clocks, and that nobody prolonged its life; one that is away is waited for so long. Longer: expired entries
-            take memory meanwhile. Shorter: an entry that was prolonged in a longer cut is lost.
-        durability_rules: (pattern of keys, milliseconds) as in `durability`: how long updates of such an entry may wait
-            for the disk; the first that fits. Nodes may have different ones.
-        document_bytes_max: an update made here may bring a Yjs document to this size, and no further.
-        keeps_deleted: Yjs documents keep their deleted content, when this node writes them anew. All nodes alike.
-        apart_bytes_min: work on entries, updates and messages of this size comes out as an `OffloadedWork`, for a
-            thread. Nodes have `OFFLOAD_BYTES_MIN`, the simulator also far less. 0: all is done at once.
-        read_only: refuse updates and ignore peers from the start: how a node serves the data left on its failed disk.
+        expected_nodes: planned size of the cluster, or 0 if unknown. Its majority is a lower bound for quorums, so that
+            two new nodes that have not met yet cannot each be a majority of one.
+        ttl_rules: pairs of key pattern and ttl in milliseconds. Each update of a matching entry renews its ttl, and the
+            first matching rule wins. Nodes may have different rules; each applies them to its own updates.
+        expiry_wait_ms_max: how long the removal of an expired entry waits for an unreachable voter. The entry is hidden
+            immediately, but removed only after all voters confirm that it has expired by their clocks and was not
+            extended. A longer wait keeps expired entries in memory. With a shorter wait, an entry that was extended
+            during a longer partition is lost.
+        durability_rules: pairs of key pattern and the milliseconds that an update may wait to be written (see
+            `log.durability`). The first matching rule wins. Nodes may have different rules.
+        document_bytes_max: the size up to which local updates may grow a Yjs document.
+        keeps_deleted: whether Yjs documents keep deleted content when this node rewrites them. Must be the same on all
+            nodes.
+        apart_bytes_min: work on entries, updates and messages of at least this size is offloaded to a thread; 0 turns
+            offloading off. Real nodes use `OFFLOAD_BYTES_MIN`, and the simulator also uses much smaller values.
+        read_only: refuse updates and ignore peers from the start. A node uses this to serve the data that is left on a
+            failed disk.
     """
 
     shards: int = SHARDS_DEFAULT
@@ -201,11 +205,11 @@ class ReplicationOptions:
     read_only: bool = False
 
     def is_long(self, size_bytes: int) -> bool:
-        """Whether an entry, an update or a message of this size is worked on in a thread."""
+        """Returns True if an entry, update or message of this size is offloaded to a thread."""
         return 0 < self.apart_bytes_min <= size_bytes
 
     def __post_init__(self) -> None:
-        """Refuses values that contradict each other."""
+        """Rejects values that are out of range or inconsistent."""
         for name in (
             "repair_interval_ns",
             "repair_timeout_ns",

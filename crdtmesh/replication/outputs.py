@@ -1,4 +1,4 @@
-"""Outputs of a replica: records and messages for its driver, its events, and the key that names an entry."""
+"""Outputs of a replica (records, messages and core events), and the key that identifies an entry."""
 
 from collections.abc import Hashable
 from typing import Any, Literal, NamedTuple, TypeAlias
@@ -11,10 +11,10 @@ from crdtmesh.replication.offload import OffloadedWork
 
 
 class EntryKey(NamedTuple):
-    """Identity of an entry: two types under one name are two entries, and are never merged.
+    """Identifies an entry. Two types under the same key are separate entries and are never merged.
 
     Attributes:
-        system: namespace; picks the shard.
+        system: the namespace, which has its own shards.
         key: name within the system, at most 1,024 bytes as UTF-8.
         type_name: a registered data type, such as "ORSet".
     """
@@ -28,7 +28,7 @@ class EntryKey(NamedTuple):
 
 
 class SendTo(NamedTuple):
-    """A payload for a peer. A repair travels behind pushes; both may be lost, repeated and reordered without harm."""
+    """A payload for a peer. It may safely be lost, duplicated or reordered. Pushes have priority over repairs."""
 
     peer: str
     payload: bytes
@@ -36,7 +36,7 @@ class SendTo(NamedTuple):
 
 
 class Persist(NamedTuple):
-    """A group of records for the store; answer with `persisted(seq)` or `persist_failed(seq, reason)`."""
+    """A commit group for the store. The driver responds with `persisted(seq)` or `persist_failed(seq, reason)`."""
 
     seq: int
     records: list[Record]
@@ -45,30 +45,30 @@ class Persist(NamedTuple):
 Outgoing = SendTo | Persist
 
 
-# --- events
+# --- core events
 
 
 class Committed(NamedTuple):
-    """All that this ticket could have seen is on disk: the reply may go out."""
+    """All state that this ticket's operation could have seen is on disk, so the reply may be sent."""
 
     ticket: Hashable
 
 
 class CommitFailed(NamedTuple):
-    """An event that this ticket waited for will never be on disk; whether it survives is unknown."""
+    """The commit that this ticket waited for has failed. The outcome of its operation is unknown."""
 
     ticket: Hashable
     reason: str
 
 
 class LevelTimeout(NamedTuple):
-    """The time is over and a level was not reached. An update stays and keeps spreading: its outcome is unknown.
+    """A consistency level was not reached in time. The outcome is unknown, because an update keeps replicating.
 
     Attributes:
-        acks: voters that were counted, this node among them if it counts.
-        needed: how many the level asks for.
-        is_overtaken: the time is not over, but so many voters have promised a higher ballot that the level can't be
-            reached. Whether the write counts is shown by a later one.
+        acks: number of voters that acknowledged, including this node if it counts toward the quorum.
+        needed: number of voters that the level requires.
+        is_overtaken: True if the write was preempted before its deadline: so many voters promised a higher ballot that
+            the level cannot be reached. A later write shows whether this write took effect.
     """
 
     ticket: Hashable
@@ -78,14 +78,14 @@ class LevelTimeout(NamedTuple):
 
 
 class ReadAt(NamedTuple):
-    """An entry, joined from as many voters as its level asks for; all of them have this state on disk now.
+    """The result of a read: an entry joined from as many voters as the level requires, which now have it on disk.
 
     Attributes:
-        found: whether there is any state.
-        view: a copy of the entry, an `EntryView`; None if there is no state.
-        version: the entry's version in this run that the copy shows; 0 if there is no state.
-        ballot: that a majority has promised, without a `view` then; None where none was needed.
-        key: of the entry that was read; None for other answers.
+        found: whether the entry has any state.
+        view: a copy of the entry, as an `EntryView`; None if it has no state.
+        version: the version of the copy, which is valid only in this run; 0 if the entry has no state.
+        ballot: the ballot that a majority promised, in which case there is no `view`; None if no ballot was needed.
+        key: the key of the entry that was read; None if this is the result of another request.
     """
 
     ticket: Hashable
@@ -104,16 +104,16 @@ Intervals = tuple[tuple[int, int], ...]
 
 
 class Writer(NamedTuple):
-    """The dots of one replica id, as far as they are known here.
+    """What this replica knows about the dots of one replica id, as part of an `Explanation`.
 
     Attributes:
-        replica_id: 16 bytes; one run of one node.
-        live: numbers of its dots in the store part; the first intervals.
-        live_count: how many there are.
-        last: number of the last event of it that is known to have touched the entry, removals included; 0 if none is.
-        applied: E of the shard: numbers whose events are applied; the first intervals.
-        known: C of the shard: numbers that the entries speak for; the first intervals.
-        low: L of the shard: up to this number the index has forgotten which entry a dot belongs to.
+        replica_id: 16 bytes that identify one run of one node.
+        live: the first intervals of its dots that are live in the entry.
+        live_count: the total number of its live dots in the entry.
+        last: the number of its last event that is known to have touched the entry, including removals; 0 if none.
+        applied: the first intervals of its dots in the shard's applied set.
+        known: the first intervals of its dots in the shard's known set.
+        low: its trim point. The index no longer maps dots up to this number to entries.
     """
 
     replica_id: bytes
@@ -126,15 +126,15 @@ class Writer(NamedTuple):
 
 
 class Explanation(NamedTuple):
-    """One entry, as this replica has it.
+    """Diagnostic description of one replica's copy of an entry.
 
     Attributes:
-        found: whether it has state.
-        version: grows with every change in this run; 0 if there is no entry.
-        size_bytes: of the store part, canonically encoded.
-        fingerprint: of the same; equal on nodes that hold the same.
-        writers: those of the entry first, the one with the highest dots first.
-        own_replica_id: of this run of this node.
+        found: whether the entry has state.
+        version: increases with every change in this run; 0 if there is no entry.
+        size_bytes: size of the canonically encoded store.
+        fingerprint: hash of the canonically encoded store; equal on nodes that hold the same state.
+        writers: the replica ids of the shard. Those that wrote the entry come first, ordered by their highest dot.
+        own_replica_id: the replica id of the node's current run.
     """
 
     key: EntryKey
@@ -149,20 +149,20 @@ class Explanation(NamedTuple):
 
 
 class PeerExplained(NamedTuple):
-    """A peer's explanation of an entry, for `Replica.explain_at`; None when it did not answer in time."""
+    """The result of `Replica.explain_at`. `explanation` is None if the peer did not respond in time."""
 
     ticket: Hashable
     explanation: Explanation | None
 
 
 class Changed(NamedTuple):
-    """An entry's state changed in memory. Show it to others only behind a `barrier`.
+    """An entry changed in memory. Wait for `Replica.barrier` before revealing the change outside the node.
 
     Attributes:
-        touched: canonical bytes of the elements that became different, or WHOLE.
-        local: an `update` of this replica did it.
-        version: grows with every change of the entry in this run.
-        is_expired: the clock did it: readers see no entry any more, because it has expired.
+        touched: canonical bytes of the elements that changed, or WHOLE.
+        local: True if an update on this replica caused the change.
+        version: increases with every change of the entry in this run.
+        is_expired: True if the change is that the entry expired and is now hidden from readers.
     """
 
     key: EntryKey
@@ -173,20 +173,20 @@ class Changed(NamedTuple):
 
 
 class CaughtUp(NamedTuple):
-    """All events of a system that a peer had at the first comparison in this run are applied here."""
+    """This replica has applied all events of a system that a peer had at the first comparison in this run."""
 
     system: str
 
 
 class ShardTaken(NamedTuple):
-    """A peer has handed over a whole shard, and it is applied here.
+    """A shard transfer from a peer is complete and has been applied.
 
     Attributes:
-        system, shard: which.
-        shards: how many the system has; one comes after the other.
-        peer: that had it.
-        entries: how many came with it.
-        took_ns: since it was offered.
+        system, shard: identify the shard.
+        shards: number of shards in the system. They are transferred one at a time.
+        peer: the sender.
+        entries: number of entries received.
+        took_ns: time since the shard was offered.
     """
 
     system: str
@@ -198,17 +198,17 @@ class ShardTaken(NamedTuple):
 
 
 class Reconciled(NamedTuple):
-    """All events of all systems that a peer had, when it was asked after the start, are applied here."""
+    """This replica has applied all events, in all systems, that a peer had when it was asked in this run."""
 
 
 AlarmKind = Literal[
-    "identity_doubled",  # an event of our own replica id that we did not issue
-    "event_forged",  # one event's dots with two contents
+    "identity_doubled",  # a peer has an event with our replica id that we did not issue
+    "event_forged",  # the same dots arrived with two different contents
     "clock_drift",  # a peer's stamp is further ahead than drift_max_ms
     "entry_large",  # an entry passed the soft size limit
     "entry_refused",  # a peer's entry is above the hard size limit
-    "audit_mismatch",  # two replicas applied the same events and hold different entries; each gets what it has lost
-    "entry_restored",  # a part of an entry was missing here though no event removed it; a peer had it
+    "audit_mismatch",  # two replicas with the same applied set hold different entries; lost parts are restored
+    "entry_restored",  # part of an entry was missing although no event removed it, and was restored from a peer
 ]
 
 
@@ -220,17 +220,17 @@ class Alarm(NamedTuple):
 
 
 class RightsWanted(NamedTuple):
-    """An update of a bounded counter was refused, since this replica may not take that much; others may have rights."""
+    """A bounded counter update was refused because this replica has too few rights. Peers may have spare rights."""
 
     key: EntryKey
 
 
 class ReplicaIdNeeded(NamedTuple):
-    """Updates are refused until `renew_replica_id` was called with 16 fresh random bytes."""
+    """Updates are refused until the driver calls `renew_replica_id` with 16 fresh random bytes."""
 
 
 class Rejected(NamedTuple):
-    """A peer's payload was not understood, or broke a limit; nothing changed. `reason` is from a closed set."""
+    """A peer's payload was invalid or exceeded a limit, and changed nothing. `reason` is one of a fixed set."""
 
     peer: str
     reason: str
@@ -238,7 +238,7 @@ class Rejected(NamedTuple):
 
 
 class ReadOnly(NamedTuple):
-    """A commit failed; from here on nothing is applied and nothing acknowledged. Reload, or stop."""
+    """A commit failed, so the replica no longer applies or acknowledges anything. The driver must reload or stop."""
 
     reason: str
 
@@ -263,7 +263,7 @@ Event = (
 
 
 class EventRun(NamedTuple):
-    """The dots of one event: numbers `first` to `last` of one replica id, in one shard of the entry's system."""
+    """The dot range of one event: numbers `first` to `last` of one replica id, in one shard."""
 
     replica_id: bytes
     first: int

@@ -1,7 +1,7 @@
-"""Receiver of a replica: reads the messages of peers, and gives each to the part that takes its kind.
+"""Decodes the messages of peers and dispatches them to their handlers by kind.
 
-A bad message of a peer never raises: it is counted, with a reason from a closed set, and changes nothing. A body is
-decoded to its end before anything is changed.
+An invalid message never raises. It changes nothing, and produces a `Rejected` event with one of a fixed set of reasons.
+A body is decoded completely before any state changes.
 """
 
 from collections.abc import Callable, Mapping
@@ -34,11 +34,11 @@ FORMS: Final[Mapping[Kind, Form]] = {
     **quorum_wire.FORMS,
     **explain.FORMS,
 }
-"""How each kind is read; ANEW has no body."""
+"""The decoder of each message kind. ANEW is missing because it has no body."""
 
 
 class Receiver:
-    """Takes messages apart."""
+    """Reassembles, decodes and dispatches incoming messages."""
 
     def __init__(
         self,
@@ -55,8 +55,8 @@ class Receiver:
         self._long_messages: Final = long_messages
         long_messages.apply = self._take_back
         self._incoming: Final[dict[str, Incoming]] = {}
-        # Each gets the peer's name and the message; with one about a system also the system, which is not held before
-        # `Systems.keep`, and the frame. TAKEOVER stands in the log alone.
+        # A handler receives the peer's name and the message. If the message concerns a system, it also receives the
+        # system (a draft until `Systems.keep`) and the frame. TAKEOVER is missing because it occurs only in the log.
         self._takers: Final[Mapping[Kind, Callable[..., None]]] = {
             Kind.PUSH: exchange.on_push,
             Kind.DIGEST: exchange.on_digest,
@@ -86,17 +86,17 @@ class Receiver:
         }
 
     def peer_up(self, peer: str) -> None:
-        """A link to a peer is up."""
+        """Handles a new link, and tells the peer that this node accepts compressed pushes."""
         self._incoming[peer] = Incoming()
         if self._kernel.read_only_reason is None:
             self._kernel.tell(peer, Kind.ANEW, b"")
 
     def peer_down(self, peer: str) -> None:
-        """The link to a peer is down."""
+        """Drops the incomplete messages and reference pushes of a peer whose link is down."""
         self._incoming.pop(peer, None)
 
     def receive(self, payload: bytes, source: str) -> None:
-        """Takes a payload of a peer; one that can't be understood becomes a `Rejected` event and changes nothing."""
+        """Handles a payload from a peer. An invalid payload produces a `Rejected` event and changes nothing."""
         incoming = self._incoming.get(source)
         if incoming is None:
             self._kernel.reject(source, "unknown_peer", "no link to this peer is up")
@@ -111,7 +111,7 @@ class Receiver:
             self._reject(source, error)
 
     def _take_back(self, message: OffloadedMessage) -> None:
-        """Applies a long message that was read in a thread, and the messages that waited for it."""
+        """Applies a large message that was decoded in a thread, and then the messages that waited for it."""
         try:
             for frame in self._long_messages.take_back(message):
                 self._long_messages.resumed = message if frame is message.frame else None
@@ -119,7 +119,7 @@ class Receiver:
                     self._take(frame, message.source)
                 except (CrdtError, LimitExceeded) as error:
                     self._reject(message.source, error)
-        finally:  # else all that comes would be taken for this one
+        finally:  # otherwise later messages would be mistaken for this message
             self._long_messages.went_on()
 
     def _reject(self, source: str, error: Exception) -> None:
@@ -143,18 +143,18 @@ class Receiver:
         if take is None:
             raise CodecError(f"{frame.kind.name} is no message between peers")
         if Kind.CONFIRM <= frame.kind <= Kind.INHERIT:
-            self._quorum.follow()  # answers under two voter lists make no majority
+            self._quorum.follow()  # responses under different voter lists must not add up to a majority
         if form is None:
             take(source)
         elif form.shards is None:
             take(source, messages.decode(frame.body, ReplicaTable(), form.read))
         else:
-            # A system becomes ours only when a message about it was understood.
+            # A new system is only a draft here. The handler keeps it once the message has proved valid.
             system = self._long_messages.system_of(frame)
             take(source, self._read(frame, form, system), system, frame)
 
     def _read(self, frame: Frame, form: Form, system: System) -> Any:
-        """Reads a body that names shards. If there is no such shard, no replica id of the message is kept."""
+        """Decodes a body and checks its shard numbers. If one is out of range, no replica id of the body is kept."""
 
         def read_named(reader: Reader) -> Any:
             return self._checked(form.read(reader), form)

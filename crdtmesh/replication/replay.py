@@ -1,4 +1,4 @@
-"""Replay of the log at a start: its rows are messages, of peers and of this replica, and are applied once more."""
+"""Log replay at startup. The log rows are messages, both local and from peers, and are applied again in order."""
 
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
@@ -23,7 +23,7 @@ class Replay:
     def __init__(self, systems: Systems, outlet: EventWriter) -> None:
         self._systems: Final = systems
         self._outlet: Final = outlet
-        # Chunks of a shard, until the row that makes them count.
+        # The chunks of each shard transfer, held until the TAKEOVER row that applies them.
         self._staged: Final[dict[tuple[str, int], list[shard_wire.Stage]]] = {}
         self._takers: Final[Mapping[wire.Kind, Callable[[Any, System, int], None]]] = {
             wire.Kind.PUSH: self._push,
@@ -36,7 +36,7 @@ class Replay:
         """Applies the next message.
 
         Raises:
-            CorruptRecord: this version writes no such message.
+            CorruptRecord: the row is not a valid log message for this version.
         """
         try:
             frame = wire.open_message(message)
@@ -77,7 +77,7 @@ def apply_events(
     *,
     ready: Mapping[EntryName, Ready] = NOTHING_READY,
 ) -> None:
-    """Applies the events of a push; those that are there already are left out. `ready` is as in `Shard.apply_event`."""
+    """Applies the events of a push, skipping those already applied. For `ready`, see `Shard.apply_event`."""
     changes: list[Change] = []
     outlet.changes.size_bytes = size_bytes // max(1, len(events))
     for shard, event in events:
@@ -94,7 +94,7 @@ def apply_repair(
     *,
     ready: Mapping[EntryName, Ready] = NOTHING_READY,
 ) -> tuple[list[Change], bool]:
-    """Joins the entries of a repair; the changes, and whether the replica has more events than before."""
+    """Joins the entries of a repair. Returns the changes, and whether the applied set grew."""
     for first, last in repair.spans:
         if (first, last) not in shard.spans.within(first, last):
             shard.spans.add(first, last)

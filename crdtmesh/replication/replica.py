@@ -1,9 +1,10 @@
 """Replica: the replication core of one node, with all its shards, one hybrid clock and one commit barrier.
 
-It does no I/O: its driver brings time, entropy and the disk. This module has the commands, the five verbs, and the
-tables that tie the parts together. `kernel` has their shared state, `receiver` reads the messages of peers, `exchange`
-keeps replicas alike, `event_writer` logs events and sends them, `quorum` has the consistency levels. The module is long
-because it has a method for each thing that a driver may ask.
+It does no I/O; its driver supplies time, entropy and the disk. This module has the commands, the methods that drive
+every core (`receive`, `tick`, `next_deadline_ns`, `take_outgoing`, `take_events`), and the dispatch tables that connect
+the components. `kernel` holds their shared state, `receiver` decodes peer messages, `exchange` keeps replicas
+converged, `event_writer` logs and pushes events, and `quorum` implements consistency levels. The module is long because
+it has a method for every request that a driver can make.
 """
 
 import random
@@ -68,21 +69,20 @@ T = TypeVar("T", bound=Hashable)
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class Replica:
-    """All that one node replicates.
+    """The replicated state of one node.
 
     Args:
-        options: pace and limits.
+        options: timing and limits.
         node: this node's name, as peers know it.
-        replica_id: 16 fresh random bytes; a new one at every start, also with old data.
-        rng: for jitter and the choice of peers; nothing secret is drawn from it.
+        replica_id: 16 fresh random bytes. Every start needs a new id, even if it loads existing data.
+        rng: used for jitter and for choosing peers, never for secrets.
         now_ns: monotonic time.
         wall_ms: wall clock, milliseconds since 1970.
 
     Attributes:
-        options: as given.
-        founding: makes this node the first one of a mesh, or has it join another one.
+        founding: bootstraps a mesh with this node as its first voter, or lets the node join another mesh.
         lease: says whether this node may start durable work, and has the voters' median clock.
-        recent: the last changes of all entries; see `changes`.
+        recent: the recent changes of all entries; see `changes`.
     """
 
     def __init__(
@@ -135,7 +135,7 @@ class Replica:
             Timer.EXPLANATION: self._explainer.give_up,
             Timer.WRITE: lambda _: self._outlet.settle(),
             Timer.PASS_ON: lambda _: kernel.due.add(FlushStep.OUTLET),
-            Timer.PUSH: lambda _: None,  # there is a turn: that is all they waited for
+            Timer.PUSH: lambda _: None,  # waking the driver is enough: `take_outgoing` sends the pushes
             Timer.LEASE: lambda _: self._quorum.renew_lease(),
             Timer.AGE: lambda _: self.founding.grow_older(),
         }
@@ -148,15 +148,15 @@ class Replica:
     # --- storage
 
     def load(self, loaded: Iterable[Loaded], *, disk_id: str = "") -> None:
-        """Loads the records of the disk; to be called before anything else.
+        """Loads the stored records. Must be called before any other method.
 
         Args:
-            loaded: from the store.
-            disk_id: names the disk in `session_token`; empty for one that has no name.
+            loaded: the records from the store.
+            disk_id: identifies the disk in session tokens; empty if the disk has no id.
 
         Raises:
-            CorruptRecord: a record is none that this version writes; the replica is not to be used.
-            ValueError: the replica id of this start was used before.
+            CorruptRecord: a record is not valid for this version. The replica must not be used.
+            ValueError: this run's replica id was used before.
         """
         self._tokens.disk_id = disk_id
         self.recent.is_on = False
@@ -175,19 +175,19 @@ class Replica:
         self._removal.tick(self._kernel.wall_ms)
 
     def persisted(self, seq: int, *, now_ns: int) -> bool:
-        """Takes that the groups up to `seq` are on disk; True if replies or messages that waited for them may leave."""
+        """Records that the commit groups up to `seq` are on disk. Returns True if there is output to take."""
         self._kernel.now_ns = now_ns
         return self._kernel.persisted(seq) or self._outlet.checkpoints.is_running
 
     def persist_failed(self, seq: int, reason: str) -> None:
-        """Group `seq` and those after it will never be on disk: nothing is applied or acknowledged from here on."""
+        """Records that commit group `seq` and all later groups are lost. The replica becomes read-only."""
         self._outlet.give_up()
         self._kernel.persist_failed(reason)
 
     # --- peers
 
     def peer_up(self, peer: str, *, now_ns: int) -> None:
-        """A link to a peer is up."""
+        """Handles a new link to a peer, and starts anti-entropy with the peer."""
         kernel = self._kernel
         kernel.now_ns = now_ns
         if len(kernel.outbox) >= PEERS_MAX and peer not in kernel.outbox:
@@ -203,7 +203,7 @@ class Replica:
             self._quorum.peer_up(peer)
 
     def peer_down(self, peer: str, *, now_ns: int) -> None:
-        """The link to a peer is down; messages that waited for it are dropped."""
+        """Handles the loss of a link. Messages queued for the peer are dropped."""
         self._kernel.outbox.down(peer)
         self._kernel.ahead.pop(peer, None)
         self._outlet.relay.forget(peer)
@@ -215,18 +215,18 @@ class Replica:
         self._quorum.peer_down(peer)
 
     def refused(self, peer: str, *, now_ns: int) -> None:
-        """The link had no room for a `SendTo`: the peer is repaired in one of the next rounds."""
+        """Records that a full link dropped a `SendTo`, so that one of the next rounds repairs the peer."""
         self._kernel.outbox.refused(peer)
 
     def worked(self, aside: OffloadedWork, *, now_ns: int, wall_ms: int) -> None:
-        """Takes back an `OffloadedWork` whose `work` is done."""
+        """Applies the result of an `OffloadedWork` after its `work` has finished."""
         kernel = self._kernel
         if kernel.read_only_reason is None or not aside.changes_state():
             kernel.now_ns, kernel.wall_ms, self.recent.at_ms = now_ns, wall_ms, wall_ms
             aside.use()
 
     def receive(self, payload: bytes, source: str, *, now_ns: int, wall_ms: int) -> None:
-        """Takes a payload of a peer; a bad one is `Rejected` and changes nothing."""
+        """Handles a payload from a peer. An invalid payload produces a `Rejected` event and changes nothing."""
         kernel = self._kernel
         if kernel.read_only_reason is not None:
             return
@@ -238,11 +238,11 @@ class Replica:
     # --- commands
 
     def apply(self, update: Update, *, ticket: Hashable | None = None, wall_ms: int) -> UpdateResult:
-        """Applies an update as one event, here and on every other replica; all of it or, if it raises, none.
+        """Applies an update as one atomic event, and replicates it to all peers.
 
         Args:
-            update: entries that have a snapshot open are changed through it only.
-            ticket: named by the `Committed` that acknowledges the update; None for nobody.
+            update: the update. If an entry has an open snapshot, that snapshot must be the update's `view`.
+            ticket: returned in the `Committed` that acknowledges the update; None if no acknowledgement is needed.
             wall_ms: wall clock, milliseconds since 1970.
 
         Raises:
@@ -272,15 +272,15 @@ class Replica:
             self._kernel.keep(RequireFormat(FORMAT_FIRST))
 
     def note_kept_calls(self) -> None:
-        """States have calls that are kept in them: an earlier version, which would drop them, refuses this store."""
+        """Marks the store as containing outbox calls, so that older versions refuse it instead of dropping them."""
         if not self._has_kept_calls:
             self._has_kept_calls = True
             self._kernel.keep(StateRecord(CALLS_KEY, b""))
 
     def snapshot(self, key: EntryKey, *, is_agreed: bool = False) -> Snapshot:
-        """Opens the view of a turn; the entry comes into being if it is new, without an event.
+        """Opens the snapshot for a turn. A missing entry is created empty, without an event.
 
-        An expired entry is removed before; with `is_agreed`, as in an `Update`, it stays until it is written to.
+        An expired entry is removed first. If `is_agreed` is set (see `Update`), it stays until it is overwritten.
 
         Raises:
             UnknownType, LimitExceeded, SnapshotInUse: nothing was changed.
@@ -288,58 +288,61 @@ class Replica:
         return self._updates.snapshot(key, is_agreed=is_agreed)
 
     def is_long(self, view: EntryView) -> bool:
-        """Whether to read an entry takes more than some milliseconds, so that it is done in a thread."""
+        """Returns True if an entry is so large that it should be read in a worker thread."""
         return self.options.is_long(length_of(view))
 
     def work_apart(self, aside: OffloadedWork) -> None:
-        """Has the driver do the `work` of an `OffloadedWork` in a thread, and then give it to `worked`."""
+        """Asks the driver to run an `OffloadedWork` in a thread and then pass it to `worked`."""
         self._kernel.emit(aside)
 
     def expires_ms(self, key: EntryKey) -> int | None:
-        """When an entry expires, in milliseconds since 1970; None for never."""
+        """Returns when an entry expires, in milliseconds since 1970, or None if it does not expire."""
         return self._expiry.of(key)
 
     def explain(self, key: EntryKey) -> Explanation:
-        """All that is known here of an entry. Show it to others only behind a `barrier`."""
+        """Returns a diagnostic description of an entry. Wait for `barrier` before revealing it."""
         noted = self.noted(key)
         noted.work()
         return noted.found
 
     def noted(self, key: EntryKey) -> EntryCapture:
-        """The explanation of an entry, to be worked out in a thread."""
+        """Captures a copy of an entry, from which a worker thread can compute the explanation."""
         return EntryCapture(self._systems, key)
 
     def explain_at(self, peer: str, key: EntryKey, *, ticket: Hashable, timeout_ns: int, now_ns: int) -> None:
-        """Has `PeerExplained(ticket, ...)` emitted with all that a peer knows of an entry; None in it for no answer.
+        """Asks a peer to explain its copy of an entry. One `PeerExplained` follows, even if the peer does not respond.
 
         Raises:
-            LimitExceeded: no entry can have this name; no event follows.
+            LimitExceeded: the key is invalid. No event follows.
         """
         require_name(key)
         self._explainer.ask(ticket, peer, key, timeout_ns=timeout_ns, now_ns=now_ns)
 
     def retire(self) -> None:
-        """This node stops: peers that look for an heir get no answer, and no push is held back any more."""
+        """Prepares for shutdown: stops delaying pushes, and stops responding to EXPLAIN.
+
+        A stopping peer uses EXPLAIN to find an heir for its counter rights, and must not choose this node.
+        """
         self._explainer.is_silent = True
         self._outlet.hurry()
 
     def barrier(self, ticket: Hashable | None) -> None:
-        """Has `Committed(ticket)` emitted when every event that was readable so far is on disk; at once if it is."""
+        """Emits `Committed(ticket)` once all events that are visible now are on disk, which may be immediately."""
         self._kernel.wait(ticket)
 
     @property
     def is_read_only(self) -> bool:
-        """Whether the disk has failed: nothing is written any more, nor taken from peers."""
+        """Whether the replica has stopped writing and receiving from peers because its disk has failed."""
         return self._kernel.read_only_reason is not None
 
     @property
     def is_settled(self) -> bool:
-        """Whether every event that is readable is on disk."""
+        """Whether all visible events are on disk."""
         return self._kernel.is_settled
 
     @property
     def awaits_disk(self) -> bool:
-        """Whether anything waits for groups that are on their way to the disk; else `persisted` may be told later."""
+        """Whether anything waits for a commit in flight. If not, the driver may delay calling `persisted`."""
         return self._kernel.barrier.is_awaited or self._outlet.checkpoints.is_running
 
     def acknowledge(
@@ -354,21 +357,21 @@ class Replica:
         others: Sequence[EntryKey] = (),
         ballots: Mapping[EntryKey, Ballot] = MappingProxyType({}),
     ) -> None:
-        """Has an update acknowledged when so many voters as a level asks for have it applied and on disk.
+        """Acknowledges an update once as many voters as `level` requires have applied it and have it on disk.
 
-        One event follows for the ticket: `Committed`, `CommitFailed` or `LevelTimeout`. After the last two the outcome
-        is unknown: the update stays, and spreads if it can.
+        Exactly one event follows for the ticket: `Committed`, `CommitFailed` or `LevelTimeout`. The last two mean that
+        the outcome is unknown, because the update is not rolled back and may still replicate.
 
         Args:
-            ticket: named by that event.
+            ticket: returned in that event.
             key: the entry that was updated.
-            run: the event of the `UpdateResult`. None, for an update without effect, waits until the level has the
-                state that the update saw.
-            level: for `local`, as `barrier`.
-            timeout_ns: for everything, from now on.
+            run: the `event` of the `UpdateResult`. If it is None because the update had no effect, the voters must have
+                the state that the update saw.
+            level: the consistency level. `local` is equivalent to `barrier`.
+            timeout_ns: limit for the whole operation, counted from now.
             now_ns: monotonic time.
             others: further entries of the same update.
-            ballots: by entry, under which it was made: voters that have promised a higher one do not count.
+            ballots: the ballot under which each entry was written. Voters that promised a higher ballot do not count.
         """
         if level.is_local:
             self.barrier(ticket)
@@ -387,18 +390,18 @@ class Replica:
         timeout_ns: int,
         now_ns: int,
     ) -> None:
-        """Has a majority promise a ballot for an entry, and joins their states of the entry.
+        """Runs the Paxos prepare phase: a majority promises a ballot for an entry, and their states are joined.
 
-        Exactly one event follows for the ticket: `ReadAt` with the ballot that was promised, `CommitFailed` or
-        `LevelTimeout`. A ballot that is too low by now is replaced by a higher one.
+        Exactly one event follows for the ticket: `ReadAt` with the promised ballot, `CommitFailed` or `LevelTimeout`.
+        If the ballot turns out to be too low, a higher ballot is used.
 
         Args:
-            key: which entry; its name was checked when it came into being.
-            ballot: one that was promised before, or NO_BALLOT for a new one. With None no ballot is taken unless a
-                voter has promised one.
-            above: the ballot of the present value.
-            ticket: named by that event.
-            timeout_ns: for everything, from now on.
+            key: the entry. Its name must already have been validated.
+            ballot: a ballot that was promised earlier, or NO_BALLOT to choose a new ballot. If None, a ballot is used
+                only if a voter has already promised one.
+            above: the ballot of the current value.
+            ticket: returned in that event.
+            timeout_ns: limit for the whole operation, counted from now.
             now_ns: monotonic time.
         """
         self._quorum.prepare(ticket, key, ballot, above=above, timeout_ns=timeout_ns, now_ns=now_ns)
@@ -408,19 +411,20 @@ class Replica:
         return self._quorum.promises.of(key)
 
     def read_at(self, key: EntryKey, *, level: Level, ticket: Hashable, timeout_ns: int, now_ns: int) -> None:
-        """Reads an entry at a level: joined from so many voters, and repaired at them before the answer.
+        """Does a quorum read: joins an entry from as many voters as `level` requires, with read repair.
 
-        Exactly one event follows for the ticket: `ReadAt`, `CommitFailed` or `LevelTimeout`.
+        The voters are repaired before the result is emitted. Exactly one event follows for the ticket: `ReadAt`,
+        `CommitFailed` or `LevelTimeout`.
 
         Args:
-            key: which entry.
-            level: how many voters are asked, this node among them if it counts.
-            ticket: named by that event.
-            timeout_ns: for everything, from now on.
+            key: the entry to read.
+            level: how many voters must respond, including this node if it counts toward the quorum.
+            ticket: returned in that event.
+            timeout_ns: limit for the whole operation, counted from now.
             now_ns: monotonic time.
 
         Raises:
-            LimitExceeded: no entry can have this name; no event follows.
+            LimitExceeded: the key is invalid. No event follows.
         """
         require_name(key)
         self._quorum.read(ticket, key, level=level, timeout_ns=timeout_ns, now_ns=now_ns)
@@ -428,12 +432,12 @@ class Replica:
     def read_range_at(
         self, system: str, prefix: str, new_ticket: Callable[[], T], *, level: Level, timeout_ns: int, now_ns: int
     ) -> list[T]:
-        """Joins all entries below a prefix with the states of so many voters, and repairs them there.
+        """Does a quorum read, with read repair, of all entries whose keys start with a prefix.
 
-        For each of the tickets, one for each shard, follows `Committed`, `CommitFailed` or `LevelTimeout`.
+        Returns one ticket per shard. `Committed`, `CommitFailed` or `LevelTimeout` follows for each ticket.
 
         Raises:
-            LimitExceeded: there can be no such system; no event follows.
+            LimitExceeded: the system name is invalid. No event follows.
         """
         checked_system(system)
         tickets, key = [new_ticket() for _ in range(self._systems.shards)], EntryKey(system, prefix, "")
@@ -442,60 +446,66 @@ class Replica:
         return tickets
 
     def token(self, key: EntryKey) -> bytes:
-        """A token of the events applied in a key's shard, for `await_token` elsewhere. Show it behind a `barrier`."""
+        """Returns a token for the applied set of a key's shard, which `await_token` on any node can wait for.
+
+        Wait for `barrier` before revealing it.
+        """
         return self._tokens.make(key.system, self.shard_of(key))
 
     def session_token(self, key: EntryKey) -> str:
-        """The token as text for clients: SHARD-DISK.TOKEN, where a later one replaces those that begin alike."""
+        """Returns `token` as text for clients: SHARD-DISK.TOKEN. It supersedes earlier tokens with the same prefix."""
         return self._tokens.text(self.shard_of(key), self.token(key))
 
     def unsure_token(self, key: EntryKey) -> str:
-        """The token for an update whose outcome is unknown: a read that brings it shows the update, if it counts."""
+        """Returns the session token for an update whose outcome is unknown.
+
+        A read with this token sees the update if the update took effect.
+        """
         number = self.shard_of(key)
         return self._tokens.text(number, self._tokens.make_own(key.system, number))
 
     def await_token(self, token: bytes, *, ticket: Hashable, timeout_ns: int, now_ns: int) -> None:
-        """Has `Committed(ticket)` emitted when all events of a token are applied and on disk here.
+        """Emits `Committed(ticket)` once all events of a token are applied and on disk on this node.
 
-        Otherwise `LevelTimeout` follows, or `CommitFailed`; nothing is changed in any case.
+        Otherwise `LevelTimeout` or `CommitFailed` follows. No state is changed in any case.
 
         Raises:
-            TokenInvalid: the token is not of this cluster; no event follows.
+            TokenInvalid: the token was not issued by this cluster. No event follows.
         """
         self._tokens.await_token(token, ticket, timeout_ns=timeout_ns, now_ns=now_ns)
 
     def voters(self, system: str) -> list[str]:
-        """The nodes that count for a system, sorted."""
+        """Returns the sorted names of a system's voters."""
         return sorted(self._quorum.voters.of(system))
 
     def voter_list(self) -> VoterList:
-        """The voter list of the mesh itself."""
+        """Returns the voter list of the system `_mesh`."""
         return self._quorum.voter_list()
 
     def take_over(self, ticket: Hashable, *, timeout_ns: int, now_ns: int) -> None:
-        """Brings all events and promises of a majority to this node's disk; `ReadAt` or `LevelTimeout` follows."""
+        """Copies all events and promises of a majority to this node's disk. `ReadAt` or `LevelTimeout` follows."""
         self._quorum.take_over(ticket, timeout_ns=timeout_ns, now_ns=now_ns)
 
     def reconcile(self) -> None:
-        """Has this node count again only once it has all events of another node; then `Reconciled` is emitted."""
+        """Stops counting this node toward quorums until it has caught up with a peer. `Reconciled` is emitted then."""
         self._quorum.recovery.begin_again()
 
     @property
     def is_reconciled(self) -> bool:
-        """Whether this node has caught up since its start, so that it counts where it is a voter."""
+        """Whether this node has caught up since its start. A voter counts toward quorums only after that."""
         return self._quorum.recovery.is_reconciled
 
     def renew_replica_id(self, replica_id: bytes) -> None:
-        """Continues under a new replica id, 16 fresh random bytes: the answer to `ReplicaIdNeeded`."""
+        """Switches to a new replica id of 16 fresh random bytes. The driver calls this after `ReplicaIdNeeded`."""
         require_replica_id(replica_id)
-        self._outlet.encode_unsent()  # events of two replica ids can't be joined
+        self._outlet.encode_unsent()  # events of different replica ids cannot be coalesced
         bound_ms = self._systems.clock.time >> 16
         drift_max_ms = self.options.drift_max_ms
         self._systems.renew(HybridClock(replica_id, drift_ms_max=drift_max_ms, bound_ms=bound_ms + 1))
         self._kernel.is_identity_lost = False
 
     def counters(self) -> dict[str, int]:
-        """Counts since the start, by name; `docs/reference/metrics.md` explains each counter."""
+        """Returns the counters since the start, by name. `docs/reference/metrics.md` explains them."""
         return self._transfer.counters() | {
             "index.forced": self._exchange.trimmer.forced,
             "expiry.removed": self._removal.count,
@@ -503,16 +513,16 @@ class Replica:
         }
 
     def audit_warnings(self) -> list[str]:
-        """Findings of audits of shards that an operator should look at."""
+        """Returns the findings of shard audits that need an operator's attention."""
         return self._transfer.auditor.warnings()
 
     def relieve(self) -> None:
-        """Memory is short: removes expired entries without waiting for voters that are away."""
+        """Reacts to memory pressure by removing expired entries without waiting for unreachable voters."""
         self._polls.hurry()
 
     @property
     def lagging(self) -> frozenset[str]:
-        """Peers to which deltas were dropped, and that no repair has reached since."""
+        """The peers for which pushes were dropped and no anti-entropy round has started since."""
         return frozenset(self._kernel.outbox.lagging)
 
     @property
@@ -520,76 +530,76 @@ class Replica:
         """Linked peers whose latest stamp is further ahead of this node's clock than `drift_max_ms`."""
         return self._kernel.drifting()
 
-    # --- reads; their results are shown to others only behind a `barrier`
+    # --- reads; wait for `barrier` before revealing their results
 
     @property
     def replica_id(self) -> bytes:
-        """The id that owns the dots of this run's next events."""
+        """The replica id under which new local events are issued."""
         return self._systems.clock.replica_id
 
     def read(self, key: EntryKey) -> EntryView | None:
-        """The entry, or None when it has no state."""
+        """Returns the entry, or None if it has no state or has expired."""
         return self._systems.read(key)
 
     def remove_with(self, belongings: Callable[[EntryKey], Sequence[EntryKey]]) -> None:
-        """Takes the function that finds the entries beside an expired one, which are removed with it."""
+        """Registers the function that lists an entry's companion entries, which are removed when the entry expires."""
         self._updates.belongings = belongings
 
     def peek(self, key: EntryKey) -> EntryView | None:
-        """The entry as `read` gives it. One that nobody else uses stays packed, so a look at all takes no memory."""
+        """Like `read`, but leaves an undecoded entry as its row, so that scanning all entries does not grow memory."""
         return self._systems.peek(key)
 
     def written(self, key: EntryKey) -> EntryView | None:
-        """The entry, also when it has expired and is not removed yet: for a write that goes on from its history."""
+        """Like `read`, but also returns an expired entry that is not removed yet, for writes that need its lineage."""
         entry = self._systems.entry(key)
         return None if entry is None or entry.is_bottom else entry
 
     def has_done(self, key: EntryKey, operation_id: str, *, wall_ms: int) -> bool:
-        """Whether an update of this entry was done under this id, as far as this replica knows."""
+        """Returns True if this replica knows of an update of the entry with this operation id."""
         return operation_ids.is_repeated(self.read(operation_ids.beside(key)), operation_id, wall_ms=wall_ms)
 
     def answer_to(self, key: EntryKey, operation_id: str, *, wall_ms: int) -> operation_ids.Answer:
-        """The answer that was given under an operation id, if it is kept."""
+        """Returns the reply that is stored for an operation id, or NO_ANSWER."""
         return operation_ids.answer_to(self.read(operation_ids.beside(key)), operation_id, wall_ms=wall_ms)
 
     def ids_until_ms(self, wall_ms: int) -> int:
-        """Until when an operation id is kept that comes now."""
+        """Returns the wall-clock time until which an operation id that is recorded now will be remembered."""
         return operation_ids.kept_until_ms(self._systems.clock, wall_ms)
 
     def changes(self, key: EntryKey, count: int) -> list[EntryChange]:
-        """The last changes of an entry in this run, oldest first; at most so many. Complexity: O(entry) for each."""
+        """Returns up to `count` of an entry's latest changes in this run, oldest first. Each costs O(entry)."""
         entry = self._systems.entry(key)
         return self.recent.of(key, -1 if entry is None else entry.version, count)
 
     def entries(self, system: str, prefix: str = "", after: tuple[str, str] = ("", "")) -> Iterator[EntryView]:
-        """The entries with state below a prefix, in order of key and type; only those that come behind `after`."""
+        """Yields the entries with state whose keys start with `prefix`, ordered by key and type, after `after`."""
         return self._systems.entries(system, prefix, after)
 
     def keys(self, system: str, prefix: str = "", type_name: str = "") -> Iterator[EntryKey]:
-        """The keys of entries below a prefix, also of expired ones that are not removed yet. Nothing is decoded."""
+        """Yields the keys with a prefix, including expired entries that are not removed yet. Decodes no entries."""
         return self._systems.keys(system, prefix, type_name)
 
     def keys_up_to(self, most: int, system: str, prefix: str = "", type_name: str = "") -> list[EntryKey] | None:
-        """The keys that `keys` gives and those of entries that are bottom, if there are at most so many; else None.
+        """Returns the result of `keys` plus the keys of empty entries, or None if there are more than `most`.
 
-        Complexity: O(keys), in a tenth of the time that `keys` takes.
+        Complexity: O(keys), about ten times faster than `keys`.
         """
         return self._systems.keys_up_to(most, system, prefix, type_name)
 
     def kept_calls(self) -> Iterator[EntryKey]:
-        """All calls that are kept beside states (`kept_calls`). Nothing is decoded."""
+        """Yields the keys of all outbox calls (`state.durable_calls`). Decodes no entries."""
         return self.marked(CALL_TYPE, CALLS_MARK)
 
     def given_up_calls(self) -> Iterator[EntryKey]:
-        """All kept calls that were given up, and are not forgotten yet. Nothing is decoded."""
+        """Yields the keys of all dead letters that are still stored. Decodes no entries."""
         return self.marked(CALL_TYPE, GIVEN_UP_MARK)
 
     def message_blocks(self) -> Iterator[EntryKey]:
-        """All entries that have kept messages (`kept_calls`). Nothing is decoded."""
+        """Yields the keys of all entries that hold durable messages (`state.durable_calls`). Decodes no entries."""
         return self.marked(BLOCK_TYPE, CALLS_MARK)
 
     def marked(self, type_name: str, mark: str) -> Iterator[EntryKey]:
-        """All entries of a type that are kept beside others under a mark. Nothing is decoded. Complexity: O(keys)."""
+        """Yields the keys of one type that contain `mark`. Decodes no entries. Complexity: O(keys)."""
         for shard in self._systems:
             names = [name for name in shard.entries.keys_of(type_name) if mark.encode() in name]
             yield from (EntryKey(shard.system, name.decode(), type_name) for name in names)
@@ -600,12 +610,12 @@ class Replica:
         return b"" if shard is None else shard.table.id_of(replica_of(dot))
 
     def has_all_between(self, key: EntryKey, first: Dot, last: Dot) -> bool:
-        """Whether all events from one to another are applied that a node has made in the shard of this key."""
+        """Returns True if all dots `first..last` of one replica id are applied in this key's shard."""
         shard = self._systems.find_for(key)
         return shard is not None and covers(shard.applied, first, last)
 
     def awaits_between(self, key: EntryKey, first: Dot, last: Dot) -> bool:
-        """Whether a repair is going to bring some of these events: a linked peer has them, and this node has not."""
+        """Returns True if some of the dots `first..last` are missing here and a linked peer has them for a repair."""
         shard = self._systems.find_for(key)
         if shard is None:
             return False
@@ -613,35 +623,38 @@ class Replica:
         return self._exchange.trimmer.is_at_a_peer(shard, missing)
 
     def types_of(self, system: str, key: str) -> list[str]:
-        """The types of all entries under a key, also of empty ones."""
+        """Returns the type names of all entries under a key, including empty entries."""
         return self._systems.types_of(system, key)
 
     def shard_of(self, key: EntryKey) -> int:
-        """The number of the shard that a key lies in, regardless of its type."""
+        """Returns the number of a key's shard, which does not depend on the type."""
         return shard_number(key.key, self._systems.shards)
 
     def digest(self, system: str) -> bytes:
-        """A hash of all entries with state, the same on every node that holds the same. Complexity: O(state)."""
+        """Returns a hash of all entries with state. It is equal on nodes with equal state. Complexity: O(state)."""
         *_, digest = self.digesting(system)
         return digest
 
     def digesting(self, system: str) -> Iterator[bytes]:
-        """The digest in steps: empty until the last. An entry that changes meanwhile counts as before or as after."""
+        """Computes `digest` in steps: yields empty bytes after each step, and finally the digest.
+
+        An entry that changes between steps is hashed in either its old or its new state.
+        """
         return self._systems.digesting(system)
 
     def systems(self) -> list[str]:
-        """The systems that this replica holds, sorted."""
+        """Returns the sorted names of the systems that this replica holds."""
         return self._systems.names
 
     def applied_by_run(self) -> dict[bytes, int]:
-        """How many events of each replica id, which is one run of one node, are applied here."""
+        """Returns the number of applied events for each replica id, that is, for each run of each node."""
         return self._systems.applied_by_run()
 
     def summary(self) -> list[SystemSummary]:
-        """Sizes of each system."""
+        """Returns size statistics for each system."""
         return self._systems.summary()
 
-    # --- verbs
+    # --- driving the core
 
     def tick(self, *, now_ns: int, wall_ms: int) -> None:
         """Does the work that is due."""
@@ -661,20 +674,20 @@ class Replica:
             self._on_chore[chore[0]]()
 
     def next_deadline_ns(self) -> int | None:
-        """When `tick` is wanted; None for never."""
+        """Returns when `tick` must be called next, or None if nothing is scheduled."""
         return self._kernel.next_deadline_ns(min(self._expiry.due_ms, self._polls.due_ms))
 
     @property
     def has_news(self) -> bool:
-        """Whether outputs wait to be taken, regardless of the time: the last steps of a turn may have made some."""
+        """Whether outputs are ready to be taken. The last steps of a loop iteration may have produced some."""
         return self._kernel.has_news
 
     def settle(self) -> None:
-        """Before the end of a run: has the next `take_outgoing` write all records that were to be written later."""
+        """Makes the next `take_outgoing` write all postponed records. Call it before shutting down."""
         self._outlet.settle()
 
     def take_outgoing(self) -> list[Outgoing]:
-        """Closes the open group: at most one `Persist`, then the payloads that may leave."""
+        """Flushes the components. Returns at most one `Persist`, followed by the payloads that may be sent now."""
         kernel = self._kernel
         if kernel.due:
             for part, flush in self._on_flush.items():
@@ -690,8 +703,8 @@ class Replica:
         return [group, *payloads]
 
     def take_events(self) -> list[OutputEvent]:
-        """The events since the last call, in order."""
-        if not self._kernel.events:  # mostly so: the engine asks three times in a turn
+        """Returns the core events since the last call, in order."""
+        if not self._kernel.events:  # the common case, because the engine calls this three times per iteration
             return []
         events = self._kernel.events.copy()
         self._kernel.events.clear()

@@ -1,8 +1,8 @@
-"""Chores of a replica: its work before a group is closed, and later, by timers.
+"""The kinds of work that a replica schedules: flush steps, timers and maintenance tasks.
 
-`Timer`s are for calls and records that wait. `MaintenanceTask`s keep the replicas alike: they are done while there are
-peers and the disk takes writes. A node by itself is not woken for them, and does those that are due when it is awake
-anyway.
+A `FlushStep` runs before a commit group is closed. A `Timer` serves a waiting call or postponed record. A
+`MaintenanceTask` keeps replicas converged, and runs only while the disk is writable. A node without peers is not woken
+for maintenance tasks; it runs those that are due when it is awake anyway.
 """
 
 import enum
@@ -15,7 +15,7 @@ __all__ = ["BY_VOTER_LISTS", "NEVER_NS", "FlushStep", "MaintenanceTask", "Timer"
 
 
 class FlushStep(enum.IntEnum):
-    """The parts that may have work before the open group is closed, in the order of their turns."""
+    """The components that may have work before the open commit group is closed, in the order in which they run."""
 
     RECOVERY = enum.auto()
     HANDOVER = enum.auto()
@@ -24,7 +24,7 @@ class FlushStep(enum.IntEnum):
     LEASE = enum.auto()
     TOKENS = enum.auto()
     OUTLET = enum.auto()
-    """It closes the group."""
+    """The event writer runs last, because it closes the commit group."""
 
 
 BY_VOTER_LISTS: Final = (
@@ -34,38 +34,38 @@ BY_VOTER_LISTS: Final = (
     FlushStep.COORDINATOR,
     FlushStep.LEASE,
 )
-"""The parts that depend on the voter lists."""
+"""The flush steps that depend on the voter lists."""
 
 
 class Timer(enum.IntEnum):
-    """The purposes of timers; the token beside one tells several of a kind apart."""
+    """The kinds of timers. The second item of a `TimerKey` distinguishes timers of the same kind."""
 
     LEVEL = enum.auto()
     TOKEN = enum.auto()
     EXPLANATION = enum.auto()
     WRITE = enum.auto()
-    """Records that were left to be written later."""
+    """Writes postponed records."""
     PASS_ON = enum.auto()
-    """Events that were gathered for the neighbours."""
+    """Forwards batched events to the tree neighbours."""
     PUSH = enum.auto()
-    """Pushes that waited for the next ones."""
+    """Sends pushes that were delayed for batching."""
     LEASE = enum.auto()
-    """The lease is to be renewed, or expires."""
+    """Renews the lease, or lets it expire."""
     AGE = enum.auto()
-    """A node has been the only voter for twice as long as before."""
+    """Fires each time that the period for which this node has been the only voter has doubled."""
 
 
 TimerKey = tuple[Timer, Hashable]
 
 
 class MaintenanceTask(enum.IntEnum):
-    """The kinds of work that keep replicas alike."""
+    """The kinds of background work that keep replicas converged."""
 
     ROUND = enum.auto()
-    """To compare with a peer."""
+    """Starts an anti-entropy round with a peer."""
     LACK = enum.auto()
-    """To ask for events that were missing, if they still are."""
+    """Requests the events that are still missing after the grace period."""
     TRIM = enum.auto()
     AUDIT = enum.auto()
     STEP = enum.auto()
-    """The next slice of work that is too long for one turn."""
+    """Runs the next slice of work that is too slow for one loop iteration."""

@@ -1,4 +1,4 @@
-"""Update: operations on entries with their options, as one value from the edge of a node to the shard."""
+"""Update: operations on entries and their options, passed as one value from the node's endpoint to the shard."""
 
 from collections.abc import Collection, Sequence
 from typing import Final
@@ -15,29 +15,31 @@ Part = tuple[EntryKey, Sequence[Operation]]
 
 
 class Update:
-    """Operations on an entry, or on several of one shard. They are one event: all of them, or none.
+    """Operations on one entry, or on several entries of one shard, that are applied atomically as one event.
 
-    One is made for each turn that writes, so it is no named tuple: a compiled class is made faster.
+    This is not a named tuple, because every writing turn creates one and a compiled class is faster to construct.
 
     Attributes:
-        key: the entry; it comes into being with its first effect.
-        operations: in order, each computed on the state that the one before it left.
-        others: further entries, each once, with their operations.
-        operation_id: an update that was done under this id is not done again; empty for none.
-        ttl_ms: the entries live for so long from now, or longer if they do already; 0 ends their expiry. None: by the
-            rules of the options, else as it is. Without operations the expiry alone is changed.
-        level: how many voters have the update when it is acknowledged; None: the level of the state's actor, else
-            this node.
-        timeout_ms: for the whole call; 0 is the node's default.
-        wants_value: the reply holds the new value of the entry, which takes O(state).
-        view: the open snapshot of the turn that did this, against which the operations are computed.
-        is_agreed: writes of the entry have one order: each replaces value and expiry, also of an expired entry.
-        inside: entries whose new value holds its own expiry.
-        beside: entries that a turn writes beside its state, such as kept calls (`state.durable_calls`).
-        answer: is kept with the operation id.
-        is_batch: it changes several entries, or an expiry or operation ids outside of turns and agreed writes. These
-            two have looked before whether they were done already.
-        worked_out: the `OffloadedUpdate` that did all this beside the loop; None for none.
+        key: the first entry. It is created by the first operation that has an effect.
+        operations: applied in order, each to the result of the previous operation.
+        others: further entries with their operations. An entry may be listed only once.
+        operation_id: idempotency key. An update whose id was already applied is skipped. Empty for none.
+        ttl_ms: the entries live for at least this long from now; 0 removes their expiry. If None, the `ttl_rules`
+            option applies, and without a matching rule the expiry is unchanged. An update without operations changes
+            only the expiry.
+        level: the consistency level to reach before the acknowledgement. If None, the level of the actor that owns the
+            state applies, or else `local`.
+        timeout_ms: limit for the whole call; 0 selects the node's default.
+        wants_value: whether the reply includes the entry's new value, which costs O(state).
+        view: the open snapshot of the turn that made the update. The operations are computed against it.
+        is_agreed: True for a linearizable register. Each write replaces both value and expiry, even if the entry has
+            expired.
+        inside: the entries whose new value embeds its own expiry time.
+        beside: companion entries that a turn writes with its state, such as outbox calls (`state.durable_calls`).
+        answer: the reply to store with the operation id.
+        is_batch: True if the update changes several entries, or has a ttl or an operation id and is neither a turn nor
+            a linearizable write. Those two check for duplicates themselves.
+        worked_out: the `OffloadedUpdate` that precomputed this update in a thread, if any.
     """
 
     __slots__ = (
@@ -94,16 +96,16 @@ class Update:
 
     @property
     def parts(self) -> list[Part]:
-        """All entries, the first one first."""
+        """All entries with their operations, starting with `key`."""
         return [(self.key, self.operations), *self.others]
 
     @property
     def only_looks(self) -> bool:
-        """Whether it changes nothing: an agreed value is confirmed by it, and written again where that is needed."""
+        """Whether the update is read-only. It then confirms a linearizable register, and rewrites it if necessary."""
         return not self.operations and not self.is_batch
 
     def leaving(self, beside: Sequence[Part]) -> "Update":
-        """The same update with something else beside its entries."""
+        """Returns a copy with different companion entries, and without the options that only concern the reply."""
         return Update(
             self.key,
             self.operations,
@@ -118,7 +120,7 @@ class Update:
         )
 
     def doing(self, parts: Sequence[Part], inside: Collection[EntryKey] = ()) -> "Update":
-        """The same update with other operations for its entries."""
+        """Returns a copy with different entries and operations, and without `beside` and `answer`."""
         (key, operations), *others = parts
         update = Update(
             key,

@@ -1,7 +1,7 @@
-"""Updates by commands: checks them, adds the cells beside the entries, and makes each of them one event.
+"""Local updates: validates each update, adds its companion entries, and applies it as one event.
 
-An update may also change two cells beside its entries: their operation ids (`operation_ids`) and their expiry
-(`expiry`). All of it is one event. Driven by `Replica`.
+The companion entries that this module adds hold operation ids (`operation_ids`) and expiry times (`expiry`). `Replica`
+calls this module.
 """
 
 from collections.abc import Callable, Hashable, Iterable, Sequence
@@ -39,20 +39,20 @@ from crdtmesh.replication.state.shard import Change, Shard
 from crdtmesh.replication.state.systems import require_batch, require_name
 from crdtmesh.replication.update import Part, Update
 
-# Entries that came into being for turns and were left as they were: about 700 B each.
+# Empty entries that were created for turns and never written are dropped once there are this many (700 bytes each).
 UNTOUCHED_MAX: Final = 1_024
 
 _Part = tuple[Entry, Sequence[Operation]]
 
 
 class UpdateResult:
-    """The effect of an update in memory; it is acknowledged by `Committed`. No named tuple, as `Update` is none.
+    """The in-memory effect of an update, which `Committed` acknowledges later. A class for speed, like `Update`.
 
     Attributes:
-        event: its dots; None when no operation had an effect.
-        touched: elements that became different in the entry, or WHOLE; empty for no effect.
-        entry: the entry after it.
-        others: the further entries after it, in the order in which they were named.
+        event: the dot range of the update; None if no operation had an effect.
+        touched: the elements of the first entry that changed, or WHOLE; empty if there was no effect.
+        entry: the first entry after the update.
+        others: the further entries after the update, in the order in which they were listed.
     """
 
     __slots__ = ("entry", "event", "others", "touched")
@@ -67,24 +67,24 @@ class UpdateResult:
 
 
 class Updates:
-    """Turns commands into events."""
+    """Turns local updates into replication events."""
 
     def __init__(self, kernel: Kernel, outlet: EventWriter, expiry: Expiry) -> None:
         self._kernel: Final = kernel
         self._systems: Final = kernel.systems
         self._outlet: Final = outlet
         self._expiry: Final = expiry
-        # Whether the update under way was the first to name its system.
+        # Whether the current update created its system.
         self._is_system_new = False
-        # Entries that the update under way has taken above the soft limit; reported once it is applied.
+        # Entries that the current update has grown past the soft limit. They are reported once it is applied.
         self._outgrown: list[Entry] = []
         self._untouched: list[Entry] = []
         self._untouched_max = UNTOUCHED_MAX
-        # The entries that are kept beside an entry, and go with it when it has expired.
+        # Returns the companion entries that must be removed together with an expired entry.
         self.belongings: Callable[[EntryKey], Sequence[EntryKey]] = lambda _: ()
 
     def apply(self, update: Update, *, ticket: Hashable | None, wall_ms: int) -> UpdateResult:
-        """Makes one event of an update; see `Replica.apply`."""
+        """Applies an update as one event; see `Replica.apply`."""
         key, operations, view = update.key, update.operations, update.view
         if (long := update.worked_out) is not None and isinstance(long, OffloadedUpdate) and long.fits(update):
             return self._join(long, ticket=ticket, wall_ms=wall_ms)
@@ -98,7 +98,7 @@ class Updates:
         is_alone = not (update.others or update.operation_id or update.beside or update.inside)
         if not is_alone or (entry is not None and entry.is_hidden) or self._ttl_of(key, update.ttl_ms) is not None:
             return self._apply_all(update, ticket=ticket, wall_ms=wall_ms)
-        # One entry and nothing beside it, as most updates are, takes two thirds of the time in this way.
+        # Fast path for the common case of one entry without companion entries. It saves a third of the time.
         outlet = self._outlet
         self._begin(wall_ms)
         self._is_system_new = shard is None and key.system not in self._systems
@@ -126,7 +126,7 @@ class Updates:
         return UpdateResult(self._run(shard, event), touched, entry)
 
     def _apply_in_parts(self, update: Update, *, ticket: Hashable | None, wall_ms: int) -> UpdateResult:
-        """Leaves more beside an entry than one event has room for: the rest follows in events of its own."""
+        """Applies an update with too many companion entries for one event. The rest go into further events."""
         _require_size(update)
         beside, most = update.beside, COMPANIONS_PER_EVENT_MAX
         done = self.apply(update.leaving(beside[:most]), ticket=None, wall_ms=wall_ms)
@@ -140,7 +140,7 @@ class Updates:
         return UpdateResult(run, done.touched, done.entry, done.others)
 
     def _apply_all(self, update: Update, *, ticket: Hashable | None, wall_ms: int) -> UpdateResult:
-        """Changes any entries of one shard, those beside them included, unless it was done before."""
+        """Applies an update of any entries of one shard, with their companion entries, unless it is a duplicate."""
         begun = self._begun(update, wall_ms)
         if begun is None:
             self._kernel.wait(ticket)
@@ -151,7 +151,7 @@ class Updates:
             parts = self._parts(*begun, made, update.view)
             run, changes = self._apply(shard, parts, ticket, update.view, made)
         except Exception:
-            self._take_back(shard, made)  # they came into being for an update that is refused
+            self._take_back(shard, made)  # these entries were created only for the rejected update
             raise
         first, *further = [entry for entry, _ in parts[: 1 + len(update.others)]]
         return UpdateResult(run, _touched(changes, first), first, further)
@@ -163,7 +163,7 @@ class Updates:
         self._outgrown.clear()
 
     def takes_long(self, parts: Iterable[Part]) -> bool:
-        """Whether an update of these entries takes more than some milliseconds: it is long, or removes much."""
+        """Returns True if an update should be offloaded, because it is large or does heavy work on a large entry."""
         options = self._kernel.options
         if not options.apart_bytes_min:
             return False
@@ -179,7 +179,10 @@ class Updates:
         return False
 
     def unmeasured(self, update: Update) -> list[OffloadedRow]:
-        """Rows of long entries that a long update has measured: where a thread has written them, that takes no time."""
+        """Returns the rows to encode in a thread before an update, for the large entries that it must measure.
+
+        Measuring an entry is O(1) once its row is encoded.
+        """
         found: list[OffloadedRow] = []
         for key, operations in update.parts:
             shard = self._systems.find_for(key)
@@ -192,10 +195,10 @@ class Updates:
         return found
 
     def begin_long(self, update: Update, *, wall_ms: int) -> OffloadedUpdate | None:
-        """The `OffloadedUpdate` that becomes the `worked_out` of an update, once its `work` was done in a thread.
+        """Creates the `OffloadedUpdate` for an update. It becomes `update.worked_out` after it has run in a thread.
 
         Returns:
-            None for an update that was done before, would be refused or has to wait.
+            None if the update is a duplicate, would be rejected, or needs more than one event.
         """
         if len(update.beside) > COMPANIONS_PER_EVENT_MAX:
             return None
@@ -214,7 +217,7 @@ class Updates:
         return OffloadedUpdate(update, begun[0], parts, size_bytes=self._outlet.changes.size_bytes, wall_ms=wall_ms)
 
     def _join(self, long: OffloadedUpdate, *, ticket: Hashable | None, wall_ms: int) -> UpdateResult:
-        """Applies an update that was worked out before."""
+        """Applies an update that a worker thread has precomputed."""
         outlet = self._outlet
         self._kernel.require_writable()
         self._kernel.wall_ms = outlet.changes.at_ms = wall_ms
@@ -229,7 +232,7 @@ class Updates:
         return UpdateResult(run, _touched(changes, entry), entry, others)
 
     def snapshot(self, key: EntryKey, *, is_agreed: bool) -> Snapshot:
-        """Opens the view of a turn; see `Replica.snapshot`."""
+        """Opens the snapshot for a turn; see `Replica.snapshot`."""
         entry = self._systems.entry(key)
         if entry is not None and entry.is_hidden and not is_agreed:
             self.remove_expired(key)
@@ -238,10 +241,11 @@ class Updates:
     def _begun(
         self, update: Update, wall_ms: int
     ) -> tuple[Shard, list[Part], list[Entry | None], list[tuple[EntryKey, int]]] | None:
-        """The shard of an update, its parts, their entries as far as there are any, and those whose expiry it renews.
+        """Validates an update, and removes its entries if they have expired.
 
         Returns:
-            None if it was done before.
+            None if the update is a duplicate. Otherwise the shard, the parts including companion entries, the existing
+            entry of each part or None, and the keys whose ttl is renewed with their ttls.
         """
         operation_id, updates = update.operation_id, update.parts
         self._begin(wall_ms)
@@ -284,7 +288,7 @@ class Updates:
         made: list[Entry],
         view: Snapshot | None = None,
     ) -> list[_Part]:
-        """The entries of an update, checked, and their expiry; new ones are added to `made` too."""
+        """Returns the validated entries of an update and their expiry entries. Appends new entries to `made`."""
         parts: list[_Part] = [
             (self._entry(shard, key, entry, operations, made, view), operations)
             for (key, operations), entry in zip(updates, found, strict=True)
@@ -293,7 +297,7 @@ class Updates:
         return [*parts, *((cell, [write]) for cell, write in cells)]
 
     def remove_expired(self, key: EntryKey) -> bool:
-        """Removes an expired entry with its cell, as far as both are known here; False when it can't be done now."""
+        """Removes the local state of an expired entry and its companions. Returns False if that is impossible now."""
         shard = self._systems.find_for(key)
         try:
             self._kernel.require_writable()
@@ -314,7 +318,7 @@ class Updates:
     # --- entries
 
     def make(self, key: EntryKey) -> tuple[Shard, Entry]:
-        """An entry that comes into being, without an event yet.
+        """Creates an empty entry without an event, and returns it with its shard.
 
         Raises:
             UnknownType, LimitExceeded: nothing was changed.
@@ -328,7 +332,7 @@ class Updates:
         return shard, shard.entries.make(EntryName(key.key, key.type_name), data_type)
 
     def make_for_turn(self, key: EntryKey) -> Entry:
-        """An entry that comes into being without an event; it is forgotten again some time after a turn left it so.
+        """Creates an empty entry for a turn, without an event. It is dropped later if it is never written.
 
         Raises:
             UnknownType, LimitExceeded: nothing was changed.
@@ -341,7 +345,7 @@ class Updates:
         self._untouched.append(entry)
         return entry
 
-    # --- inside
+    # --- internals
 
     def _forget_untouched(self) -> None:
         kept: list[Entry] = []
@@ -358,14 +362,14 @@ class Updates:
         self._untouched_max = 2 * len(kept) + UNTOUCHED_MAX
 
     def _ttl_of(self, key: EntryKey, ttl_ms: int | None) -> int | None:
-        """The ttl that an update renews; None when it leaves the entry's expiry, or the lack of one, as it is."""
+        """Returns the ttl that an update sets, or None if the update leaves the entry's expiry unchanged."""
         if ttl_ms is None:
             return self._expiry.rule_ms(key)
         checked = checked_ttl(key, ttl_ms)
         return None if checked == NO_EXPIRY_MS and self._expiry.of(key) is None else checked
 
     def _as_it_is(self, key: EntryKey) -> Entry:
-        """An entry to be shown; one that is not there does not come into being."""
+        """Returns an entry for a reply. For a missing key, returns an empty entry that is not stored."""
         found = self._systems.entry(key)
         if found is None:
             shard, found = self.make(key)
@@ -391,7 +395,7 @@ class Updates:
         made: list[Entry],
         view: Snapshot | None = None,
     ) -> Entry:
-        """The entry of one part of a batch, checked; a new one is added to `made` too."""
+        """Validates one part of an update and returns its entry. A newly created entry is appended to `made`."""
         if entry is None:
             entry = self.make(key)[1]
             made.append(entry)
@@ -406,10 +410,10 @@ class Updates:
         view: Snapshot | None,
         made: Sequence[Entry] = (),
     ) -> tuple[EventRun | None, list[Change]]:
-        """Makes one event of several entries, if any operation has an effect; those made for nothing are forgotten.
+        """Applies operations on several entries as one event, and drops the entries in `made` that stayed empty.
 
         Raises:
-            LimitExceeded: no peer would take the event; nothing was changed.
+            LimitExceeded: the event has more keys than peers accept; nothing was changed.
         """
         if len(parts) > KEYS_PER_EVENT_MAX:
             raise LimitExceeded(
@@ -428,7 +432,7 @@ class Updates:
     def _tell(
         self, shard: Shard, event: Event, changes: Sequence[Change], ticket: Hashable | None, *, push: bytes = b""
     ) -> EventRun:
-        """Has an event that was applied written and pushed, and tells of its changes."""
+        """Queues an applied event for the log and for peers, and emits `Changed` for each entry."""
         outlet = self._outlet
         outlet.queue(shard, event, push=push)
         self._kernel.wait(ticket)
@@ -447,7 +451,7 @@ class Updates:
         self._outgrown.clear()
 
     def _take_back(self, shard: Shard, made: Sequence[Entry]) -> None:
-        """Forgets entries that nothing was applied to, and their system if it came into being with them."""
+        """Drops new entries to which nothing was applied, and their system if this update created it."""
         for entry in reversed(made):
             shard.entries.take_back(entry)
         if self._is_system_new:
@@ -481,10 +485,10 @@ def _touched(changes: Iterable[Change], entry: Entry) -> Touched:
 
 
 def _require_size(update: Update) -> None:
-    """Refuses an update of several entries that no message can carry.
+    """Checks that an update of several entries fits in one message.
 
     Raises:
-        LimitExceeded: the update is larger than an entry may be.
+        LimitExceeded: the update is larger than the limit for one entry.
     """
     size = sum(size_of(operations) for _, operations in (*update.parts, *update.beside))
     if size > ENTRY_BYTES_MAX:

@@ -1,7 +1,7 @@
-"""Catching up: decides when a replica has the events that its peers had, so that the node may count as a voter.
+"""Catch-up: decides when a replica has the events that its peers had, so that it may count toward quorums.
 
-For each shard the first vector that a peer shows in this run is the mark to reach. Equality would be the wrong goal:
-under load a peer is always a few events ahead. A system has caught up when each of its shards has.
+The catch-up target of each shard is the first vector that a peer reports in this run. Waiting for equality would not
+work, because under load a peer is always a few events ahead. A system has caught up when all its shards have.
 """
 
 from collections.abc import Iterable
@@ -13,7 +13,7 @@ from crdtmesh.replication.state.shard import Shard
 
 
 class CatchUp:
-    """The shards that still lack events which a peer had."""
+    """Tracks the shards that have not reached their catch-up target."""
 
     def __init__(self, kernel: Kernel) -> None:
         self._kernel = kernel
@@ -21,14 +21,14 @@ class CatchUp:
         self._marks: dict[tuple[str, int], CausalContext] = {}
 
     def compared(self, shard: Shard, theirs: CausalContext) -> None:
-        """Notes the events that a peer has of a shard, and whether they are here; the first peer's vector counts."""
+        """Checks a shard against its catch-up target. The first vector passed for a shard becomes the target."""
         name = shard.system, shard.number
         is_level = shard.number not in self._behind.get(shard.system, {shard.number})
         if is_level or self._marks.setdefault(name, theirs).issubset(shard.applied):
             self.agreed(shard.system, (shard.number,))
 
     def agreed(self, system: str, numbers: Iterable[int]) -> None:
-        """Takes note of shards that are not behind."""
+        """Marks shards as caught up, and emits `CaughtUp` when the last shard of the system is marked."""
         behind = self._behind.setdefault(system, set(range(self._kernel.options.shards)))
         if not behind:
             return

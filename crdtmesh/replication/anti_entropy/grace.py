@@ -1,16 +1,14 @@
-"""Grace period of anti-entropy: a difference is repaired only when it has lasted longer than a push is on its way.
+"""Grace period of anti-entropy: a difference is repaired only if it lasts longer than a push takes to arrive.
 
-An update reaches all peers at about the same time, by a push to each. A round of anti-entropy in between finds a
-difference that is gone a moment later. So a replica sends a peer only events that it has had itself for one grace
-period, and asks for events of the peer only when it still lacks them a grace period later. By then they have arrived,
-unless the push was lost.
+Pushes deliver an update to all peers at about the same time. A round that runs at that moment finds a difference that
+is about to disappear. A replica therefore sends a peer only events that it has itself had for one grace period, and
+requests the peer's events only if they are still missing one grace period later. By then a push has either arrived or
+been lost.
 
-The grace period estimates the longest usual round trip, from the question of a round to its answer, with the commits on
-both sides. It follows the mean and the deviation, as TCP estimates its timeout. It is never longer than the shortest
-pause between two rounds. So the second round after a lost push repairs it: events that are new to the first round are
-old enough by then.
-
-Source: RFC 6298 (the estimate).
+The grace period estimates the longest usual time from a DIGEST to its response, including commits on both sides. It is
+computed from the mean and deviation, like TCP's retransmission timeout (RFC 6298). It is capped at the shortest time
+between two rounds, so a lost push is repaired by the second round: events that are too new for the first round are old
+enough by then. With a push tree, the forwarding delay is added to it.
 """
 
 from collections import deque
@@ -21,38 +19,38 @@ from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.state.shard import Shard
 
-# Below a twentieth of the interval between rounds a shorter grace would not have anything repaired sooner.
+# The grace period is at least a twentieth of the round interval. A shorter period would not repair anything sooner.
 _FLOOR_SHARE: Final = 20
 
-# Samples for each grace: an event counts as older than a grace at most half a grace late.
+# Samples of the applied set per grace period. An event is then seen as old at most half a grace period too late.
 _SAMPLES: Final = 2
 
 
 class Grace:
-    """How long a push may be on its way after another peer has got it."""
+    """Estimates the grace period: how much later than other peers a peer may receive a push."""
 
     def __init__(self, options: ReplicationOptions) -> None:
-        # For how long pushes may lie still on their way.
+        # The total time that a push may spend in the batches of the push tree.
         self._held_ns = 0
         self._max_ns = options.repair_interval_ns - options.repair_jitter_ns
         self._min_ns = min(self._max_ns, options.repair_interval_ns // _FLOOR_SHARE)
-        # Mean and mean deviation of the round trips with each linked peer.
+        # Mean and mean deviation of the round-trip time of each linked peer.
         self._means: dict[str, tuple[int, int]] = {}
         self._asked: dict[str, int] = {}
         self.ns = self._max_ns
 
     def hold(self, held_ns: int) -> None:
-        """Pushes are passed on, and may lie still for so long in all."""
+        """Sets the forwarding delay of the push tree, which is added to the grace period."""
         if held_ns != self._held_ns:
             self._held_ns = held_ns
             self._settle()
 
     def asked(self, peer: str, now_ns: int) -> None:
-        """A question left for a peer."""
+        """Records that a DIGEST was sent to a peer."""
         self._asked[peer] = now_ns
 
     def answered(self, peer: str, now_ns: int) -> None:
-        """A peer has answered; a second answer to one question is no measurement."""
+        """Updates the estimate with a peer's response. Only the first response to a DIGEST is measured."""
         asked_ns = self._asked.pop(peer, None)
         if asked_ns is None:
             return
@@ -66,7 +64,7 @@ class Grace:
         self._settle()
 
     def forget(self, peer: str) -> None:
-        """The link to a peer is gone."""
+        """Drops the measurements of a peer whose link is down."""
         self._asked.pop(peer, None)
         if self._means.pop(peer, None) is not None:
             self._settle()
@@ -77,7 +75,7 @@ class Grace:
 
 
 class _Sample(NamedTuple):
-    """E of a shard, as it was at a time."""
+    """The applied set of a shard at one point in time."""
 
     time_ns: int
     revision: int
@@ -85,10 +83,10 @@ class _Sample(NamedTuple):
 
 
 class AppliedHistory:
-    """The events that each shard had applied a grace ago. Holds at most four copies of E for each shard that changes.
+    """Remembers each shard's applied set of one grace period ago. Keeps at most four samples per shard.
 
     Attributes:
-        next_ns: when to look again.
+        next_ns: when the next sample is due.
     """
 
     def __init__(self, grace: Grace) -> None:
@@ -97,7 +95,7 @@ class AppliedHistory:
         self.next_ns = 0
 
     def look(self, shards: Iterable[Shard], now_ns: int) -> None:
-        """Notes the applied events. Complexity: O(shards), and O(E) for those that changed."""
+        """Samples the applied sets. Complexity: O(shards), plus a copy of each applied set that changed."""
         grace_ns = self._grace.ns
         self.next_ns = now_ns + grace_ns // _SAMPLES
         for shard in shards:
@@ -111,7 +109,7 @@ class AppliedHistory:
                 samples.popleft()
 
     def older_than_grace(self, shard: Shard, now_ns: int) -> CausalContext:
-        """The events that a shard applied at least a grace ago; none while it was not looked at for so long."""
+        """Returns the events that a shard had applied one grace period ago. Empty if no sample is that old."""
         until_ns = now_ns - self._grace.ns
         for sample in reversed(self._samples.get((shard.system, shard.number), ())):
             if sample.time_ns <= until_ns:

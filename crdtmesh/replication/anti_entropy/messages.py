@@ -1,6 +1,6 @@
-"""Messages of anti-entropy, by which two replicas find the events that one of them lacks, and their bytes.
+"""Codec of the anti-entropy messages with which two replicas find the events that one of them lacks.
 
-A DIGEST tells which systems and shards differ, VECTORS the events applied there; `repair` describes the rounds.
+A DIGEST shows which systems and shards differ, and a VECTORS has their applied sets. `repair` describes the rounds.
 """
 
 from collections.abc import Mapping, Sequence
@@ -14,24 +14,24 @@ from crdtmesh.replication.errors import shown
 from crdtmesh.replication.messages import Form, Kind
 from crdtmesh.replication.options import SHARDS_MAX, SYSTEM_BYTES_MAX, SYSTEMS_MAX
 
-# Of the hash of a system a DIGEST has the first half: two that differ and begin alike are met once in 2**64.
+# Size of a system's hash in a DIGEST. Two different states collide with a probability of 2**-64.
 WHOLE_BYTES: Final = 8
 
-# Of each shard's digest a DIGEST has only the first bytes, to tell which shards differ when the digest of the system
-# does. Two that differ and begin alike, once in 2**32, are found when the next event changes one of them.
+# Size of a shard's hash in a DIGEST. It is used only to locate a difference that the system's hash has shown. After a
+# collision (probability 2**-32), the difference is found when the next event changes either side.
 SHORT_BYTES: Final = 4
 
-# Length of the hash in a DIGEST over the vectors that its sender remembers.
+# Size of the mark in a DIGEST: a hash of the receiver's vectors that the sender has cached.
 MARK_BYTES: Final = 4
 
 
 class Digest(NamedTuple):
-    """Hashes of the events that a replica has applied of one system.
+    """Hashes of a replica's applied sets for one system.
 
     Attributes:
-        whole: the first bytes of the hash over all shards.
-        shorts: the first bytes of the hash of each shard; none for a shard in which nothing was applied.
-        mark: a hash of the receiver's vectors that the sender remembers (`vectors`).
+        whole: a hash over all shards.
+        shorts: a short hash of each shard; empty for a shard without events.
+        mark: a hash of the receiver's vectors that the sender has cached (see `vectors`).
     """
 
     whole: bytes
@@ -40,7 +40,7 @@ class Digest(NamedTuple):
 
 
 class PackedDigest(NamedTuple):
-    """A digest as it travels: how long its parts are follows from the number of shards, which the header tells."""
+    """A digest in its wire format. Unpacking it needs the number of shards, which is in the message header."""
 
     system: str
     data: bytes
@@ -48,13 +48,14 @@ class PackedDigest(NamedTuple):
 
 
 class Changes(NamedTuple):
-    """The dots of a context beyond one that the reader remembers.
+    """A vector encoded as the dots that it adds to a base vector, which the receiver has cached.
 
     Attributes:
-        unknown: dots of replica ids that the remembered one has no dot of.
-        column: of each other replica that has more: how many are left out before it, in the order of their ids; then
-            minus the number of dots right after its greatest, or the number of intervals and each as the dots before
-            its first and the dots after that.
+        unknown: the dots of replica ids that do not occur in the base.
+        column: a flat list with one record for each replica of the base that has new dots, ordered by replica id. A
+            record starts with the number of replicas skipped. If the new dots directly follow the base, their negated
+            count comes next. Otherwise the number of intervals comes next, and then `first - 1` and `last - first` for
+            each interval.
     """
 
     unknown: CausalContext
@@ -68,9 +69,9 @@ class Vectors(NamedTuple):
     """The body of a VECTORS.
 
     Attributes:
-        base: the mark of the vectors that the receiver remembers of this system, on which changes build; empty when it
-            is to forget them.
-        shards: numbers of shards, each with the events that the sender has applied.
+        base: the mark of the cached vectors on which the `Changes` are based. If empty, the receiver must drop its
+            cached vectors of this system.
+        shards: shard numbers, each with the sender's applied set.
     """
 
     base: bytes
@@ -81,7 +82,7 @@ class Vectors(NamedTuple):
 
 
 def encode_digests(digests: Sequence[tuple[str, Digest]]) -> bytes:
-    """The body of a DIGEST: of each system its hash, the numbers of shards with events, and their short hashes."""
+    """Returns the body of a DIGEST. Each system has its hash, a bitmap of shards with events, and their hashes."""
     writer = Writer(ReplicaTable())
     writer.integer(len(digests))
     for system, digest in digests:
@@ -100,10 +101,10 @@ def read_digests(reader: Reader) -> tuple[PackedDigest, ...]:
 
 
 def unpack_digests(packed: Sequence[PackedDigest], shards: int) -> dict[str, Digest]:
-    """The digests of a sender with this number of shards, by system.
+    """Unpacks the digests of a sender with this number of shards, and returns them by system.
 
     Raises:
-        CodecError: the bytes are no digests.
+        CodecError: a digest is malformed.
     """
     digests: dict[str, Digest] = {}
     start = WHOLE_BYTES + _bytes_of_bits(shards)
@@ -129,7 +130,7 @@ def _bytes_of_bits(count: int) -> int:
 
 
 def encode_vectors(table: ReplicaTable, vectors: Vectors) -> bytes:
-    """The body of a VECTORS."""
+    """Returns the body of a VECTORS."""
     writer = Writer(table)
     writer.binary(vectors.base)
     writer.integer(len(vectors.shards))
@@ -172,4 +173,4 @@ FORMS: Final[Mapping[Kind, Form]] = {
     Kind.DIGEST: Form(read_digests),
     Kind.VECTORS: Form(read_vectors, _told_shards),
 }
-"""By kind."""
+"""The decoder of each message kind that this module defines."""

@@ -1,4 +1,4 @@
-"""The parts of entries that a peer lacks: a REPAIR is noted with whole stores, and encoded with these parts alone."""
+"""Encodes a REPAIR: reduces the complete stores in a draft message to the parts that the peer lacks."""
 
 from typing import Any
 
@@ -10,11 +10,11 @@ from crdtmesh.replication.state.rows import read_row
 
 
 def encode_lacking(repair: messages.Repair, theirs: CausalContext) -> bytes:
-    """The body of a REPAIR; changes nothing, so a thread may do it.
+    """Returns the body of a REPAIR. Changes no shared state, so it can run in a worker thread.
 
     Args:
-        repair: with whole stores, or rows of entries.
-        theirs: the events that the peer has applied.
+        repair: the draft, whose entries have complete stores or packed rows.
+        theirs: the peer's applied set.
     """
     kept: list[Dot] = []
     table = repair.base.table
@@ -24,7 +24,7 @@ def encode_lacking(repair: messages.Repair, theirs: CausalContext) -> bytes:
 
 
 def _lacking(state: EntryState, theirs: CausalContext, kept: list[Dot]) -> Any:
-    """The part of an entry's store that the peer has not applied; the live dots that it has are added to `kept`."""
+    """Returns the part of a store that the peer has not applied. Appends the other live dots to `kept`."""
     data_type, store = state.data_type, state.store
     if type(store) is bytes:
         store = read_row(store, state.context.table).store

@@ -1,4 +1,4 @@
-"""Read repair: sends a peer a few entries between rounds of anti-entropy, for a read at a level or a resent write."""
+"""Read repair: sends a peer specific entries outside anti-entropy rounds, for a quorum read or a resent write."""
 
 from collections.abc import Sequence
 from typing import Final
@@ -11,18 +11,18 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.expiry import cell_of
 from crdtmesh.replication.state.shard import Shard
 
-# The session of a REPAIR for a level: nothing was lost.
+# Session number of a REPAIR sent for a quorum operation. Such a repair does not indicate that pushes were lost.
 NO_SESSION: Final = 0
 
 
 def entry_messages(
     shard: Shard, theirs: CausalContext, numbers: Sequence[int], *, options: ReplicationOptions, clock: int
 ) -> tuple[list[bytes], CausalContext]:
-    """REPAIR messages that bring entries of a peer up to date, with all that events of several keys tie to them.
+    """Builds the REPAIR messages that update a peer's copies of entries, and of entries that share events with them.
 
     Returns:
-        The messages, none when the peer lacks nothing of these entries; and the events of these entries that it lacks.
-        A peer that lacks events which the index has forgotten (`Shard.reaches`) gets none: it needs the whole shard.
+        The messages, and the events of these entries that the peer lacks. There are no messages if the peer lacks none,
+        or if it lacks trimmed events (`Shard.reaches`) and therefore needs a shard transfer.
 
     Complexity: O(events that the peer lacks in the whole shard).
     """
@@ -41,7 +41,7 @@ def entry_messages(
 
 
 def events_of(shard: Shard, among: CausalContext, numbers: Sequence[int]) -> CausalContext:
-    """The dots of a context that belong to these entries. Complexity: O(runs of the context in the index)."""
+    """Returns the dots in `among` that belong to these entries. Complexity: O(indexed ranges in `among`)."""
     events = CausalContext(shard.table)
     wanted = frozenset(numbers)
     for first, last in among.intervals():
@@ -52,11 +52,11 @@ def events_of(shard: Shard, among: CausalContext, numbers: Sequence[int]) -> Cau
 
 
 def asked_for(shard: Shard, name: tuple[str, str], missing: CausalContext) -> list[int]:
-    """The entries that a question is about: one of a name with its expiry cell, or all below a prefix.
+    """Returns the numbers of the entries that a read requests: one entry and its expiry entry, or a prefix range.
 
     Args:
-        name: key and type; a prefix of keys if the type is empty.
-        missing: of the entries below a prefix only those are meant that own one of these dots.
+        name: key and type name. If the type name is empty, the key is a prefix.
+        missing: for a prefix, only entries that own one of these dots are returned.
     """
     if name[1]:
         found = (shard.entries.find(each) for each in (name, cell_of(EntryKey(shard.system, *name))[1:]))
@@ -70,6 +70,6 @@ def asked_for(shard: Shard, name: tuple[str, str], missing: CausalContext) -> li
 
 
 def owners_of(shard: Shard, events: CausalContext) -> list[int]:
-    """The entries that these dots belong to."""
+    """Returns the numbers of the entries that own these dots."""
     owners = (number for first, last in events.intervals() for _, _, number in shard.owners_within(first, last))
     return list(dict.fromkeys(owners))

@@ -1,23 +1,23 @@
 """Anti-entropy rounds: find the events that a peer lacks, and send the entries that these events touched.
 
-    A                                     B
+    A                                     B                       (E is the applied set)
     DIGEST  hash of E, each system  ──►
-            ◄── VECTORS  E of B, or its changes     for each system that differs, of its shards that differ
-    REPAIR  entries, base, E of A   ──►             for each shard, in chunks, each legal on its own
-            ◄── REPAIR  entries, base               when B has events that A lacks
+            ◄── VECTORS  E of B, or its changes     for each shard that differs; one message per system
+    REPAIR  entries, base, E of A   ──►             for each shard, in chunks that are each valid on their own
+            ◄── REPAIR  entries, base               if B has events that A lacks
 
-A round takes two round trips for any number of differing keys. When more than a few chunks are on their way to a peer,
-the next ones wait for ACKs. `repair_session` describes the contents of a chunk.
+A round takes two round trips, however many keys differ. If more than a few chunks are in flight to a peer, further
+chunks wait for ACKs. `repair_session` describes the contents of a chunk.
 
-Once a second, with jitter, each replica asks one random peer; peers that missed pushes come first. A peer whose link
-just came up is asked at once. Of the two ends of a new link the one with the smaller name asks, so only one does.
+About once a second, each replica starts a round with a random peer, or with a peer that missed pushes if there is one.
+A new link starts a round immediately; to avoid two rounds, only the end with the smaller name starts it.
 
-After a new link or missed pushes each side sends all events that the other lacks. In other rounds most differences
-are pushes on their way. So the peer gets the events that are older than the grace period (`grace`), and its own newer
-events are noted here. The replica asks for those that are still missing a grace period later, by a REPAIR without
-entries that tells E.
+After a new link or missed pushes, each side sends all events that the other lacks (a *full* repair). In other rounds,
+most differences are pushes in flight, so A sends only the events that are older than the grace period (`grace`), and
+records the events that only B has. If these are still missing one grace period later, A requests them with a REPAIR
+that has its applied set and no entries.
 
-With pushes along a tree (`push.tree`) rounds are rare, unless a link or a push failed.
+With a push tree (`push.tree`), rounds back off exponentially until a link fails or an event is found missing.
 """
 
 import hashlib
@@ -54,15 +54,15 @@ from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.systems import Systems
 from crdtmesh.replication.task_kinds import MaintenanceTask
 
-# Rounds in which a peer that may have missed pushes gets newer events too; one may wait for the disk.
+# Rounds for which a peer that may have missed pushes gets full repairs. Two, because one may be delayed by the disk.
 _ROUNDS_IN_FULL: Final = 2
 
-# Where updates are passed on, so many rounds are the longest pause between two that are held; it doubles up to there.
+# With a push tree, the gap between rounds doubles while nothing is missing, up to this many intervals.
 _SKIPPED_ROUNDS_MAX: Final = 32
 
 
 class _MissingEvents(NamedTuple):
-    """Events of a shard that a peer had and this replica lacked, and when to ask for those that are still missing."""
+    """Events of a shard that a peer has and this replica lacks, and when to request those that are still missing."""
 
     shard: Shard
     peer: str
@@ -71,15 +71,15 @@ class _MissingEvents(NamedTuple):
 
 
 class Repairer:
-    """Decides which peer to ask and when, and answers peers. Serves at most `repair_sessions_max` of them at once.
+    """Schedules anti-entropy rounds and responds to peers. Repairs at most `repair_sessions_max` peers at a time.
 
     Args:
-        rng: for jitter and the choice of peers.
+        rng: used for jitter and for choosing peers.
 
     Attributes:
         catch_up: decides whether this replica has the events that its peers had.
-        history: knows which of the applied events are older than a grace.
-        overfull: sessions that left entries out, whose shards are to be handed over; `Exchange` empties the list.
+        history: knows which applied events are older than the grace period.
+        overfull: sessions that omitted oversized entries and need a shard transfer. `Exchange` drains this list.
     """
 
     def __init__(self, kernel: Kernel, rng: random.Random) -> None:
@@ -89,28 +89,28 @@ class Repairer:
         self._streams: dict[str, Stream] = {}
         self._session_number = rng.getrandbits(32)
         self._digests_sent = 0
-        # Hash of E of each shard, at a revision of it.
+        # Cached hash of each shard's applied set, with the revision for which it was computed.
         self._digests: dict[ShardName, tuple[int, bytes]] = {}
         self.catch_up: Final = CatchUp(kernel)
         self.overfull: Final[list[RepairSession]] = []
         self._grace = Grace(options)
         self.history: Final = AppliedHistory(self._grace)
-        # Peers that are to get all that differs, with when that began.
+        # The peers that get full repairs, and since when.
         self._in_full: dict[str, int] = {}
         self._lacks: dict[ShardName, _MissingEvents] = {}
-        # The vectors that this replica has told peers last, and those that it was told.
+        # The vectors that this replica last sent to each peer, and those that it last received.
         self._sent = VectorMemory()
         self._told = VectorMemory()
-        # Rounds since an event was missing.
+        # Round intervals since `troubled` was last called.
         self._rounds = 0
         self._arm()
 
     def asks_first(self, peer: str) -> bool:
-        """Whether this end of a new link begins."""
+        """Returns True if this node starts the first round on a new link."""
         return self._kernel.node < peer
 
     def begin_round(self, relay: Relay) -> None:
-        """Sends a peer the digests. One that lags comes first, in full, and does not count as lagging any more."""
+        """Starts a round by sending a DIGEST. A lagging peer has priority, and gets a full repair."""
         outbox, now_ns = self._kernel.outbox, self._kernel.now_ns
         timeout_ns = self._options.repair_timeout_ns
         self._streams = {
@@ -128,10 +128,10 @@ class Repairer:
                 self.ask(chosen)
 
     def _sparingly(self, peers: list[str], relay: Relay) -> str | None:
-        """The peer to ask where updates are passed on; None for most rounds while no event is missing.
+        """Chooses the peer for a round if the push tree is on. Returns None for most rounds while nothing is missing.
 
-        Events that came by a repair are not passed on: so the neighbours are asked until these are older than a grace,
-        and once more.
+        Repaired events are not forwarded along the tree. After a repair, rounds therefore go to the tree neighbours
+        until those events are older than the grace period, and then once more to each neighbour.
         """
         self._rounds += 1
         self._grace.hold(relay.spread_ns(peers))
@@ -143,16 +143,16 @@ class Repairer:
         return self._rng.choice(peers) if is_held else None
 
     def troubled(self) -> None:
-        """Events are missing here or at a peer, or may be: rounds come more often for a while."""
+        """Resets the backoff of rounds, because events are or may be missing here or at a peer."""
         self._rounds = 0
 
     def linked(self, peer: str) -> None:
-        """A link is new, or took no pushes: the peer is to get, and to give, all that differs."""
+        """Schedules full repairs in both directions for a peer whose link is new or has dropped pushes."""
         self.troubled()
         self._in_full[peer] = self._kernel.now_ns
 
     def forget(self, peer: str) -> None:
-        """Ends the sessions of a peer whose link is gone."""
+        """Drops the sessions and cached state of a peer whose link is down."""
         self.troubled()
         self._streams.pop(peer, None)
         self._in_full.pop(peer, None)
@@ -162,7 +162,7 @@ class Repairer:
         self._lacks = {name: lack for name, lack in self._lacks.items() if lack.peer != peer}
 
     def ask_for_lacks(self) -> None:
-        """Asks for events that were noted as missing a grace ago and still are."""
+        """Requests the events that were found missing one grace period ago and are still missing."""
         due = {name: lack for name, lack in self._lacks.items() if lack.due_ns <= self._kernel.now_ns}
         for name, (shard, peer, events, _) in due.items():
             del self._lacks[name]
@@ -172,7 +172,7 @@ class Repairer:
             self._kernel.chores.arm(MaintenanceTask.LACK, min(lack.due_ns for lack in self._lacks.values()))
 
     def _request(self, shard: Shard) -> bytes:
-        """The body of a REPAIR that only tells the applied events, for the peer to send the others."""
+        """Returns the body of a REPAIR with only our applied set, which asks the peer for the events that we lack."""
         request = wire.Repair(
             shard=shard.number,
             session=self._next_session(),
@@ -191,14 +191,14 @@ class Repairer:
         return self._session_number
 
     def trimmed(self, shard: Shard) -> None:
-        """Ends sessions that need events which the index of a shard has forgotten."""
+        """Ends the sessions that need events which were trimmed from a shard's index."""
         name = shard.system, shard.number
         for stream in self._streams.values():
             session = stream.sessions.get(name)
             if session is not None and not shard.reaches(session.theirs):
                 stream.drop(name)
 
-    # --- the messages, each answered with messages to its sender
+    # --- sending and handling messages
 
     def ask(self, peer: str) -> None:
         """Sends a peer a DIGEST of all systems."""
@@ -212,10 +212,13 @@ class Repairer:
         self._kernel.tell(peer, wire.Kind.DIGEST, encode_digests(digests))
 
     def differing(self, digests: Mapping[str, Digest], systems: Systems) -> dict[str, list[int]]:
-        """The shards of each system in which the two sides have applied different events; a missing system is empty."""
+        """Returns, for each system, the shards whose applied sets differ.
+
+        A system that one side lacks counts as empty.
+        """
         nothing = self._digest_of([_EMPTY_DIGEST] * self._options.shards)
         found: dict[str, list[int]] = {}
-        # A peer that knows more systems than a DIGEST holds leaves out some without entries: they are no difference.
+        # A full DIGEST may omit empty systems that the peer knows, so their absence is not a difference.
         expected = systems.names if len(digests) < SYSTEMS_MAX else systems.told(0)
         for name in sorted({*digests, *expected}):
             ours = self._digest(systems, name) if name in systems else nothing
@@ -230,14 +233,14 @@ class Repairer:
     def vectors(
         self, system: str, numbers: Iterable[int], systems: Systems, *, peer: str = "", mark: bytes = b""
     ) -> bytes:
-        """A VECTORS of some shards of a system: changes only, where the peer remembers the last vectors.
+        """Returns a VECTORS message for some shards. Vectors that the peer has cached are encoded as changes.
 
         Args:
-            system: of the shards; one that is not here has no events.
-            numbers: of its shards.
-            systems: all that are here.
-            peer: the receiver, for which the vectors are remembered unless the name is empty.
-            mark: of the vectors that the peer remembers.
+            system: the system of the shards. If it is unknown here, all vectors are empty.
+            numbers: the shard numbers.
+            systems: all systems of this replica.
+            peer: the receiver. The vectors are cached for it, unless this is empty.
+            mark: the hash of the vectors that the peer has cached.
         """
         head = wire.header(wire.Kind.VECTORS, self._options.shards, system)
         held = systems.get(system)
@@ -261,10 +264,10 @@ class Repairer:
         return head + encode_vectors(held.table, Vectors(b"" if is_fresh else mark, tuple(vectors)))
 
     def told(self, peer: str, system: str, vectors: Vectors) -> list[tuple[int, CausalContext]] | None:
-        """The whole vectors of a VECTORS, which are remembered; None if it builds on vectors that are not.
+        """Expands a received VECTORS into complete vectors, and caches them. Returns None if its base is not cached.
 
         Raises:
-            CodecError: its changes don't fit the remembered vectors.
+            CodecError: its changes do not fit the cached vectors.
         """
         if vectors.base and vectors.base != self._told.mark(peer, system):
             return None
@@ -282,12 +285,15 @@ class Repairer:
         return whole
 
     def on_vectors(self, peer: str, vectors: Sequence[tuple[Shard, CausalContext]], *, is_back: bool) -> None:
-        """Sends the first chunks of the events that a peer lacks, unless enough peers are served or this one is.
+        """Starts repair sessions for the events that a peer lacks, and sends the first chunks.
+
+        Does not start a session if too many peers are being repaired, or if the shard already has one for this peer.
 
         Args:
-            peer: that has told its vectors.
-            vectors: shards, each with the events that the peer has applied.
-            is_back: the peer has told them to get all that it lacks; otherwise they answer a DIGEST.
+            peer: the sender of the vectors.
+            vectors: shards, each with the peer's applied set.
+            is_back: True if the vectors came in a REPAIR, as a request for a full repair. False if they respond to a
+                DIGEST.
         """
         now_ns = self._kernel.now_ns
         if not is_back:
@@ -301,12 +307,12 @@ class Repairer:
                 return
             stream = Stream(now_ns)
         elif stream.draft is None and now_ns - stream.progress_ns >= self._options.repair_interval_ns:
-            # The peer asks again and acknowledged nothing for so long: the chunks are lost.
+            # The peer has responded again but acknowledged nothing for a whole interval, so the chunks were lost.
             stream = Stream(now_ns)
         for shard, theirs in vectors:
             name = shard.system, shard.number
             if name in stream.sessions:
-                continue  # it is on its way
+                continue  # this shard is already being repaired
             session = self._session_for(shard, theirs, in_full=in_full, is_back=is_back, now_ns=now_ns)
             if not session.has_nothing:
                 self.troubled()
@@ -319,14 +325,14 @@ class Repairer:
         self._continue(peer, stream)
 
     def _is_in_full(self, peer: str, now_ns: int) -> bool:
-        """Whether a peer is to get all events that it lacks: for two rounds, so that the first may be slow."""
+        """Returns True if a peer gets full repairs. This lasts for two rounds, in case the first is slow."""
         since_ns = self._in_full.get(peer)
         if since_ns is not None and now_ns - since_ns >= _ROUNDS_IN_FULL * self._options.repair_interval_ns:
             del self._in_full[peer]
         return peer in self._in_full
 
     def _note_lacks(self, peer: str, vectors: Sequence[tuple[Shard, CausalContext]], now_ns: int) -> None:
-        """Notes the events that the peer has and this replica lacks, for each shard of which none are noted."""
+        """Records the events that the peer has and this replica lacks, unless a shard already has such a record."""
         due_ns = now_ns + self._grace.ns
         for shard, theirs in vectors:
             events = theirs.difference(shard.applied)
@@ -337,7 +343,7 @@ class Repairer:
     def _session_for(
         self, shard: Shard, theirs: CausalContext, *, in_full: bool, is_back: bool, now_ns: int
     ) -> RepairSession:
-        """A session for all events that a peer lacks, or for the entries of those that are older than a grace."""
+        """Creates a session for all events that a peer lacks if `in_full`, else for those past the grace period."""
         if in_full:
             return self._session(shard, theirs, wants_back=not is_back and not theirs.issubset(shard.applied))
         missing = self.history.older_than_grace(shard, now_ns).difference(theirs).intervals()
@@ -345,14 +351,14 @@ class Repairer:
         return self._session(shard, theirs, wants_back=False, only=owners)
 
     def on_ack(self, peer: str, ack: wire.Ack) -> None:
-        """Sends the next chunks; an ACK that is not awaited is ignored."""
+        """Handles an ACK by sending the next chunks. An unexpected ACK is ignored."""
         stream = self._streams.get(peer)
         if stream is not None and stream.acknowledge(ack):
             stream.progress_ns = self._kernel.now_ns
             self._continue(peer, stream)
 
     def _on_written(self, peer: str, repair: wire.Repair, body: bytes | None) -> None:
-        """Sends a chunk that was encoded in a thread, and those after it, if its stream still waits for it."""
+        """Sends a chunk that a thread has encoded, and the following chunks, unless its session has ended."""
         stream = self._streams.get(peer)
         if stream is not None and stream.draft is repair:
             stream.progress_ns = self._kernel.now_ns
@@ -385,7 +391,7 @@ class Repairer:
             self._streams.pop(peer, None)
 
     def _send(self, peer: str, stream: Stream, encoded: bytes | None) -> None:
-        """Sends the chunk that was made."""
+        """Finishes and sends the stream's current chunk."""
         session, body = stream.end(encoded)
         if session.is_overfull:
             self.overfull.append(session)
@@ -403,7 +409,7 @@ class Repairer:
         return Digest(whole, tuple(shorts))
 
     def digest_of(self, shard: Shard) -> bytes:
-        """The hash of the events that a shard has applied."""
+        """Returns the hash of a shard's applied set."""
         name = shard.system, shard.number
         cached = self._digests.get(name)
         if cached is None or cached[0] != shard.revision:
@@ -416,7 +422,7 @@ class Repairer:
 
 
 def context_digest(context: CausalContext) -> bytes:
-    """A hash that is equal for equal sets of dots, on every node."""
+    """Returns a hash that is equal for equal sets of dots, on every node."""
     writer = Writer(context.table)
     writer.context(context)
     return hashlib.blake2b(writer.finish(), digest_size=DIGEST_BYTES).digest()

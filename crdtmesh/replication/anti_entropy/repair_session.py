@@ -1,18 +1,17 @@
-"""Repair session: the entries of one shard that one peer lacks, cut into chunks that are each legal on their own.
+"""Repair session: sends the entries of one shard that one peer lacks, in chunks that are each valid on their own.
 
-Of an entry only the difference is sent: the live dots that the receiver has not applied, with a context K_k that holds
-dots of this entry alone. A dot of another entry in K_k would claim that its entry is known, and the receiver would
-never ask for that one. Beside all entries stands `base`: dots that the receiver has applied, the sender knows, and none
-of these entries holds any more. It removes the elements that were superseded on the sender's side:
+Only the difference of an entry is sent: the live dots that the receiver has not applied, and a context that has only
+dots of this entry. A dot of another entry in that context would be marked as applied without its entry, and the
+receiver would never request it. All entries of a chunk also share `base`: the dots that the receiver has applied, that
+the sender knows, and that are not live in any of these entries. It removes the elements that the sender has superseded:
 
-    receiver: {a: dot 1}      sender: {} (dot 1 was removed by dot 2)
-    K_k = {2}, base = {1}     the receiver drops a
-    K_k = {2}, base = {}      a stays at the receiver for ever
+    receiver: {a: dot 1}          sender: {} (dot 1 was removed by dot 2)
+    context = {2}, base = {1}     the receiver drops a
+    context = {2}, base = {}      the receiver keeps a forever
 
-A live dot that the receiver has applied is in neither set: the receiver keeps it if it is live there, and it stays
-removed if it was removed there. So the cost is that of the difference, also within an entry. A session gives no
-guarantee: when a chunk is lost the session ends, the chunks that arrived are applied, and the next round asks for the
-rest.
+A live dot that the receiver has already applied is in neither set, so it stays live or removed, as the receiver has it.
+The cost is therefore proportional to the difference, even within one entry. A session is best effort: if a chunk is
+lost, the chunks that arrived are still applied, and the next round sends the rest.
 """
 
 from collections import deque
@@ -31,8 +30,8 @@ from crdtmesh.replication.state.rows import name_in
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.unknown_types import type_of
 
-# An estimate above this is checked by encoding the entry before it is used. That of a long entry, which is no less than
-# its size, is good enough, unless no message would hold the entry by it.
+# A size estimate above this is verified by encoding the entry. For a large entry that is too slow, so its estimate (an
+# upper bound) is used unless it exceeds the message limit.
 _MEASURED_ABOVE_BYTES: Final = 4096
 
 _RUN_BYTES: Final = 8
@@ -41,23 +40,22 @@ Runs = list[tuple[Dot, Dot]]
 
 
 class RepairSession:
-    """The entries of one shard of which one peer lacks events, and how far they were sent.
+    """The entries of one shard for which one peer lacks events, and the progress of sending them.
 
     Args:
-        shard: of this replica.
-        theirs: the events that the peer has applied.
-        number: names the session in its chunks.
-        chunk_bytes: entries are gathered until they are so large together.
-        wants_back: the peer has events that are missing here.
-        only: numbers of the entries to send, with those that share events of several keys; None: all of which the peer
-            lacks events.
-        options: say which entries are long; None has all chunks encoded at once.
+        shard: the local shard.
+        theirs: the peer's applied set.
+        number: identifies the session in its chunks.
+        chunk_bytes: target size of the entries in one chunk.
+        wants_back: True if the peer has events that this replica lacks. The last chunk then requests them.
+        only: the numbers of the entries to send; entries that share multi-key events with them are added. If None, all
+            entries for which the peer lacks events are sent.
+        options: define which entries are large. If None, all chunks are encoded on the loop.
 
     Attributes:
-        number: names the session in its chunks.
-        theirs: the events that the peer has applied.
-        is_done: its last chunk was made.
-        is_overfull: some entries belong together and are too large for one message; the peer needs the whole shard.
+        is_done: whether the last chunk has been drafted.
+        is_overfull: True if entries that must be sent together exceed one message, so that the peer needs a shard
+            transfer.
     """
 
     __slots__ = (
@@ -109,23 +107,23 @@ class RepairSession:
 
     @property
     def has_nothing(self) -> bool:
-        """The peer lacks no events, and has none that are missing here."""
+        """Whether there is nothing to send and nothing to request."""
         return not self._queue and not self._wants_back
 
     def chunk(self, clock: int, *, may_wait: bool) -> tuple[bytes, bool]:
-        """The body of the next REPAIR message, made at once, and whether it asks for an acknowledgement."""
+        """Encodes the next REPAIR on the loop. Returns its body, and whether it asks for an ACK."""
         repair, body = self.draft(clock, may_wait=may_wait)
         return self.written(repair, body), repair.wants_ack
 
     def draft(self, clock: int, *, may_wait: bool) -> tuple[messages.Repair, bytes | None]:
-        """The next REPAIR message, which the payload limit bounds unless one event or a long entry needs more.
+        """Drafts the next REPAIR. It fits in one payload unless a multi-key event or a large entry needs more.
 
         Args:
-            may_wait: the peer is to acknowledge this chunk if more follows.
+            may_wait: request an ACK even if this is the session's last chunk.
 
         Returns:
-            The message and its body, for `written`. One with a long entry has copies, and no body yet: a thread is to
-            make that, by `encode_lacking`.
+            The message and its body, to be passed to `written`. If the message has a large entry, it holds copies and
+            the body is None; a thread must then encode it with `encode_lacking`.
         """
         self._refresh()
         numbers, spans = self._gather()
@@ -144,7 +142,7 @@ class RepairSession:
         return repair, body
 
     def written(self, repair: messages.Repair, body: bytes | None) -> bytes:
-        """The body to send: made now if a thread has failed to; without entries if they are too large together."""
+        """Returns the body to send, and encodes it now if the thread failed. An oversized body loses its entries."""
         if body is None:
             body = encode_lacking(repair, self.theirs)
         if len(body) <= REPAIR_BYTES_MAX:
@@ -154,14 +152,15 @@ class RepairSession:
 
     @property
     def sent_chunks(self) -> int:
-        """Number of chunks so far."""
+        """The number of chunks drafted so far."""
         return self._next_chunk
 
     def _refresh(self) -> None:
-        """Takes up dots that this replica has learnt since the last chunk, so that contexts fit the present entries.
+        """Adds the dots that this replica has learned since the last chunk, so that contexts match the current entries.
 
-        The base too: this replica may have learnt more of the events that the peer has applied, and superseded them in
-        its entries (scenario `removal_learnt_between_chunks`). The peer's E only grows, so its earlier E stays a base.
+        The base is updated too, because this replica may have learned more of the peer's applied events and superseded
+        them (scenario `removal_learnt_between_chunks`). The peer's old applied set remains a valid base, because
+        applied sets only grow.
         """
         self._base = self.shard.known.intersection(self.theirs)
         for first, last in self.shard.known.difference(self._seen).intervals():
@@ -170,7 +169,7 @@ class RepairSession:
         self._seen = self._seen.union(self.shard.known)
 
     def _gather(self) -> tuple[list[int], list[tuple[Dot, Dot]]]:
-        """The entries of the next chunk; those that share an event of several keys go together, at any size."""
+        """Selects the entries of the next chunk. Entries that share a multi-key event are never split."""
         numbers: dict[int, None] = {}
         spans: dict[tuple[Dot, Dot], None] = {}
         size = 0
@@ -193,7 +192,10 @@ class RepairSession:
         return list(numbers), list(spans)
 
     def _closure(self, number: int, spans: dict[tuple[Dot, Dot], None]) -> tuple[list[int], int]:
-        """An entry and those that share events of several keys with it, and their cost; not all if that is too high."""
+        """Returns an entry and all entries linked to it by multi-key events, and their size.
+
+        Stops at the size limit.
+        """
         found = {number: None}
         waiting = [number]
         counted: list[int] = []
@@ -227,9 +229,9 @@ class RepairSession:
         return self._size(entry, is_exact=is_exact) + len(entry.key.key) + around
 
     def _size(self, entry: Entry, *, is_exact: bool) -> int:
-        """Roughly the bytes that are sent of an entry's store: of a large one, its size by the share of its dots.
+        """Estimates the bytes sent for an entry's store, scaling a big store by the share of dots that the peer lacks.
 
-        To count the dots of a long entry takes long: it counts in full, unless that would leave it out.
+        Counting the dots of a large entry is slow, so its full size is used unless `is_exact` is set.
         """
         is_long = entry.size_bytes >= OFFLOAD_BYTES_MIN and not is_exact
         if entry.size_bytes <= _MEASURED_ABOVE_BYTES or is_long or not self.theirs:
@@ -254,7 +256,7 @@ class RepairSession:
         )
 
     def _has_long(self, numbers: Sequence[int]) -> bool:
-        """Whether a chunk of these entries is encoded in a thread."""
+        """Returns True if one of these entries is large, so that the chunk must be encoded in a thread."""
         options = self._options
         return options is not None and any(options.is_long(self._length(number)) for number in numbers)
 
@@ -264,11 +266,12 @@ class RepairSession:
 
     def _entry(self, number: int) -> Entry:
         entry = self.shard.entries.peek(number)
-        assert entry is not None  # it is looked up in the step in which it was found, or owns dots above L
+        # It was found in this same step, or it owns dots above the trim point and so cannot have been dropped.
+        assert entry is not None
         return entry
 
     def _whole(self, number: int, *, is_copied: bool) -> EntryState:
-        """An entry with its whole store, or its row if it was never decoded, and the dots that the peer lacks of it."""
+        """Returns an entry's complete store, or its row if it is packed, with the entry's dots that the peer lacks."""
         row = self.shard.entries.packed(number)
         if row is not None:
             name = EntryName(*name_in(row))
@@ -278,7 +281,7 @@ class RepairSession:
         return EntryState(entry.name, entry.data_type, store, *self._own_dots(number))
 
     def _own_dots(self, number: int) -> tuple[CausalContext, CausalContext]:
-        """The dots of an entry that the peer lacks, and those of them whose events are not applied here either."""
+        """Returns the entry's dots that the peer lacks, and the subset that this replica has not applied either."""
         shard = self.shard
         context = CausalContext(shard.table)
         unapplied = CausalContext(shard.table)

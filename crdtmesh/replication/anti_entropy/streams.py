@@ -1,4 +1,4 @@
-"""Streams of repairs: the sessions with one peer, one after the other, and the chunks on their way to it."""
+"""Flow control for repairs: runs the sessions for one peer in sequence, and limits the bytes in flight."""
 
 from collections import deque
 from typing import Final, NamedTuple
@@ -11,7 +11,7 @@ ShardName = tuple[str, int]
 
 
 class _Sent(NamedTuple):
-    """A chunk that was not acknowledged yet."""
+    """A chunk in flight. `asks` is True if it requested an ACK."""
 
     session: int
     chunk: int
@@ -20,11 +20,11 @@ class _Sent(NamedTuple):
 
 
 class Stream:
-    """The repairs for one peer.
+    """The repair sessions for one peer.
 
     Attributes:
-        sessions: those that have chunks left, by shard, in the order of their beginning.
-        draft: the chunk that is being made; the next one follows when it is sent.
+        sessions: the sessions that have chunks left, by shard, oldest first.
+        draft: the chunk that is being encoded. The next chunk starts only after it is sent.
         progress_ns: when the peer last acknowledged a chunk, or the latest session began.
     """
 
@@ -39,13 +39,16 @@ class Stream:
         self._unasked = 0
 
     def may_send(self, bytes_max: int) -> bool:
-        """Whether there is a chunk to send, and room for it; always room when no answer is awaited."""
+        """Returns True if there is a chunk to send and the window allows it.
+
+        The window is open if no ACK is pending.
+        """
         if not self.sessions or self.draft is not None:
             return False
         return self._in_flight < bytes_max or not any(sent.asks for sent in self._sent)
 
     def begin(self, clock: int, bytes_max: int) -> tuple[RepairSession, wire.Repair, bytes | None]:
-        """The next chunk with its session, and its body unless a thread is to make that; `end` counts it as sent."""
+        """Drafts the next chunk. Returns its session, the draft, and the body or None if a thread must encode it."""
         session = next(iter(self.sessions.values()))
         more = len(self.sessions) > 1
         repair, body = session.draft(clock, may_wait=more and 4 * self._unasked >= bytes_max)
@@ -53,7 +56,7 @@ class Stream:
         return session, repair, body
 
     def end(self, encoded: bytes | None) -> tuple[RepairSession, bytes]:
-        """The session of the chunk that was made, and its body."""
+        """Counts the drafted chunk as in flight. Returns its session and the body to send."""
         draft, self.draft = self.draft, None
         assert draft is not None
         name, session = next(iter(self.sessions.items()))
@@ -66,13 +69,13 @@ class Stream:
         return session, body
 
     def drop(self, name: ShardName) -> None:
-        """Ends the session of a shard, and the chunk of it that is being made."""
+        """Ends the session of a shard, and discards its drafted chunk."""
         if name == next(iter(self.sessions), None):
             self.draft = None
         self.sessions.pop(name, None)
 
     def acknowledge(self, ack: wire.Ack) -> bool:
-        """Notes that a chunk and all before it have arrived; False for one that is not awaited."""
+        """Records that a chunk and all earlier chunks have arrived. Returns False if the chunk is not in flight."""
         if not any(sent[:2] == ack for sent in self._sent):
             return False
         while True:

@@ -1,12 +1,13 @@
-"""Vectors: the events that a replica has applied, told whole or as changes since the vectors that it told before.
+"""Delta encoding of vectors: an applied set is sent in full, or as its changes since the last one sent.
 
-After a DIGEST that differs, a replica sends E of each differing shard: 20 bytes for each replica id that ever wrote to
-it. Two peers that remember the last vectors need two bytes for each replica id that wrote since. The DIGEST carries a
-*mark*, a hash of the other's vectors that the asker remembers. If the other remembers having sent the same, it sends
-changes, else whole vectors, from which both start again. So either side may forget at any time, and memory is bounded.
-Changes name the mark that they build on, so late and repeated ones are ignored.
+After a DIGEST that differs, a replica sends the applied set of each differing shard, at 20 bytes for every replica id
+that ever wrote to it. If both peers cache the last vectors, two bytes per replica id that has written since are enough.
+The DIGEST carries a *mark*, a hash of the responder's vectors that the requester has cached. If the mark matches the
+responder's cache, it sends changes. Otherwise it sends full vectors, and both caches start again. Either side may
+therefore evict its cache at any time, which bounds memory. Changes name the mark on which they are based, so late and
+duplicate messages are ignored.
 
-Replica ids of the remembered vector are named by their place in the order of their bytes, which both sides know.
+Replica ids in the cached vector are referred to by their index in byte order, which both sides can compute.
 """
 
 import hashlib
@@ -18,7 +19,7 @@ from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.anti_entropy.messages import MARK_BYTES, Changes
 
-# Bounds of all remembered vectors on one side, 8 to 40 bytes each: 30 peers with 16 shards of 250 replica ids.
+# Limit on the interval bounds in one cache, at 8 to 40 bytes each: enough for 30 peers, 16 shards and 250 replica ids.
 REMEMBERED_BOUNDS_MAX: Final = 250_000
 
 
@@ -26,7 +27,7 @@ REMEMBERED_BOUNDS_MAX: Final = 250_000
 
 
 def changes_between(base: CausalContext, context: CausalContext) -> Changes:
-    """The dots of a context beyond a base that is part of it. Complexity: O(intervals + replicas log replicas)."""
+    """Encodes the dots that `context` adds to its subset `base`. Complexity: O(intervals + replicas log replicas)."""
     news = context.difference(base)
     ordered = _ordered(base)
     column: list[int] = []
@@ -51,10 +52,10 @@ def changes_between(base: CausalContext, context: CausalContext) -> Changes:
 
 
 def apply_changes(base: CausalContext, changes: Changes) -> CausalContext:
-    """The context that a remembered base and its changes make.
+    """Returns the context that results from applying changes to a cached base.
 
     Raises:
-        CodecError: these are no changes of the base.
+        CodecError: the changes do not fit the base.
     """
     ordered = _ordered(base)
     context = base.union(changes.unknown)
@@ -88,21 +89,21 @@ def _ordered(context: CausalContext) -> list[int]:
     return sorted(context.replicas(), key=context.table.id_of)
 
 
-# --- memory
+# --- cache
 
 
 class Remembered(NamedTuple):
-    """A vector that was told, and its digest."""
+    """A cached vector and its hash."""
 
     applied: CausalContext
     digest: bytes
 
 
 class VectorMemory:
-    """The last vector of each shard that went between this replica and each peer, one way.
+    """Caches the last vector of each shard that was exchanged with each peer, in one direction.
 
     Args:
-        bounds_max: of the vectors of all peers together; those of the peer that was not heard of for longest go first.
+        bounds_max: limit on the interval bounds of all cached vectors. The least recently used peer is evicted first.
     """
 
     __slots__ = ("_bounds", "_bounds_max", "_peers")
@@ -113,11 +114,11 @@ class VectorMemory:
         self._peers: dict[str, dict[str, dict[int, Remembered]]] = {}
 
     def of(self, peer: str, system: str) -> Mapping[int, Remembered]:
-        """The remembered vectors of a system, by shard."""
+        """Returns the cached vectors of a peer and system, by shard."""
         return self._peers.get(peer, {}).get(system, {})
 
     def mark(self, peer: str, system: str) -> bytes:
-        """A hash of the remembered vectors of a system; empty for none."""
+        """Returns a hash of the cached vectors of a peer and system; empty if there are none."""
         shards = self.of(peer, system)
         if not shards:
             return b""
@@ -127,12 +128,12 @@ class VectorMemory:
         return hashed.digest()
 
     def remember(self, peer: str, system: str, vectors: Sequence[tuple[int, Remembered]], *, is_fresh: bool) -> None:
-        """Remembers vectors that were told, which must not change.
+        """Caches vectors by reference, so they must not change afterwards.
 
         Args:
-            peer: that has told them, or was told.
-            vectors: shards and their vectors.
-            is_fresh: earlier vectors of the system are forgotten.
+            peer: the peer that sent or received them.
+            vectors: shard numbers with their vectors.
+            is_fresh: whether to drop the system's previously cached vectors.
         """
         systems = self._peers.pop(peer, {})
         self._peers[peer] = systems
@@ -147,6 +148,6 @@ class VectorMemory:
             self.forget(next(iter(self._peers)))
 
     def forget(self, peer: str) -> None:
-        """Forgets all vectors that went to or came from a peer."""
+        """Drops all cached vectors of a peer."""
         for shards in self._peers.pop(peer, {}).values():
             self._bounds -= sum(len(each.applied.bounds) for each in shards.values())

@@ -1,4 +1,4 @@
-"""Explanation of one entry: value, writers and contexts as this replica has them, for `crdtmesh explain`."""
+"""Builds the explanation of one entry for `crdtmesh explain`: its value, writers and contexts on this replica."""
 
 import hashlib
 import itertools
@@ -14,24 +14,24 @@ from crdtmesh.replication.state.events import AnyType
 from crdtmesh.replication.state.systems import Systems, shard_number
 from crdtmesh.replication.state.unknown_types import canonical
 
-# Intervals told of one context and replica id: a reader sees where the gaps are; a message stays below a megabyte.
+# Intervals reported per context and replica id. Enough to show where the gaps are, and keeps a message below 1 MB.
 INTERVALS_MAX: Final = 100
 
-# Replica ids told of: those that wrote the entry come first.
+# Limit on the replica ids reported. Those that wrote the entry have priority.
 WRITERS_MAX: Final = 1_000
 
-# Runs of the index that are looked at for the last events of an entry: some 10 ms.
+# Dot ranges of the index that are searched for an entry's last events, which takes about 10 ms.
 RUNS_MAX: Final = 100_000
 
 FINGERPRINT_BYTES: Final = 16
 
 
 class EntryCapture:
-    """A copy of one entry, to be explained now or in a thread.
+    """A copy of one entry, from which the explanation is computed on the loop or in a thread.
 
     Attributes:
-        length: of the entry in bytes, about.
-        found: the explanation; without value and writers before `work`.
+        length: approximate encoded size of the entry in bytes.
+        found: the explanation. It has no value and no writers until `work` has run.
     """
 
     __slots__ = ("_applied", "_known", "_last", "_low", "_store", "_type", "found", "length")
@@ -56,7 +56,7 @@ class EntryCapture:
             self.found = self.found._replace(version=entry.version)
 
     def work(self) -> None:
-        """Fills the explanation; changes nothing that others see."""
+        """Completes the explanation. Changes no shared state."""
         data_type, store, table = self._type, self._store, self._known.table
         live = CausalContext(table, () if data_type is None else data_type.dots(store))
         self.found = self.found._replace(writers=self._writers(live))

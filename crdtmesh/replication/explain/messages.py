@@ -1,10 +1,10 @@
-"""Messages that ask a peer for its explanation of an entry, and their bytes.
+"""Codec of the messages that request a peer's explanation of an entry.
 
-    asker                                peer
+    requester                            peer
     EXPLAIN  number, key, type    ──►
              ◄── EXPLAINED  number, explanation
 
-The header names the entry's system.
+The entry's system is in the message header.
 """
 
 from collections.abc import Mapping
@@ -24,21 +24,21 @@ from crdtmesh.replication.quorum.messages import NUMBER
 
 
 class Question(NamedTuple):
-    """Asks for the explanation of an entry; `key` is without its system."""
+    """Requests the explanation of an entry. The system of `key` is not encoded in the body."""
 
     number: int
     key: EntryKey
 
 
 class Answer(NamedTuple):
-    """The explanation of an entry, whose key is without its system."""
+    """The response to a `Question`. The system of the explanation's key is not encoded in the body."""
 
     number: int
     found: Explanation
 
 
 def encode_question(question: Question) -> bytes:
-    """The body of an EXPLAIN."""
+    """Returns the body of an EXPLAIN."""
     writer = Writer(ReplicaTable())
     writer.integer(question.number)
     writer.text(question.key.key)
@@ -55,7 +55,7 @@ def read_question(reader: Reader) -> Question:
 
 
 def encode_answer(answer: Answer) -> bytes:
-    """The body of an EXPLAINED. A value that is too large to be told is left out."""
+    """Returns the body of an EXPLAINED. A value that is too large to encode is replaced by None."""
     number, found = answer
     writer = Writer(ReplicaTable())
     writer.integer(number)
@@ -86,7 +86,7 @@ def read_answer(reader: Reader) -> Answer:
     fingerprint, own_replica_id = reader.binary(), reader.binary()
     value = values.decode(reader.value())
     if key.type_name == REGISTER_TYPE:
-        value = plain(value)  # nodes of commit afffa618 tell it as it is kept
+        value = plain(value)  # nodes of commit afffa618 send the stored representation
     writers = tuple(_read_writer(reader) for _ in range(reader.integer(WRITERS_MAX)))
     if len(fingerprint) not in (0, FINGERPRINT_BYTES) or len(own_replica_id) != REPLICA_ID_BYTES:
         raise CodecError("expected a fingerprint and a replica id")
@@ -111,4 +111,4 @@ FORMS: Final[Mapping[Kind, Form]] = {
     Kind.EXPLAIN: Form(read_question, lambda _: ()),
     Kind.EXPLAINED: Form(read_answer, lambda _: ()),
 }
-"""By kind."""
+"""The decoder of each message kind that this module defines."""

@@ -1,4 +1,4 @@
-"""Explanations from peers: a peer explains its copy of an entry over the link. Nothing changes on either side."""
+"""Requests explanations of entries from peers, and responds to their requests. No state changes on either side."""
 
 from collections.abc import Hashable
 from functools import partial
@@ -14,7 +14,7 @@ from crdtmesh.replication.state.systems import System
 from crdtmesh.replication.task_kinds import Timer
 
 ASKED_MAX: Final = 64
-"""Questions on their way at once: people ask them."""
+"""Limit on requests in flight. It can be low, because most requests come from operators."""
 
 
 class _Asked(NamedTuple):
@@ -24,21 +24,21 @@ class _Asked(NamedTuple):
 
 
 class PeerExplainer:
-    """Asks peers for explanations, and gives them.
+    """Sends and serves EXPLAIN requests.
 
     Attributes:
-        is_silent: questions of peers get no answer.
+        is_silent: if True, requests from peers are ignored.
     """
 
     def __init__(self, kernel: Kernel) -> None:
         self._kernel = kernel
-        # Begins elsewhere in each run, so that an answer to an earlier one counts for nothing.
+        # Request numbers start at a random value in each run, so that a response to an earlier run is ignored.
         self._number = int.from_bytes(kernel.systems.clock.replica_id[:7], "big")
         self._asked: dict[int, _Asked] = {}
         self.is_silent = False
 
     def ask(self, ticket: Hashable, peer: str, key: EntryKey, *, timeout_ns: int, now_ns: int) -> None:
-        """Has `PeerExplained(ticket, ...)` emitted: with None when the peer does not answer in time, or can't."""
+        """Sends a request. One `PeerExplained` follows, with None after a timeout or if the request cannot be sent."""
         kernel = self._kernel
         if peer not in kernel.outbox or len(self._asked) >= ASKED_MAX:
             kernel.emit(PeerExplained(ticket, None))
@@ -49,7 +49,7 @@ class PeerExplainer:
         kernel.tell(peer, wire.Kind.EXPLAIN, encode_question(Question(self._number, key)), key.system)
 
     def on_question(self, source: str, question: Question, system: System, _: wire.Frame) -> None:
-        """Explains an entry to a peer."""
+        """Handles an EXPLAIN by sending the explanation of the local entry."""
         if self.is_silent:
             return
         noted = EntryCapture(self._kernel.systems, question.key._replace(system=system.name))
@@ -64,18 +64,18 @@ class PeerExplainer:
             self._kernel.tell(peer, wire.Kind.EXPLAINED, body, system)
 
     def on_answer(self, source: str, answer: Answer, system: System, _: wire.Frame) -> None:
-        """Takes a peer's explanation, if it was asked for it."""
+        """Handles an EXPLAINED. Ignores it unless it matches a pending request."""
         asked, key = self._asked.get(answer.number), answer.found.key._replace(system=system.name)
         if asked is not None and asked.peer == source and asked.key == key:
             self._end(answer.number, answer.found._replace(key=key))
 
     def peer_down(self, peer: str) -> None:
-        """Ends the questions to a peer, which will not be answered."""
+        """Fails the pending requests to a peer whose link is down."""
         for number in [number for number, asked in self._asked.items() if asked.peer == peer]:
             self._end(number, None)
 
     def give_up(self, number: int) -> None:
-        """An answer took too long."""
+        """Fails a request that has timed out."""
         self._end(number, None)
 
     def _end(self, number: int, found: Explanation | None) -> None:

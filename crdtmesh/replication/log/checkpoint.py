@@ -1,28 +1,29 @@
-"""Checkpoints: state rows that replace the older part of the log, so that a start is short.
+"""Checkpoints: state rows that replace the older part of the log, to keep startup fast.
 
     row key                              row
-    "C"                                  bound of the hybrid clock
-    "b" hash of an entry's key           the highest ballot that was promised for it
+    "C"                                  upper bound of the hybrid clock
+    "b" hash of an entry's key           the highest ballot that was promised for the entry
     "R"                                  peers: see `PeersRow`
-    "c"                                  empty: states have calls that are kept in them, which older versions drop
-    "e" shards system shard number       an entry: key, type, live store
+    "c"                                  empty; marks a store with outbox calls, which older versions would drop
+    "e" shards system shard number       an entry: key, type, dot store
     "p" shards system shard number dot   a large piece of an entry, see `large_pieces`
-    "i" shards system shard count        index runs learnt between two checkpoints, and events of several keys
-    "s" shards system shard              E, C and L of the shard
+    "i" shards system shard count        dot ranges indexed between two checkpoints, and multi-key events
+    "s" shards system shard              applied set, known set and trim point of the shard
 
-`shards` is the number of shards of a system. A checkpoint begins when the log is long enough:
+`shards` is the number of shards per system. A checkpoint starts when the log is large enough:
 
-1. It notes E, C and the length of the log.
-2. It writes the entries that were changed until then, in slices, one slice a flush. The rows of long ones come later.
-3. It writes the noted E and C and the new part of the index, and deletes the log up to the noted length.
+1. It captures each shard's contexts, and the length of the log.
+2. It writes the entries that were dirty at that time, one slice per flush. Large rows come later, from a thread.
+3. It writes the captured contexts and the new part of the index, and deletes the log up to the captured length.
 
-An entry may be newer on disk than the E beside it. The log rows that made it newer are still there, and applying them
-again changes nothing. After a crash half way the previous checkpoint and the whole log are there.
+An entry on disk may be newer than the stored applied set. This is safe because the log still has the newer events, and
+applying them again changes nothing. After a crash during a checkpoint, the previous checkpoint's contexts and the whole
+log are still there.
 
-Entries that were dropped since the previous checkpoint keep their rows until the end, since rows of the index name
-them. A dropped entry that is made again by then gets the same number, so it never has a second row. If it was made
-again after the beginning, the end writes its row too: the old row may show elements whose removal stands in the deleted
-log.
+The rows of entries that were dropped since the previous checkpoint are deleted only in step 3, because the old index
+rows refer to them. An entry that is recreated before then gets its old number, so it never has two rows. If it was
+recreated after step 1, step 3 also writes its row, because the old row may contain elements whose removal is in the
+deleted part of the log.
 """
 
 from collections import deque
@@ -60,7 +61,7 @@ SHARD_KIND: Final = b"s"
 # a quarter of the memory. Larger entries are left alone: they are mostly payload, and a thread may be working on them.
 _REPACKED_BYTES_MAX: Final = 4_096
 
-# Runs of one index row: about 6 bytes each, so a row stays near 400 kB.
+# Dot ranges per index row. At about 6 bytes each, a row is at most about 400 kB.
 _INDEX_ROW_RUNS: Final = 65_536
 
 
@@ -69,37 +70,37 @@ ShardName = tuple[str, int]
 
 
 class PeersRow(NamedTuple):
-    """The row with names of peers, with zero bytes between them. Commit a01a7e5 knows the first one alone.
+    """The row that stores node names, separated by zero bytes. Commit a01a7e5 understands only the first name.
 
     Attributes:
-        reconciled_node: the node that has reconciled with this disk since it was empty; empty for none.
-        unlisted: peers that have had a link, and have not been seen on a voter list yet.
+        reconciled_node: the name of the node that has caught up on this disk since the disk was empty; empty if none.
+        unlisted: peers that have been linked but have not yet been seen on a voter list.
     """
 
     reconciled_node: str = ""
     unlisted: frozenset[str] = frozenset()
 
     def record(self) -> StateRecord:
-        """The row."""
+        """Encodes the row."""
         return StateRecord(PEERS_KEY, "\0".join([self.reconciled_node, *sorted(self.unlisted)]).encode())
 
     @classmethod
     def of(cls, data: bytes) -> "PeersRow":
-        """Reads the row."""
+        """Decodes the row."""
         node, *unlisted = data.decode().split("\0")
         return cls(node, frozenset(unlisted))
 
 
-# The row of a larger entry is kept until its fingerprint is taken of it too: it takes long to write.
+# A row above this size stays cached until the fingerprints have used it too, because encoding it is slow.
 _KEPT_ROW_BYTES_MIN: Final = 64 * 1024
 
-# The bytes that an event counts for in the length of the log, beyond an eighth of its own.
+# In the size of the log, an event counts as at most _EVENT_BYTES, but a row counts as at least an eighth of its size.
 _EVENT_BYTES: Final = 128
 _LENGTH_PART: Final = 8
 
 
 class _Mark(NamedTuple):
-    """A shard as it was when a checkpoint began."""
+    """The state of a shard at the start of a checkpoint."""
 
     shard: Shard
     applied: CausalContext
@@ -110,7 +111,7 @@ class _Mark(NamedTuple):
 
 
 class _Covered(NamedTuple):
-    """The state of a shard in its rows on disk: contexts, number of events of several keys, trims of the index."""
+    """The state of a shard in its rows on disk: its contexts, number of multi-key events, and number of trims."""
 
     applied: CausalContext
     known: CausalContext
@@ -120,50 +121,51 @@ class _Covered(NamedTuple):
 
 
 def counted_bytes(size_bytes: int, events: int) -> int:
-    """The bytes that a log row counts for, by its time in a restart: an event's time grows little with its size.
+    """Returns a log row's weight toward the next checkpoint, which approximates its replay time.
 
-    By its length alone a state of 1 KiB that is written often would be in a checkpoint once for every three writes.
+    Replay time depends little on the size of an event. If only bytes counted, a frequently written state of 1 KiB would
+    be checkpointed once for every three writes.
 
     Args:
-        events: in it; 0 if that is not known.
+        events: the number of events in the row; 0 if unknown.
     """
     return max(min(size_bytes, events * _EVENT_BYTES), size_bytes // _LENGTH_PART) if events else size_bytes
 
 
 class Checkpoints:
-    """Writes checkpoints in slices. Driven at the end of each flush with the length of the log."""
+    """Writes checkpoints in slices. `records` is called whenever a commit group is closed."""
 
     def __init__(self, options: ReplicationOptions) -> None:
         self._options = options
         self._log_rows = 0
         self._log_bytes = 0
-        # While a checkpoint runs: the shards as noted, the entries still to write, the log length to cut.
+        # State of the running checkpoint: the captured shards, the entries to write, and the log rows to delete.
         self._marks: list[_Mark] = []
         self._entries: deque[tuple[Shard, int]] = deque()
         self._awaited: deque[tuple[Shard, OffloadedRow]] = deque()
         self._mark_rows = 0
-        # Per shard: the number of index rows on disk, and the state that the rows have.
+        # Per shard: the number of index rows on disk, and the state that its rows describe.
         self._index_rows: dict[ShardName, int] = {}
         self._written: dict[ShardName, _Covered] = {}
         self._shards = options.shards
 
     def logged(self, size_bytes: int) -> None:
-        """A row was added to the log, of so many `counted_bytes`."""
+        """Counts a new log row. `size_bytes` is its weight according to `counted_bytes`."""
         self._log_rows += 1
         self._log_bytes += size_bytes
 
     @property
     def is_running(self) -> bool:
-        """A checkpoint has slices to write yet."""
+        """Whether a checkpoint is in progress."""
         return bool(self._marks)
 
     def records(self, shards: Iterable[Shard], new_rows: int, new_bytes: int) -> Iterator[Record]:
-        """The part of a checkpoint that belongs into the group that is being closed.
+        """Yields the checkpoint records for the commit group that is being closed. Starts a checkpoint if one is due.
 
         Args:
-            shards: all of them.
-            new_rows: log rows of this same group; they are not cut.
-            new_bytes: of these rows.
+            shards: all shards of the replica.
+            new_rows: number of log rows in this commit group. A checkpoint that starts now does not delete them.
+            new_bytes: the weight of these rows.
         """
         if not self._marks:
             options = self._options
@@ -194,18 +196,18 @@ class Checkpoints:
                 self._awaited.append((shard, row))
                 continue
             encoded += shard.entries.packed(number) is None
-            # None if the entry was dropped since; its row is deleted at the end.
+            # No records if the entry was dropped in the meantime. `_finish` deletes its row.
             for record in _dirty_records(shard, number, self._shards):
                 size += len(record.data or b"")
                 yield record
 
     def _come(self) -> Iterator[Record]:
-        """The long rows that a thread has finished since the last flush, in the order in which they were asked for."""
+        """Yields the large rows that a thread has finished since the last flush, in the order of their requests."""
         while self._awaited and self._awaited[0][1].is_done:
             shard, row = self._awaited.popleft()
             entry = row.entry
             if entry.number < 0:
-                continue  # it was dropped since, and its row is deleted at the end
+                continue  # the entry was dropped in the meantime; `_finish` deletes its row
             if not row.data or entry.row is row.data:  # the thread failed, or the row is current
                 yield from entry_records(shard, entry, self._shards)
             else:  # later changes of the entry are in the log
@@ -224,13 +226,13 @@ class Checkpoints:
         self._marks = []
 
     def _is_covered(self, mark: _Mark) -> bool:
-        """Whether the rows of a shard on disk are up to date: most shards rest between two checkpoints."""
+        """Returns True if a shard's rows on disk are up to date. Most shards are idle between two checkpoints."""
         if mark.trims != mark.shard.trims:
             return False
         return self._written.get((mark.shard.system, mark.shard.number)) == mark[1:]
 
     def _entry_records(self, shard: Shard) -> Iterator[Record]:
-        """The rows that the slices leave out: of entries that were dropped, and of those made again since."""
+        """Yields the records that the slices omit: deletions for dropped entries, and rows for recreated entries."""
         for number in shard.entries.dropped:
             yield StateRecord(_row_key(ENTRY_KIND, shard, self._shards, number), None)
             yield from _piece_records(shard, number, {}, self._shards)
@@ -240,12 +242,12 @@ class Checkpoints:
         shard.entries.settle()
 
     def _index_records(self, mark: _Mark) -> Iterator[Record]:
-        """The runs that the index got since the last checkpoint; all of it anew when it was trimmed since."""
+        """Yields rows for the ranges indexed since the last checkpoint, or for the whole index after a trim."""
         shard = mark.shard
         name = shard.system, shard.number
         rows = self._index_rows.get(name, 0)
         before = self._written.get(name)
-        # Trimming numbers the events of several keys anew; some that the log has too do no harm.
+        # Trimming renumbers the multi-key events, so write all of them then. Overlap with the log is harmless.
         spans = mark.spans if mark.trims == shard.trims else len(shard.spans)
         if before is None or before.trims != shard.trims:
             new, new_spans, count = mark.known, shard.spans.between(0, spans), 0
@@ -264,7 +266,7 @@ class Checkpoints:
         self._written[name] = _Covered(mark.applied, mark.known, mark.low, spans, shard.trims)
 
     def loaded(self, shards: Iterable[Shard], index_rows: dict[ShardName, int]) -> None:
-        """Takes up the state of the disk, after its state rows and before its log."""
+        """Records the state on disk. Called after the state rows are loaded and before the log is replayed."""
         self._index_rows = index_rows
         for shard in shards:
             shard.entries.restored()
@@ -283,12 +285,12 @@ def _row_key(kind: bytes, shard: Shard, shards: int, number: int | None = None) 
 
 
 def clock_record(bound_ms: int) -> StateRecord:
-    """The row that keeps the clock's bound, milliseconds since 1970."""
+    """Returns the row that stores the hybrid clock's upper bound, in milliseconds since 1970."""
     return StateRecord(CLOCK_KEY, bound_ms.to_bytes(8, "big"))
 
 
 def entry_records(shard: Shard, entry: Entry, shards: int) -> Iterator[StateRecord]:
-    """The row of an entry, and those of its pieces that are new or gone. The entry is measured on the way."""
+    """Yields the row of an entry, and records for its added and removed pieces. Also updates `entry.size_bytes`."""
     large = large_pieces(entry)
     store = entry.data_type.restrict(entry.store, lambda dot: dot not in large) if large else entry.store
     data = entry.row or write_row(entry.name, entry.data_type, store, shard.table)
@@ -312,7 +314,7 @@ def _piece_records(shard: Shard, number: int, large: dict[Dot, bytes], shards: i
 
 
 def _long_row(shard: Shard, number: int) -> OffloadedRow | None:
-    """The row of a long dirty entry, which is written in a thread; None for all others."""
+    """Starts encoding a large dirty entry in a thread and returns the pending row. Returns None for other entries."""
     entry = None if shard.entries.packed(number) is not None else shard.entries.numbered(number)
     row = None if entry is None else shard.long_rows.ask(entry, shard.table)
     if row is not None:
@@ -321,7 +323,7 @@ def _long_row(shard: Shard, number: int) -> OffloadedRow | None:
 
 
 def _dirty_records(shard: Shard, number: int, shards: int) -> Iterator[StateRecord]:
-    """The rows of an entry that has changed since it was written; none if it was dropped."""
+    """Yields the records of a dirty entry and marks it clean. Yields nothing if the entry was dropped."""
     row = shard.entries.packed(number)
     if row is not None:
         yield StateRecord(_row_key(ENTRY_KIND, shard, shards, number), row)
@@ -333,7 +335,7 @@ def _dirty_records(shard: Shard, number: int, shards: int) -> Iterator[StateReco
 
 
 def shard_record(mark: _Mark, shards: int) -> StateRecord:
-    """The row of a shard's E, C and L."""
+    """Returns the row with a shard's applied set, known set and trim point."""
     writer = Writer(mark.shard.table)
     writer.context(mark.applied)
     writer.context(mark.known)
@@ -344,10 +346,10 @@ def shard_record(mark: _Mark, shards: int) -> StateRecord:
 def index_record(
     shard: Shard, key: bytes, runs: list[tuple[Dot, Dot, int]], spans: list[tuple[Dot, Dot]]
 ) -> StateRecord:
-    """A row of the index: runs of dots with their entry's number, then the events of several keys."""
+    """Returns an index row: dot ranges with their entry numbers, followed by the ranges of multi-key events."""
     writer = Writer(shard.table)
     place = writer.place
-    # As many runs as there were updates since the last checkpoint, all in one turn of the loop: packed in one call.
+    # There can be one range per update since the last checkpoint, and this blocks the loop, so pack them in one call.
     numbers = [len(runs)]
     for first, last, number in runs:
         numbers += (place(first >> DOT_BITS), first & N_MAX, last & N_MAX, number)
@@ -361,15 +363,15 @@ def index_record(
 def load_rows(
     loaded: Iterable[Loaded], systems: Systems, checkpoints: Checkpoints, replay: Callable[[bytes], None]
 ) -> "RowLoader":
-    """Loads the records of a disk: first the state rows, then the log.
+    """Loads the records of a store: first the state rows, then the log.
 
     Args:
-        systems: take the shards.
-        checkpoints: told of the state of the disk.
-        replay: applies a message of the log again.
+        systems: receives the loaded shards.
+        checkpoints: is initialized with the state on disk.
+        replay: applies one message of the log.
 
     Raises:
-        CorruptRecord: a record is none that this version writes.
+        CorruptRecord: a record is not valid for this version.
     """
     loader = RowLoader(systems)
     is_state_loaded = False
@@ -405,7 +407,7 @@ def _begins_well(data: bytes) -> bool:
 
 
 class RowLoader:
-    """Puts state rows back into shards. Rows come in order of their keys, but need not."""
+    """Restores shards from state rows. Rows usually arrive in key order, which allows a fast path."""
 
     def __init__(self, systems: Systems) -> None:
         self._systems = systems
@@ -413,21 +415,21 @@ class RowLoader:
         self.peers = PeersRow()
         self.index_rows: dict[ShardName, int] = {}
         self.promises: list[tuple[bytes, bytes]] = []
-        # Rows come in order of their keys: one of an entry mostly belongs to the shard of the one before.
+        # The key prefix and the table of the last entry row. The next row usually belongs to the same shard.
         self._entry_head = b""
         self._entries: EntryTable | None = None
 
     def load_next(self, rows: StateRows) -> bool:
-        """Takes rows if all of them are further entries of the same shard as the last one; most are.
+        """Fast path: loads rows in bulk if they are all entries of the current shard. Returns False otherwise.
 
         Raises:
-            CorruptRecord: one does not begin like an entry, or they name one twice.
+            CorruptRecord: a row does not start like an entry, or two rows have the same name.
         """
         keys, contents = rows
         head = keys[0][:-8]
         if self._entries is None or head != self._entry_head or keys[-1][:-8] != head:
             return False
-        # Then those between them are of this shard too, unless a damaged page has brought others.
+        # If the keys are sorted, all rows in between belong to this shard too. A damaged page may break the order.
         if sorted(keys) != list(keys):
             return False
         first, last = (int.from_bytes(key[-8:], "big") for key in (keys[0], keys[-1]))
@@ -443,10 +445,10 @@ class RowLoader:
             raise CorruptRecord(f"state rows from {shown(keys[0])} on: {doubled}; restore a backup") from doubled
 
     def load(self, record: StateRecord) -> None:
-        """Takes one row.
+        """Loads one row.
 
         Raises:
-            CorruptRecord: this version writes no such row, or the data has another number of shards.
+            CorruptRecord: the row is not valid for this version, or the data has a different number of shards.
         """
         key, data = record.key, record.data
         try:

@@ -1,7 +1,7 @@
-"""Commit barrier: holds tickets and messages back until all events that they could have seen are on disk.
+"""Commit barrier: holds back tickets and messages until all events that they could reveal are on disk.
 
-Records of one flush form a *group*. A ticket or a message that appears while records are open or groups are pending
-waits for the latest of them. With nothing pending it leaves at once. Every step is O(1) for each ticket.
+The records of one flush form a *commit group*. A ticket or message waits for the newest group, open or in flight, that
+has such events. If there is no such group, it is released immediately. Every step is O(1) per ticket.
 """
 
 from collections import deque
@@ -12,15 +12,15 @@ from crdtmesh.persistence.base import Record
 from crdtmesh.replication.outputs import Persist, ReadAt
 
 Send = tuple[str | None, bytes]
-"""A peer's name, or None for every peer with a link, and a message."""
+"""A recipient and a message. The recipient is a peer's name, or None for all linked peers."""
 
 
 class OwnCopy(NamedTuple):
-    """A ticket of ours at the commit barrier: for a batch, whose events are on disk then, or a read of our own copy.
+    """An internal ticket that waits for the local disk, on behalf of a batch of quorum requests or of a local read.
 
     Attributes:
-        number: of the batch; 0 for a read.
-        read: the answer to the read.
+        number: identifies the batch; 0 for a read.
+        read: the result of the read.
     """
 
     number: int
@@ -28,7 +28,7 @@ class OwnCopy(NamedTuple):
 
 
 class Group:
-    """Records written together, with the tickets and messages that wait for them."""
+    """A commit group: records that are written together, and the tickets and messages that wait for them."""
 
     __slots__ = ("records", "sends", "seq", "tickets")
 
@@ -40,51 +40,52 @@ class Group:
 
 
 class CommitBarrier:
-    """Orders tickets and messages behind the groups they may depend on.
+    """Makes tickets and messages wait for the commit groups that they may depend on.
 
     Attributes:
-        is_open_awaited: whether something may be waiting for the open group, so that it has to be written now.
+        is_open_awaited: whether something may be waiting for the open group, so that it must be written now.
     """
 
     def __init__(self) -> None:
         self._seq = 0
         self._open = Group()
         self._pending: deque[Group] = deque()
-        # Where a newcomer waits: the open group once it has records, else the last pending one, else nowhere.
+        # The group that new tickets and messages wait for: the open group if it has records that must be awaited,
+        # otherwise the last group in flight, otherwise None.
         self._latest: Group | None = None
         self.is_open_awaited = False
 
     @property
     def is_clear(self) -> bool:
-        """No group is waited for."""
+        """Whether a new ticket or message could be released immediately."""
         return self._latest is None
 
     @property
     def is_awaited(self) -> bool:
-        """Whether a ticket or a message waits for a group that was closed. Pushes of peers are not waited for."""
+        """Whether a ticket or message waits for a closed group. Nothing waits for a group of only peers' pushes."""
         return any(group.tickets or group.sends for group in self._pending)
 
     def record(self, record: Record) -> None:
-        """Adds a record to the open group; everything from here on waits for it."""
+        """Adds a record that the next flush must write. All later tickets and messages wait for it."""
         self._open.records.append(record)
         self.expect()
 
     def defer(self, record: Record) -> None:
-        """Adds a record that is not written before a ticket or message waits for it; all later ones do."""
+        """Adds a record that later tickets and messages wait for, but that forces no write until one of them does."""
         self._open.records.append(record)
         self._latest = self._open
 
     def postpone(self, record: Record) -> None:
-        """Adds a record that no ticket or message has to wait for. The order of records is kept."""
+        """Adds a record that no ticket or message needs to wait for. Records are still written in order."""
         self._open.records.append(record)
 
     def expect(self) -> None:
-        """Announces a record of the open group that is added before it is closed."""
+        """Like `record`, for a record that will be added before the open group is closed."""
         self._latest = self._open
         self.is_open_awaited = True
 
     def wait(self, ticket: Hashable) -> bool:
-        """Holds a ticket; False when there is nothing to wait for."""
+        """Holds a ticket. Returns False if there is nothing to wait for."""
         group = self._awaited()
         if group is None:
             return False
@@ -92,7 +93,7 @@ class CommitBarrier:
         return True
 
     def hold(self, peer: str | None, message: bytes) -> bool:
-        """Holds a message; False when there is nothing to wait for."""
+        """Holds a message. Returns False if there is nothing to wait for."""
         group = self._awaited()
         if group is None:
             return False
@@ -100,13 +101,13 @@ class CommitBarrier:
         return True
 
     def _awaited(self) -> Group | None:
-        """The group that a new ticket or message waits for."""
+        """Returns the group that a new ticket or message must wait for, and marks it as awaited."""
         if self._latest is self._open:
             self.is_open_awaited = True
         return self._latest
 
     def close_group(self) -> Persist | None:
-        """Ends the open group, if it has records."""
+        """Closes the open group and returns it for writing. Returns None if it has no records."""
         group = self._open
         if not group.records:
             return None
@@ -120,17 +121,17 @@ class CommitBarrier:
         return persist
 
     def persisted(self, seq: int) -> list[Group]:
-        """The groups up to `seq`, which are on disk now; unknown and repeated numbers give none."""
+        """Removes and returns the groups up to `seq`, which are now on disk. Repeating a call returns no groups."""
         done: list[Group] = []
         while self._pending and self._pending[0].seq <= seq:
             done.append(self._pending.popleft())
-        # The open group stays where newcomers wait, also while its records are only expected (test_commits).
+        # If the open group is awaited it must stay so, even if its records are only announced by `expect`.
         if done and self._latest is not self._open:
             self._latest = self._pending[-1] if self._pending else None
         return done
 
     def abandon(self) -> list[Group]:
-        """Every group that will never be on disk, the open one included, emptied."""
+        """Removes and returns all groups that are not on disk, including the open group. Called after a failure."""
         groups = [*self._pending, self._open]
         self._pending.clear()
         self._open = Group()

@@ -1,12 +1,12 @@
-"""Durability modes: how long an update may wait for the disk when no ticket waits for it.
+"""Durability modes: how soon an update must be written to the local disk.
 
-- `sync`, the default: an update is on this node's disk before anything leaves that could show it.
-- `interval(ms)`: it is shown, acknowledged and sent at once, and on this node's disk so many milliseconds later.
-- `none`: it is shown, acknowledged and sent at once, and on disk with the next records that are written.
+- `sync`, the default: the update is on disk before any reply or message can reveal it.
+- `interval(ms)`: the update is visible, acknowledged and sent immediately, and written within the interval.
+- `none`: the update is visible, acknowledged and sent immediately, and written with the next commit.
 
-All updates go into one log in their order, so everything that a `sync` update has seen is on disk with it. Other nodes
-may keep updates that a crashed node has lost, and give them back: replica ids are never used again, so these updates
-are like any others.
+All updates go into one log in order, so everything that a `sync` update has seen reaches the disk with it. Peers may
+hold updates that a crashed node has lost, and send them back. This needs no special handling, because a restarted node
+has a new replica id.
 """
 
 from collections.abc import Iterable, Sequence
@@ -18,13 +18,13 @@ from crdtmesh.replication.state.key_rules import KeyRules
 
 
 class Durability:
-    """How long updates may wait for the disk, by rules of (pattern of keys, interval)."""
+    """Looks up how long updates may wait to be written, from pairs of key pattern and interval."""
 
     def __init__(self, rules: Sequence[tuple[str, int]]) -> None:
         self._rules = KeyRules(rules)
 
     def of(self, system: str, events: Iterable[Event]) -> int:
-        """The shortest interval that the entries of events ask for; NEVER_MS when all of them are `none`."""
+        """Returns the shortest interval that the events' entries require, or NEVER_MS if they are all `none`."""
         if self._rules.is_empty:
             return SYNC_MS
         shortest = NEVER_MS

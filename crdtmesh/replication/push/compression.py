@@ -1,14 +1,14 @@
-"""Compression of small pushes: a push is sent as its differences from an earlier one.
+"""Delta compression of small pushes: a push is sent as its differences from an earlier push.
 
-A push of one small update repeats most of the one before: system, replica id, key, type, and numbers that grow by one.
-So it travels as the items in which it differs from its *model*, an earlier push that was sent whole: 16 to 30 bytes
-instead of 70. The receiver restores the message to the byte, then logs, compares and applies it.
+A push of one small update mostly repeats the previous push: system, replica id, key, type, and counters that grow by
+one. It is therefore sent as the items in which it differs from a *reference push*, an earlier push that was sent in
+full. This takes 16 to 30 bytes instead of 70. The receiver restores the exact bytes before it handles the message.
 
-A model is named by a hash of its bytes, never by a number that two sides could count differently. Sender and receiver
-keep the last REFERENCES_MAX small pushes that were sent whole, in the order of their last use, so both forget the same
-ones. A peer gets compressed pushes only after it has said that it reads them (ANEW, when a link comes up). It gets the
-model first if it lacks it; an event that comes twice changes nothing. If a model is missing nevertheless, the push
-counts as lost: the receiver sends ANEW, gets the models again, and is repaired.
+A reference is identified by a hash of its bytes, not by a counter on which the two sides could disagree. Both sides
+keep the last REFERENCES_MAX small uncompressed pushes in LRU order, so they evict the same references. A peer gets
+compressed pushes only after it has sent ANEW, which it does when the link comes up. If it lacks the reference, that is
+sent first, which is harmless because applying an event twice changes nothing. If a reference is missing anyway, the
+push is lost: the receiver sends ANEW, gets the references again, and is repaired by anti-entropy.
 """
 
 from typing import Final, NamedTuple, TypeVar
@@ -18,18 +18,18 @@ from crdtmesh.crdts.core.scalars import Scalar, pack_scalar, unpack_message
 from crdtmesh.replication.messages import Frame, Kind, open_message
 from crdtmesh.replication.push.fragments import WHOLE, Assembler, MalformedFragment
 
-# A larger push gains little: it is mostly news, or many events that are joined anew each time.
+# Larger pushes are not compressed. They gain little, because they are mostly new data or coalesced events.
 COMPRESSED_BYTES_MAX: Final = 2048
 
-# One for each kind of update that is frequent. A peer can make us keep 64 KiB.
+# Enough for one reference per frequent kind of update. A peer can make us store at most 64 KiB.
 REFERENCES_MAX: Final = 32
 
 _NAME_BYTES: Final = 4
 
-# A compressed payload begins with the head of a msgpack array of up to 15 items, or more; others with 0 or 1 (`parts`).
+# A compressed payload starts with a msgpack array header. Other payloads start with 0 or 1 (`fragments`).
 _HEADS: Final = frozenset((*range(0x90, 0xA0), 0xDC))
 
-# How the description of the model itself begins, which another peer was sent; and no description.
+# Payloads that mean "same as the reference": an empty array of differences, or no payload at all.
 _NO_CHANGES: Final = (b"\x90", b"")
 
 M = TypeVar("M")
@@ -38,7 +38,7 @@ _Shape = tuple[bytes, Scalar, int]
 
 
 class UnknownReference(Exception):
-    """A push is described by its difference from another one that is not here: it is lost."""
+    """A compressed push refers to a reference push that this node does not have, so the push is lost."""
 
 
 def _name_of(message: bytes) -> bytes:
@@ -49,10 +49,10 @@ def _name_of(message: bytes) -> bytes:
 
 
 class _ReferencePush:
-    """A push that went whole.
+    """A push that was sent in full, and against which later pushes can be compressed.
 
     Attributes:
-        shape: its header, its replica ids, and its number of items: pushes of one shape share most items.
+        shape: its header, replica ids and item count. Pushes of the same shape have most items in common.
     """
 
     __slots__ = ("items", "message", "shape")
@@ -65,11 +65,12 @@ class _ReferencePush:
 
 
 class Compressed(NamedTuple):
-    """A push on its way.
+    """A push that is prepared for sending.
 
     Attributes:
-        model: an earlier push, or this one itself.
-        payload: its differences from the model; empty if it is its own model.
+        model: the reference push, which may be this push itself.
+        name: the hash that identifies the reference push.
+        payload: the differences from the reference push; empty if the push is its own reference.
     """
 
     model: _ReferencePush
@@ -78,38 +79,41 @@ class Compressed(NamedTuple):
 
 
 class Compressor:
-    """Describes pushes by models, and knows which peers have those."""
+    """Compresses pushes against reference pushes, and tracks which references each peer has."""
 
     def __init__(self) -> None:
-        # The models of each peer that reads compressed pushes, in the order of their last use: not all get the same.
+        # The references of each peer that accepts compression, in LRU order. Not all peers get the same pushes.
         self._held: dict[str, dict[bytes, _ReferencePush]] = {}
-        # By name, in the order of their last use; and the name of the newest of each shape.
+        # All references by hash in LRU order, and the hash of the newest reference of each shape.
         self._models: dict[bytes, _ReferencePush] = {}
         self._by_shape: dict[_Shape, bytes] = {}
 
     def begin(self, peer: str) -> bool:
-        """A peer reads compressed pushes and has no models; returns whether it was believed to have some."""
+        """Records that a peer accepts compression and has no references.
+
+        Returns True if this resets an earlier call.
+        """
         was_reading = peer in self._held
         self._held[peer] = {}
         return was_reading
 
     def forget(self, peer: str) -> None:
-        """Forgets the models of a peer: the last pushes to it may not have arrived."""
+        """Assumes that a peer has no references, because recent pushes to it may have been lost."""
         if peer in self._held:
             self._held[peer] = {}
 
     def end(self, peer: str) -> None:
-        """The link to a peer is gone: whether it reads compressed pushes is not known any more."""
+        """Stops compressing for a peer whose link is down. It may come back with a version that lacks compression."""
         self._held.pop(peer, None)
 
     def compress(self, message: bytes) -> Compressed | None:
-        """Describes a push; None if it is to go whole and be forgotten."""
+        """Compresses a push or makes it a new reference. Returns None if it is too large or no peer accepts that."""
         if len(message) > COMPRESSED_BYTES_MAX or not self._held:
             return None
         push = _ReferencePush(message)
         name = self._by_shape.get(push.shape, b"")
         model = self._models.get(name)
-        if model is not None and model.shape == push.shape:  # else two of one name were met, and the later one is known
+        if model is not None and model.shape == push.shape:  # the shapes differ after a hash collision
             _keep(self._models, name, model)
             payload = _difference(model.items, push.items)
             if payload is not None and 2 * (len(payload) + _NAME_BYTES) <= len(message):
@@ -122,7 +126,7 @@ class Compressor:
         return Compressed(push, name, b"")
 
     def payloads(self, peer: str, push: Compressed) -> list[bytes]:
-        """The payloads of a push for a peer: its description, behind the model if the peer lacks that; or the whole."""
+        """Returns the payloads of a push for one peer. The reference push is included if the peer lacks it."""
         model, name, payload = push
         held = self._held.get(peer, {})
         is_held = held.get(name) is model
@@ -133,14 +137,14 @@ class Compressor:
 
 
 def _difference(model: list[Scalar], items: list[Scalar]) -> bytes | None:
-    """For each item that differs: how many equal ones stand before it, and its value; of an integer the difference.
+    """Encodes each differing item as the number of equal items skipped before it and its new value.
 
-    None if an integer is too large to be written.
+    For integers, the value is the difference. Returns None if a difference is too large to encode.
     """
     changes: list[Scalar] = []
     following = 0
     for at, (theirs, ours) in enumerate(zip(model, items, strict=True)):
-        # Python holds True == 1 == 1.0.
+        # Compare types too, because True == 1 == 1.0 in Python.
         if ours != theirs or type(ours) is not type(theirs):
             changes += (at - following, ours - theirs if type(ours) is int and type(theirs) is int else ours)
             following = at + 1
@@ -154,7 +158,7 @@ def _difference(model: list[Scalar], items: list[Scalar]) -> bytes | None:
 
 
 class Incoming:
-    """The messages that the payloads of one peer carry. Holds two unfinished ones at most, and models."""
+    """Turns the payloads of one peer into messages, by reassembling fragments and decompressing pushes."""
 
     __slots__ = ("_assembler", "_models")
 
@@ -163,11 +167,11 @@ class Incoming:
         self._models: dict[bytes, Frame] = {}
 
     def receive(self, payload: bytes) -> Frame | None:
-        """The message that a payload carries or completes, or None while parts are missing.
+        """Returns the message that a payload carries or completes, or None while fragments are missing.
 
         Raises:
-            UnknownReference: the payload is described by a push that is not here.
-            MalformedFragment, CodecError: the payload is dropped.
+            UnknownReference: the payload is compressed against a push that this node does not have.
+            MalformedFragment, CodecError: the payload is invalid and is dropped.
         """
         if payload and payload[0] in _HEADS:
             return self._restored(payload)
@@ -209,7 +213,7 @@ def _count(item: Scalar) -> int:
 
 
 def _keep(models: dict[bytes, M], name: bytes, model: M) -> M | None:
-    """Puts a model behind all others; returns the one that is dropped for it, which was not used for longest."""
+    """Marks a reference as most recently used. Returns the reference that this evicts, if any."""
     models.pop(name, None)
     models[name] = model
     return models.pop(next(iter(models))) if len(models) > REFERENCES_MAX else None

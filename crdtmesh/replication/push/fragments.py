@@ -1,8 +1,8 @@
-"""Fragments of messages above the payload limit: cut at the sender, put together at the receiver.
+"""Fragmentation and reassembly of messages that exceed the payload limit.
 
-A message is applied whole or not at all. So an entry above the payload limit, or the keys of one event, stay atomic.
-Fragments may be lost, repeated and reordered. Pushes and repairs come by channels of their own, so the fragments of two
-messages mix. One with a missing fragment is forgotten when others take its place, and anti-entropy repairs it.
+A message is applied only when it is complete, so large entries and multi-key events stay atomic. Fragments may be lost,
+duplicated and reordered. Pushes and repairs use separate channels, so the fragments of two messages can interleave. An
+incomplete message is dropped when newer messages displace it, and anti-entropy repairs the loss.
 """
 
 import struct
@@ -14,25 +14,25 @@ WHOLE: Final = b"\x00"
 PART: Final = b"\x01"
 
 _HEADER: Final = struct.Struct(">BIHH")
-"""PART, number of the message, index of the part, count of parts."""
+"""Header of a fragment: the byte PART, the message number, the fragment's index and the number of fragments."""
 
 _PART_BYTES: Final = PAYLOAD_BYTES_MAX - _HEADER.size
 _PARTS_MAX: Final = -(-MESSAGE_BYTES_MAX // _PART_BYTES)
 
 _UNFINISHED_MAX: Final = 2
-"""Messages of one peer that are put together at a time: one for each channel."""
+"""Messages of one peer that are reassembled at the same time: one per channel."""
 
 
 class MalformedFragment(Exception):
-    """A payload that is no part of anything; `args[0]` says why."""
+    """A payload is neither a message nor a valid fragment. `args[0]` says why."""
 
 
 def split(message: bytes, number: int) -> list[bytes]:
-    """The payloads that carry a message: one, unless it is above the payload limit.
+    """Returns the payloads that carry a message. There is only one unless the message exceeds the payload limit.
 
     Args:
-        message: at most MESSAGE_BYTES_MAX.
-        number: differs from that of the messages before; modulo 2**32.
+        message: at most MESSAGE_BYTES_MAX bytes.
+        number: identifies the message. It must differ from recent numbers, modulo 2**32.
     """
     if len(message) < PAYLOAD_BYTES_MAX:
         return [WHOLE + message]
@@ -46,19 +46,19 @@ def split(message: bytes, number: int) -> list[bytes]:
 
 
 class Assembler:
-    """Puts together the messages of one peer; holds at most two unfinished ones of MESSAGE_BYTES_MAX."""
+    """Reassembles the messages of one peer. Holds at most two incomplete messages of up to MESSAGE_BYTES_MAX."""
 
     __slots__ = ("_unfinished",)
 
     def __init__(self) -> None:
-        # By number and count, in the order in which they were last heard of: the parts of each, by their places.
+        # The fragments by index, for each message number and fragment count, in LRU order.
         self._unfinished: dict[tuple[int, int], dict[int, bytes]] = {}
 
     def receive(self, payload: bytes) -> bytes | None:
-        """The message that this payload carries or completes, or None while parts are missing.
+        """Returns the message that a payload carries or completes, or None while fragments are missing.
 
         Raises:
-            MalformedFragment: the payload is dropped, an unfinished message stays.
+            MalformedFragment: the payload is dropped. Incomplete messages are not affected.
         """
         kind = payload[:1]
         if kind == WHOLE:

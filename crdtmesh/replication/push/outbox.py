@@ -1,9 +1,9 @@
-"""Outbox: local events in frames, and a queue for each peer that may drop pushes when it is full.
+"""Encodes local events as PUSH messages, and queues them for each peer.
 
-Every peer gets every event of this replica once the event is on disk. The updates of one key within a group travel
-joined into one. Nothing is forwarded unless `push_interval_ns` asks for it (`push.tree`): with up to about 30 peers the
-origin reaches all of them, and anti-entropy repairs losses. A full queue drops its pushes and marks the peer, which is
-then repaired.
+Every peer is sent every local event once the event is on disk. Updates of one key within a commit group are coalesced
+into one event. Events are not forwarded unless `push_interval_ns` is set (`push.tree`), because with up to about 30
+peers the origin can reach all of them, and anti-entropy repairs losses. If a peer's queue is full, further pushes are
+dropped and the peer is marked for repair.
 """
 
 from collections.abc import Sequence
@@ -22,25 +22,25 @@ from crdtmesh.replication.push.compression import Compressor
 from crdtmesh.replication.push.fragments import split
 from crdtmesh.replication.state.events import EntryName, Event, KeyDelta
 
-# Events joined into one: enough that their overhead is gone, and about a fifth of a frame.
+# Limit on the events coalesced into one: enough to remove their overhead, and about a fifth of a frame.
 _JOINED_MAX: Final = 512
 
-# The first guess of an event's size; it follows the measured sizes from there on.
+# Initial estimate of an event's encoded size. It is then replaced by a moving average of measured sizes.
 _EVENT_BYTES: Final = 64.0
 
-# Pushes for one peer that are so long together wait for no others.
+# Batched pushes are sent without further delay once a peer's queue exceeds this size.
 GATHERED_BYTES_MAX: Final = 64 * 1024
 
 
 def coalesce(table: ReplicaTable, events: Sequence[Event]) -> list[Event]:
-    """Joins the events of one key, so that it travels, and is logged, once.
+    """Merges the events of each key, so that the key is sent and logged only once.
 
     Args:
-        events: of one shard and replica, in order of their dots.
+        events: events of one shard and replica id, ordered by dot.
 
     Returns:
-        Events with the same effect, in order of their first dots. Those of several keys stay as they are, and nothing
-        is joined across them, so that all or nothing still holds for each.
+        Events with the same effect, ordered by first dot. Multi-key events are unchanged, and events of their keys are
+        not merged across them, so that they stay atomic.
 
     Complexity: O(deltas).
     """
@@ -77,7 +77,7 @@ def _joined(table: ReplicaTable, group: list[Event]) -> list[Event]:
 
 
 class FrameEncoder:
-    """Turns events into PUSH messages of at most PUSH_FRAME_BYTES, as far as one event allows."""
+    """Encodes events as PUSH messages of at most PUSH_FRAME_BYTES, unless a single event is larger."""
 
     def __init__(self) -> None:
         self._event_bytes = _EVENT_BYTES
@@ -85,10 +85,10 @@ class FrameEncoder:
     def encode(
         self, table: ReplicaTable, clock: int, sections: Sequence[ShardEvents]
     ) -> list[tuple[bytes, list[ShardEvents]]]:
-        """The bodies of the messages for events of one system, each with its events, in order.
+        """Encodes the events of one system. Returns the message bodies in order, each with the events in it.
 
-        Events of one key are joined (`coalesce`), unless a message with them would be too large. The number of events
-        for a message is guessed from the sizes seen before; a message that came out too large is halved.
+        Events of one key are coalesced, unless that makes a message too large. The number of events per message is
+        estimated from earlier sizes, and is halved if a message turns out too large.
         """
         joined = [(shard, coalesce(table, events)) for shard, events in sections]
         frames = self.encode_apart(table, clock, joined)
@@ -100,7 +100,7 @@ class FrameEncoder:
     def encode_apart(
         self, table: ReplicaTable, clock: int, sections: Sequence[ShardEvents]
     ) -> list[tuple[bytes, list[ShardEvents]]]:
-        """The bodies as of `encode`, of events that stay as they are."""
+        """Like `encode`, but without coalescing the events."""
         events = [(shard, event) for shard, section in sections for event in section]
         frames: list[tuple[bytes, list[ShardEvents]]] = []
         position = 0
@@ -124,29 +124,29 @@ class FrameEncoder:
 
 
 def _sections(events: Sequence[tuple[int, Event]]) -> list[ShardEvents]:
-    """Events that are in order of their shard, by shard."""
+    """Groups events by shard. They must already be sorted by shard."""
     return [(shard, [event for _, event in group]) for shard, group in groupby(events, key=itemgetter(0))]
 
 
 class Outbox:
-    """Payloads for peers with a link, until the driver takes them.
+    """Queues payloads for linked peers until the driver takes them.
 
-    A push leaves at once after a pause. Those that follow it soon are gathered, and leave together: half of the time
-    that a peer spends on one is to wake up for it. They also leave with any other message, so that no voter is asked
-    for an event that it has not got.
+    The first push after a pause is sent immediately. Pushes that follow soon after are batched, because a peer spends
+    half of the time for a single push on waking up. Any other message flushes the batch, so that a voter is never asked
+    about an event that it has not been sent.
 
     Args:
-        bytes_max: of pushes waiting for one peer. Repairs are bounded by their sessions.
-        gathered_ns: for so long after pushes have left the next ones wait; 0: none ever does.
+        bytes_max: limit on the queued pushes of one peer. Repairs have their own flow control.
+        gathered_ns: after pushes are sent, further pushes are batched for this long. 0 disables batching.
 
     Attributes:
-        lagging: peers that missed pushes; a dict keeps them in the order in which they began to lag.
+        lagging: the peers that missed pushes, in the order in which they began to lag.
     """
 
     def __init__(self, bytes_max: int, gathered_ns: int = 0) -> None:
         self._bytes_max = bytes_max
         self._gathered_ns = gathered_ns
-        # When pushes left last, and whether the payloads that wait leave in any case.
+        # When pushes were last sent, and whether the queued payloads must be sent without waiting for the batch.
         self._left_ns = -gathered_ns
         self._is_hurried = False
         self._compressor = Compressor()
@@ -157,7 +157,7 @@ class Outbox:
 
     @property
     def peers(self) -> list[str]:
-        """The peers with a link, in the order in which they came up."""
+        """The linked peers, in the order in which their links came up."""
         return list(self._waiting)
 
     def __contains__(self, peer: str) -> bool:
@@ -167,29 +167,32 @@ class Outbox:
         return len(self._waiting)
 
     def up(self, peer: str) -> None:
-        """A link is there."""
+        """Adds a peer whose link came up."""
         self._waiting.setdefault(peer, 0)
 
     def down(self, peer: str) -> None:
-        """The link is gone, with the payloads that waited for it; anti-entropy follows when it is back."""
+        """Removes a peer whose link is down, and drops its payloads. Anti-entropy repairs it when it reconnects."""
         self._waiting.pop(peer, None)
         self.lagging.pop(peer, None)
         self._compressor.end(peer)
         self._payloads = [payload for payload in self._payloads if payload.peer != peer]
 
     def refused(self, peer: str) -> None:
-        """The link had no room for a payload."""
+        """Marks a peer as lagging because its link was full and dropped a payload."""
         if peer in self._waiting:
             self.lagging[peer] = None
             self._compressor.forget(peer)
 
     def anew(self, peer: str) -> None:
-        """A peer reads compressed pushes, and has no models yet."""
+        """Handles an ANEW.
+
+        A repeated ANEW means that the peer could not decompress a push, so it is marked as lagging.
+        """
         if peer in self._waiting and self._compressor.begin(peer):
             self.lagging[peer] = None
 
     def push(self, message: bytes, only: str | None = None) -> None:
-        """Queues a push for every peer that has room, or for one of them."""
+        """Queues a push for all peers, or for the peer `only`. A peer whose queue is full is marked as lagging."""
         peers = self.peers if only is None else [peer for peer in (only,) if peer in self._waiting]
         if not peers:
             return
@@ -207,27 +210,27 @@ class Outbox:
                 self._payloads.append(SendTo(peer, payload))
 
     def send(self, peer: str, message: bytes) -> None:
-        """Queues a message of anti-entropy; it is dropped if the link is gone."""
+        """Queues a message other than a push for one peer. It is dropped if the link is down."""
         if peer in self._waiting:
             self._is_hurried = True
             for part in self._split(message):
                 self._payloads.append(SendTo(peer, part, is_repair=True))
 
     def hurry(self) -> None:
-        """From now on no push waits for the next ones."""
+        """Turns batching off permanently."""
         self._gathered_ns = 0
 
     def has_due(self, now_ns: int) -> bool:
-        """Whether there is a payload to take."""
+        """Returns True if there are payloads that may be sent now."""
         return bool(self._payloads) and (self._is_hurried or now_ns - self._left_ns >= self._gathered_ns)
 
     @property
     def due_ns(self) -> int | None:
-        """When pushes that wait for the next ones need a turn of their own, if there was none meanwhile."""
+        """When the driver must be woken to send batched pushes, unless it wakes earlier. None if nothing is queued."""
         return self._left_ns + 2 * self._gathered_ns if self._payloads else None
 
     def take(self, now_ns: int) -> list[Outgoing]:
-        """All payloads, emptied, if they are due."""
+        """Removes and returns all queued payloads if they are due."""
         if not self.has_due(now_ns):
             return []
         payloads, self._payloads = self._payloads, []

@@ -1,9 +1,10 @@
-"""Recent frames: detect two processes that use one replica id.
+"""Keeps recent PUSH messages to detect two processes that use the same replica id.
 
-A replica id belongs to one run of one node: 16 fresh random bytes at each start, so old numbers are never used again,
-even after a disk was lost. A copied virtual machine still doubles one. Two signs show it, and neither costs anything
-while all is well: a dot of our own id that we never issued (`Shard.is_above`), and one event with two contents. For the
-second sign the latest frames are kept. An event that comes again in *another* frame is compared with the first one.
+A replica id belongs to one run of one node. It is 16 fresh random bytes at each start, so dots are never reused, even
+after a disk is lost. Cloning a running virtual machine still duplicates the id. There are two symptoms, and checking
+them is free in normal operation: a dot of our own id that we never issued (`Shard.is_above`), and one event with two
+contents. This module detects the second: an event that arrives again in a *different* message is compared with its
+first copy.
 """
 
 from collections import deque
@@ -19,7 +20,7 @@ from crdtmesh.replication.state.unknown_types import encoded
 
 
 class RecentFrames:
-    """The PUSH messages of one system seen lately, found by shard and first dot of an event."""
+    """The recent PUSH messages of one system, indexed by the shard and first dot of each event."""
 
     __slots__ = ("_by_event", "_bytes", "_frames", "_opened")
 
@@ -27,11 +28,11 @@ class RecentFrames:
         self._frames: deque[tuple[bytes, list[int]]] = deque()
         self._by_event: dict[int, bytes] = {}
         self._bytes = 0
-        # The one that was compared with last, and its events by shard and first dot: mostly all of them come again.
+        # The last decoded message and its events. Cached because usually all events of a message arrive again.
         self._opened: tuple[bytes, dict[int, Event]] = b"", {}
 
     def remember(self, message: bytes, sections: Sequence[ShardEvents]) -> None:
-        """Keeps a message, and forgets the oldest ones above the limits."""
+        """Stores a message, and evicts the oldest messages if a limit is exceeded."""
         names = [name | event[0] for shard, events in sections for name in (_name(shard, 0),) for event in events]
         for name in names:
             self._by_event.setdefault(name, message)
@@ -45,9 +46,9 @@ class RecentFrames:
                     del self._by_event[name]
 
     def is_forged(self, table: ReplicaTable, message: bytes, shard: int, event: Event) -> bool:
-        """Whether an event that was applied before came then with another content.
+        """Returns True if an already applied event had different content when it first arrived.
 
-        One that was joined with others in between (`push.coalesce`) can't be compared.
+        Returns False if the copies cannot be compared because one of them was coalesced (`outbox.coalesce`).
         """
         before = self._by_event.get(_name(shard, event.first))
         if before is None or before == message:
@@ -61,7 +62,7 @@ class RecentFrames:
 
 
 def _name(shard: int, dot: Dot) -> int:
-    """One integer for a dot of one of a system's shards; a dot has 60 bits."""
+    """Combines a shard number and a dot, which has 60 bits, into one dictionary key."""
     return shard << 60 | dot
 
 
@@ -73,5 +74,5 @@ def _is_same(a: Event, b: Event) -> bool:
 
 
 def describe_run(shard: Shard, first: Dot, last: Dot) -> str:
-    """A run of dots for a person: the replica id's first bytes and the numbers."""
+    """Formats a dot range for people, with the first bytes of the replica id."""
     return f"{shard.table.id_of(first >> DOT_BITS).hex()[:8]}:{first & N_MAX}-{last & N_MAX} of shard {shard.number}"

@@ -1,14 +1,14 @@
-"""Tree of pushes: updates are passed on from neighbour to neighbour, for links where bytes count more than time.
+"""Push tree: forwards events from neighbour to neighbour, for links where bandwidth matters more than latency.
 
-A replica sends a neighbour at most one push of a system in each `push_interval_ns`. It holds all events that came here
-since the last one, local and remote, without those that this neighbour has sent. After a pause the first push leaves at
-once. So the events of many replicas share a message, and each event crosses a link once.
+A replica sends each neighbour one batch per system and `push_interval_ns`. The batch has all local and remote events
+that arrived since the previous batch, except those that came from that neighbour. The first batch after a pause is sent
+immediately. Events of many replicas thus share a message, and each event crosses a link only once.
 
-The neighbours are those of a binary tree over the sorted names of all linked nodes. The tree is the same on every node
-that sees the same links. Where they see different ones, or a node dies before it passed events on, anti-entropy repairs
+Neighbours are defined by a binary tree over the sorted names of all linked nodes, so nodes that see the same links
+compute the same tree. If they see different links, or a node dies before it forwards its batch, anti-entropy repairs
 the loss.
 
-Source: Enes, Almeida, Baquero, Leitao, ICDE 2019 (no event goes back to its sender, and only new ones are passed on).
+Source: Enes, Almeida, Baquero, Leitao, ICDE 2019 (no event is sent back to its sender; only new events are forwarded).
 """
 
 from collections.abc import Collection, Iterable
@@ -25,30 +25,30 @@ from crdtmesh.replication.state.events import Event
 from crdtmesh.replication.state.systems import System
 from crdtmesh.replication.task_kinds import Timer, TimerKey, Timers
 
-# More bytes than this leave before their time.
+# A batch of this size is forwarded before the interval ends.
 _GATHERED_BYTES_MAX: Final = 256 * 1024
 
-# More events than this are no small push anyway.
+# Batches with more events than this are never split into single-event pushes for compression.
 _APART_MAX: Final = 32
 
-# Repairs leave gaps in the dots that came by pushes. So many bounds of intervals, beside two for each replica id, take
-# 64 KiB.
+# Repairs leave gaps in the set of pushed dots. The gaps are filled in once the set has this many interval bounds (64
+# KiB) in addition to two per replica id.
 _BOUNDS_MAX: Final = 2048
 
 
 class _RelayedEvent(NamedTuple):
-    """An event on its way, and the peers that are known to have it."""
+    """An event to be forwarded, and the peers that are known to have it."""
 
     event: Event
     holders: set[str]
 
 
 class RelayBatch:
-    """Events that wait for the same moment.
+    """Events that are forwarded together.
 
     Attributes:
-        systems: by name, the events by shard and first dot.
-        size_bytes: of the messages that they came in.
+        systems: for each system name, the events by shard and first dot.
+        size_bytes: total size of the messages in which the events arrived.
     """
 
     __slots__ = ("_own", "size_bytes", "systems")
@@ -56,27 +56,27 @@ class RelayBatch:
     def __init__(self) -> None:
         self.systems: dict[str, dict[tuple[int, Dot], _RelayedEvent]] = {}
         self.size_bytes = 0
-        # The replica ids of this node, by system.
+        # This node's own replica ids, as pairs of system and index in that system's table.
         self._own: set[tuple[str, int]] = set()
 
     def add(self, system: str, shard: int, event: Event, peer: str | None) -> None:
-        """Takes an event of this replica, or one that a peer has sent."""
+        """Adds an event from a peer, or a local event if `peer` is None."""
         events = self.systems.setdefault(system, {})
         events[shard, event.first] = _RelayedEvent(event, set() if peer is None else {peer})
         if peer is None:
             self._own.add((system, event.first >> DOT_BITS))
 
     def came_again(self, system: str, shard: int, event: Event, peer: str) -> None:
-        """A peer has sent an event that is gathered for it."""
+        """Records that a peer has also sent an event of this batch, so that the event is not forwarded to that peer."""
         passing = self.systems.get(system, {}).get((shard, event.first))
         if passing is not None and passing.event.last == event.last:
             passing.holders.add(peer)
 
     def for_peer(self, system: System, peer: str) -> list[tuple[int, Event]]:
-        """The events of a system for a peer, by shard and dot; own events of one key are joined.
+        """Returns the events of a system to send to a peer, ordered by shard and dot.
 
-        Those of others stay as they came: one between them may have come by a repair, and its dot would be claimed
-        without it.
+        Only local events are coalesced. Between two remote events there may be a third that arrived by a repair, and
+        the coalesced event would claim its dot without containing it.
         """
         events = [
             (shard, event)
@@ -92,10 +92,10 @@ class RelayBatch:
 
 
 class Relay:
-    """Gathers events until they are passed on.
+    """Batches events until they are forwarded.
 
     Attributes:
-        is_on: whether events are passed on; else pushes go to all peers at once, and the rest of this is not used.
+        is_on: whether forwarding is enabled. If not, pushes go directly to all peers and this class is unused.
     """
 
     def __init__(self, options: ReplicationOptions, node: str, timers: Timers[TimerKey]) -> None:
@@ -106,28 +106,28 @@ class Relay:
         self._timers = timers
         self._gathered = RelayBatch()
         self._next_ns = 0
-        # The dots that came here by pushes, by system and shard. E won't do: an event that a repair brought first has
-        # to be passed on all the same, or those behind this node would not get it.
+        # The dots that were pushed to or issued by this node, by system and shard. The applied set cannot be used: an
+        # event that first arrived by a repair must still be forwarded, or downstream nodes would not get it.
         self._passed: dict[tuple[str, int], CausalContext] = {}
-        # The replicas whose events a linked peer got last, by peer and system.
+        # The replica ids of the events in the previous batch, by peer and system.
         self._latest: dict[str, dict[str, list[int]]] = {}
 
     def neighbours(self, peers: Iterable[str]) -> list[str]:
-        """The linked peers that events go to."""
+        """Returns the linked peers to which events are forwarded."""
         return tree_neighbours(self._node, peers) if self._uses_tree else list(peers)
 
     def spread_ns(self, peers: Collection[str]) -> int:
-        """How long an update may be on its way to one of the linked peers after another one has it."""
+        """Returns the longest time that an update can spend in batches on its way between two nodes."""
         hops = 2 * ((len(peers) + 1).bit_length() - 1) if self._uses_tree else 1
         return (hops + 1) * self._interval_ns
 
     def add(self, system: str, sections: Iterable[ShardEvents], size_bytes: int, peer: str | None) -> None:
-        """Takes events of this replica, or those that a peer has pushed, but for those that came before.
+        """Adds local or pushed events to the batch, skipping those that were added before.
 
         Args:
-            sections: by shard.
-            size_bytes: of the message with them.
-            peer: that has sent it; None for this replica.
+            sections: the events, by shard.
+            size_bytes: size of the message that contained them.
+            peer: the sender; None for local events.
         """
         gathered = self._gathered
         has_news = False
@@ -143,10 +143,11 @@ class Relay:
             self._timers.arm_by((Timer.PASS_ON, None), self._next_ns)
 
     def pushes(self, gathered: RelayBatch, system: System, peer: str) -> list[list[ShardEvents]]:
-        """The events for a peer, by message: in one if the last ones came from the same replicas, else each in its own.
+        """Returns the events for a peer, grouped into messages.
 
-        A push is described by an earlier one that is like it (`push.compression`). Many replicas have too many mixtures
-        for that, so the events of a new mixture go one by one.
+        A push compresses well only against a similar earlier push (`push.compression`), and with many replicas there
+        are too many combinations of writers. A batch is therefore one message only if it has the same writers as the
+        previous batch, or is large. Otherwise each event is its own message.
         """
         events = gathered.for_peer(system, peer)
         replicas = [event.first >> DOT_BITS for _, event in events]
@@ -172,7 +173,7 @@ class Relay:
         return True
 
     def take(self, now_ns: int) -> RelayBatch | None:
-        """All gathered events, if it is time to pass them on."""
+        """Removes and returns the batch if it is due, otherwise returns None."""
         gathered = self._gathered
         if not gathered.systems or (now_ns < self._next_ns and gathered.size_bytes < _GATHERED_BYTES_MAX):
             return None
@@ -181,21 +182,21 @@ class Relay:
         return gathered
 
     def clear(self) -> None:
-        """Forgets the gathered events."""
+        """Drops the current batch."""
         self._gathered = RelayBatch()
         self._timers.cancel((Timer.PASS_ON, None))
 
     def forget(self, peer: str) -> None:
-        """The link to a peer is down."""
+        """Drops the state for a peer whose link is down."""
         self._latest.pop(peer, None)
 
     def hurry(self) -> None:
-        """From now on no event is held: this node is about to stop."""
+        """Turns batching off permanently, because this node is about to stop."""
         self._interval_ns = self._next_ns = 0
 
 
 def _without_gaps(context: CausalContext) -> CausalContext:
-    """All dots up to the greatest of each replica id: missing ones were repaired long ago, or will be."""
+    """Returns all dots up to the highest of each replica id. Anti-entropy is responsible for the events in the gaps."""
     bounds: list[Dot] = []
     for replica in context.replicas():
         base = replica << DOT_BITS
@@ -204,7 +205,7 @@ def _without_gaps(context: CausalContext) -> CausalContext:
 
 
 def tree_neighbours(node: str, peers: Iterable[str]) -> list[str]:
-    """The parent and the children of a node in the binary tree over its name and those of its peers."""
+    """Returns a node's parent and children in the binary tree over the sorted names of the node and its peers."""
     names = sorted({node, *peers})
     at = names.index(node)
     places = ((at - 1) // 2, 2 * at + 1, 2 * at + 2)

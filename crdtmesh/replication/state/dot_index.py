@@ -1,9 +1,9 @@
-"""Dot index: the entry that each known dot belongs to.
+"""Dot index: maps each known dot to the entry that it belongs to.
 
-Repair starts from dots that a peer lacks and needs their entries. The index keeps runs `(first, last, entry number)`
-for each replica, in order, in three arrays. A run takes 20 bytes. Updates of one key in a row share a run, so a hot key
-costs nothing. A dictionary from dot to entry would take 110 bytes a dot. With a flat array by dot number, a peer that
-claims one far dot could make us allocate all numbers below it.
+A repair starts from the dots that a peer lacks and must find their entries. For each replica id, the index stores
+sorted dot ranges `(first, last, entry number)` in three arrays, at 20 bytes per range. Consecutive updates of one key
+share a range, so a hot key does not grow the index. A dictionary from dot to entry would take 110 bytes per dot. With a
+flat array indexed by dot number, a peer could make us allocate a huge array by claiming a single high dot.
 """
 
 from array import array
@@ -11,11 +11,11 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 
 Run = tuple[int, int, int]
-"""First number, last number, entry number."""
+"""A dot range in the index: first dot number, last dot number, entry number."""
 
 
 class _Origin:
-    """The runs of one replica, ascending and disjoint."""
+    """The dot ranges of one replica id, ascending and disjoint."""
 
     __slots__ = ("firsts", "lasts", "numbers")
 
@@ -26,7 +26,7 @@ class _Origin:
 
 
 class DotIndex:
-    """A map from dot to entry number, in runs."""
+    """A map from dot to entry number, stored as dot ranges."""
 
     __slots__ = ("_origins",)
 
@@ -34,9 +34,9 @@ class DotIndex:
         self._origins: dict[int, _Origin] = {}
 
     def add(self, replica: int, first: int, last: int, number: int) -> None:
-        """Assigns the dots `first..last` of a replica to an entry; a dot that has an entry keeps it.
+        """Assigns the dots `first..last` of a replica to an entry. Dots that are already assigned do not change.
 
-        Complexity: O(1) amortised at the end, which is where new events are; O(runs) for a late one.
+        Complexity: amortised O(1) for appending, which is the usual case; O(ranges) for an event that arrives late.
         """
         origin = self._origins.get(replica)
         if origin is None:
@@ -64,7 +64,7 @@ class DotIndex:
             position += 1
 
     def runs(self, replica: int, first: int, last: int) -> Iterator[Run]:
-        """The indexed runs within `first..last`, ascending, cut to it. Complexity: O(log runs + result)."""
+        """Yields the indexed ranges in ascending order, clipped to `first..last`. Complexity: O(log n + result)."""
         origin = self._origins.get(replica)
         if origin is None:
             return
@@ -75,7 +75,7 @@ class DotIndex:
             yield max(first, firsts[position]), min(last, lasts[position]), numbers[position]
 
     def last_of(self, number: int, *, runs_max: int) -> dict[int, int]:
-        """The last indexed dot of an entry, by replica, among the newest runs; `runs_max` are looked at in all."""
+        """Returns an entry's last indexed dot number for each replica. Searches only the `runs_max` newest ranges."""
         found: dict[int, int] = {}
         share = max(1, runs_max // max(1, len(self._origins)))
         for replica, origin in self._origins.items():
@@ -87,7 +87,7 @@ class DotIndex:
         return found
 
     def trim(self, replica: int, last: int) -> list[int]:
-        """Forgets the dots `1..last` of a replica; the entry numbers of their runs. Complexity: O(runs)."""
+        """Drops the dots `1..last` of a replica. Returns the entry numbers of the dropped ranges. Complexity: O(n)."""
         origin = self._origins.get(replica)
         if origin is None:
             return []
@@ -96,7 +96,7 @@ class DotIndex:
             return []
         dropped = list(origin.numbers[:count])
         if origin.lasts[count - 1] > last:
-            # The run goes on above the mark; its entry is not among those that may have lost their last run.
+            # This range extends past the trim point, so its entry is still indexed and is not returned.
             count -= 1
             origin.firsts[count] = last + 1
             dropped.pop()
@@ -106,9 +106,9 @@ class DotIndex:
         return dropped
 
     def numbers(self) -> set[int]:
-        """The numbers of all entries that have a run. Complexity: O(runs)."""
+        """Returns the numbers of all entries that have an indexed dot. Complexity: O(ranges)."""
         return {number for origin in self._origins.values() for number in origin.numbers}
 
     def __len__(self) -> int:
-        """Number of runs, over all replicas."""
+        """Returns the number of dot ranges of all replicas."""
         return sum(len(origin.firsts) for origin in self._origins.values())

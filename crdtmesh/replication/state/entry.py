@@ -1,4 +1,4 @@
-"""Entry of a shard, and the snapshot that a turn works on."""
+"""Entries of a shard, and the snapshots that isolate an actor's turn from concurrent changes."""
 
 from typing import Any, Protocol
 
@@ -11,61 +11,61 @@ from crdtmesh.replication.state.events import AnyType, EntryName
 
 
 class EntryView(Protocol):
-    """An entry for readers. It stays current: read the fields that are needed before the replica changes again."""
+    """Read-only view of an entry. It may be live, so read the fields you need before the replica changes again."""
 
     @property
     def key(self) -> EntryKey:
-        """Which entry."""
+        """The key that identifies the entry."""
         ...
 
     @property
     def version(self) -> int:
-        """Grows with every change of the entry in this run of the node."""
+        """A counter that increases with every change of the entry in this run of the node."""
         ...
 
     @property
     def store(self) -> Any:
-        """The live part; only the shard changes it."""
+        """The CRDT's dot store. Only the shard may change it."""
         ...
 
     @property
     def size_bytes(self) -> int:
-        """At least its encoded size, as far as that is known."""
+        """An upper estimate of the encoded size."""
         ...
 
     @property
     def is_hidden(self) -> bool:
-        """Whether the entry has expired: readers see none then."""
+        """Whether the entry has expired and is therefore hidden from readers."""
         ...
 
     def value(self) -> PlainValue:
-        """The entry as fresh plain data. Complexity: O(entry)."""
+        """Returns the value as newly allocated plain data. Complexity: O(entry)."""
         ...
 
     def copied(self) -> "EntryView":
-        """The entry as it is now, to be read later or in another thread. Complexity: O(entry), in the time of C."""
+        """Returns a copy that can be read later or in another thread. Complexity: O(entry), in native code."""
         ...
 
 
 class Entry:
-    """The state of one `(key, type)`; changed by its shard only.
+    """The state of one `(key, type)`. Only its shard may change it.
 
     Attributes:
-        name: the same, within its shard.
-        number: its place in the shard's index.
-        data_type: joins, changes and encodes `store`.
-        store: the live part.
-        version: grows with every change.
-        size_bytes: at least its encoded size, as far as that is known; measured again when it matters.
-        is_dirty: changed since the last checkpoint took it.
-        is_unsummed: changed since its fingerprint was summed up.
-        is_untouched: nothing was ever joined with it, and it has no row on disk.
-        is_large: it passed the soft limit, and that was reported.
-        is_hidden: it has expired, and is about to be removed: readers see no entry.
-        open_snapshot: the snapshot of the turn that is running, if any.
-        changes: the log that `recent_changes` notes its changes in, if any.
-        row: its row for the disk, if that was written since the last change; else empty. It is dropped when disk and
-            fingerprint have it.
+        name: the key and type, without the system.
+        number: identifies the entry in the shard's dot index and on disk.
+        data_type: the CRDT implementation that joins, mutates and encodes `store`.
+        store: the CRDT's dot store, which holds the live dots and their values.
+        version: increases with every change.
+        size_bytes: an upper estimate of the encoded size. It is measured again when it nears a limit.
+        is_dirty: True if the entry changed since a checkpoint last wrote it.
+        is_unsummed: True if the entry changed since it was last added to the bucket hashes.
+        is_untouched: True if nothing was ever joined into the entry and it has no row on disk.
+        is_large: True if the entry has passed the soft size limit and this was reported.
+        is_hidden: True if the entry has expired and awaits removal. Readers do not see it.
+        open_snapshot: the snapshot of the running turn, if any.
+        changes: the log in which `recent_changes` records the entry's changes, if any.
+        row: the cached encoded row, or empty. It is dropped when the entry changes, and once both the checkpoint and
+            the fingerprints have used it.
     """
 
     __slots__ = (
@@ -105,19 +105,19 @@ class Entry:
 
     @property
     def is_bottom(self) -> bool:
-        """Whether the entry was never set, or all of it was removed: readers see none then."""
+        """Whether the entry is empty: never written, or completely removed. Readers do not see it then."""
         return self.data_type.is_bottom(self.store)
 
     def value(self) -> PlainValue:
-        """The entry as fresh plain data."""
+        """Returns the value as newly allocated plain data."""
         return value_of(self.data_type, self.store)
 
     def copied(self) -> EntryView:
-        """The entry as it is now."""
+        """Returns a copy of the entry in its current state."""
         return EntryCopy(self.data_type, self)
 
     def detach(self) -> None:
-        """Gives an open snapshot a store of its own, before an update that is not of its turn changes the entry."""
+        """Gives the open snapshot its own copy of the store. Call it before a change from outside the turn."""
         snapshot = self.open_snapshot
         if snapshot is not None and snapshot.own_store is None:
             snapshot.own_store = self.data_type.copy(self.store)
@@ -125,7 +125,7 @@ class Entry:
 
 
 class EntryCopy:
-    """An entry as it was at one moment; see `EntryView.copied`."""
+    """An immutable copy of an entry; see `EntryView.copied`."""
 
     __slots__ = ("_data_type", "is_hidden", "key", "size_bytes", "store", "version")
 
@@ -138,19 +138,19 @@ class EntryCopy:
         self.store: Any = data_type.copy(view.store)
 
     def value(self) -> PlainValue:
-        """The entry as fresh plain data."""
+        """Returns the value as newly allocated plain data."""
         return value_of(self._data_type, self.store)
 
     def copied(self) -> EntryView:
-        """This object, as it never changes."""
+        """Returns this object, because it is immutable."""
         return self
 
 
 class Snapshot:
-    """An entry as it was when the snapshot was taken, with the updates made through the snapshot since.
+    """An entry as it was when the snapshot was opened, plus the updates made through the snapshot.
 
-    Until another update changes the entry it is the entry itself, and costs nothing. The holder closes it at the end of
-    the turn. Every update of the key by this node goes through it meanwhile.
+    It is copy-on-write: it shares the entry's store until an update from elsewhere changes the entry. While it is open,
+    every local update of the key must go through it. The holder closes it at the end of the turn.
     """
 
     __slots__ = ("entry", "own_store", "own_version")
@@ -165,17 +165,17 @@ class Snapshot:
 
     @property
     def key(self) -> EntryKey:
-        """Which entry."""
+        """The key that identifies the entry."""
         return self.entry.key
 
     @property
     def version(self) -> int:
-        """The entry's version that this snapshot shows; updates through the snapshot do not raise it once detached."""
+        """The entry version that the snapshot shows. It no longer increases once the snapshot is detached."""
         return self.entry.version if self.own_store is None else self.own_version
 
     @property
     def size_bytes(self) -> int:
-        """Size of the entry."""
+        """An upper estimate of the entry's encoded size."""
         return int(self.entry.size_bytes)
 
     @property
@@ -185,23 +185,23 @@ class Snapshot:
 
     @property
     def store(self) -> Any:
-        """The live part; only the shard changes it."""
+        """The dot store as the turn sees it. Only the shard may change it."""
         return self.entry.store if self.own_store is None else self.own_store
 
     @property
     def is_hidden(self) -> bool:
-        """Whether the entry has expired: its turn begins without state then."""
+        """Whether the entry has expired, in which case the turn starts without state."""
         return self.entry.is_hidden
 
     def value(self) -> PlainValue:
-        """The snapshot as fresh plain data."""
+        """Returns the snapshot's value as newly allocated plain data."""
         return value_of(self.entry.data_type, self.store)
 
     def copied(self) -> EntryView:
-        """The snapshot as it is now."""
+        """Returns a copy of the snapshot in its current state."""
         return EntryCopy(self.entry.data_type, self)
 
     def close(self) -> None:
-        """Ends the turn; closing twice is harmless."""
+        """Closes the snapshot at the end of the turn. Closing twice is harmless."""
         if self.entry.open_snapshot is self:
             self.entry.open_snapshot = None

@@ -1,4 +1,4 @@
-"""Sizes of entries and their limits. A size is estimated, and measured when the estimate passes a limit."""
+"""Entry sizes and their limits. A size is estimated cheaply, and measured only when the estimate passes a limit."""
 
 from typing import Any, Final
 
@@ -20,10 +20,10 @@ from crdtmesh.replication.state.large_pieces import DOCUMENT_TYPE
 from crdtmesh.replication.state.unknown_types import encoded
 
 _PIECE_BYTES: Final = 12
-"""Bytes of a piece of a document beside its update, about."""
+"""Approximate overhead of one piece of a document, in addition to its Yjs update."""
 
 _ESTIMATED_BYTES_MAX: Final = 16 * 1024
-"""An estimate up to here is good enough: it lies below the bounds for threads and for steps of a rewriting."""
+"""Estimates up to this size are not refined: they are below the thresholds for offloading and stepwise rewrites."""
 
 _PARTS_MAX: Final = 64
 _PART_BYTES: Final = 16
@@ -31,10 +31,10 @@ _SCALARS: Final = frozenset({int, float, bool, str, bytes, type(None)})
 
 
 def length_of(view: EntryView) -> int:
-    """About the encoded size of an entry, to tell long ones from others.
+    """Returns the approximate encoded size of an entry, for deciding whether to offload work on it.
 
-    The estimate grows with every update until a checkpoint measures the entry, and passes any bound. So a store of few
-    parts is looked at, which takes some microseconds, and so are sets and the pieces of a document.
+    `size_bytes` grows with every update until a checkpoint measures the entry, so it can be far too high. The store is
+    therefore inspected if that is cheap: if it has few parts (a few microseconds), or is a set or a document.
     """
     estimate = view.size_bytes
     if estimate <= _ESTIMATED_BYTES_MAX:
@@ -44,7 +44,7 @@ def length_of(view: EntryView) -> int:
 
 
 def _size_of_few(store: Any) -> int | None:
-    """About the encoded size of a store; None for one of many parts, or of parts that are not known here."""
+    """Returns the approximate encoded size of a store, or None if it has many parts or an unknown structure."""
     if isinstance(store, KeyedDots):
         return sum(map(len, store.keys)) + _PART_BYTES * len(store.keys)
     if isinstance(store, Updates):
@@ -73,7 +73,10 @@ def _payload_size(payload: Any) -> int | None:
 
 
 def measure(entry: Entry, table: ReplicaTable) -> int:
-    """The encoded size of an entry, about. Complexity: O(entry); of a document O(pieces); O(1) if its row is known."""
+    """Updates `entry.size_bytes` to the encoded size, and returns it.
+
+    Complexity: O(entry), or O(1) if its row is cached. A document's size is approximated in O(pieces).
+    """
     if entry.name.type_name == DOCUMENT_TYPE:
         entry.size_bytes = _size_of_document(entry.store)
         return entry.size_bytes
@@ -86,7 +89,7 @@ def measure(entry: Entry, table: ReplicaTable) -> int:
 
 
 def is_measured(entry: Entry, size_bytes: int) -> bool:
-    """Whether an update of roughly this size has an entry measured, since the sum of estimates passes a limit."""
+    """Returns True if an update of this size pushes the estimate past a limit, so that the entry must be measured."""
     estimate = entry.size_bytes + size_bytes
     return estimate > ENTRY_BYTES_SOFT and (not entry.is_large or estimate > ENTRY_BYTES_MAX)
 
@@ -99,17 +102,17 @@ def require_room(
     replaces: bool = False,
     document_bytes_max: int = DOCUMENT_BYTES_MAX,
 ) -> bool:
-    """Counts an update of roughly this size; an entry is measured when the sum of such estimates passes a limit.
+    """Adds an update's size to an entry's estimate, and measures the entry if the estimate passes a limit.
 
-    An update that replaces the value needs room for itself alone. An update of size 0 is a removal, which has room also
-    in an entry that others have made too large meanwhile.
+    If the update replaces the value, only its own size counts. An update of size 0 is a removal, and is allowed even if
+    concurrent updates on other nodes have made the entry too large.
 
     Returns:
         Whether the entry is above the soft limit.
 
     Raises:
-        LimitExceeded: the update would push the entry above the hard limit, or is above that of one update; nothing was
-            changed.
+        LimitExceeded: the entry would exceed the hard limit, or the update exceeds the limit for one update. Nothing
+            was changed.
     """
     is_document = entry.name.type_name == DOCUMENT_TYPE
     soft, hard = ENTRY_BYTES_SOFT, ENTRY_BYTES_MAX

@@ -1,7 +1,7 @@
-"""Table of the entries of one shard: by name for callers, by number for the index and the disk.
+"""The entries of one shard, found by name (for callers) or by number (for the dot index and the disk).
 
-An entry from the disk stays as its row until it is first read. Most entries of a large node are never read, and
-decoding one takes thirty times as long as reading its row, and three times the memory.
+An entry that was loaded from disk stays *packed*, as its encoded row, until it is first used. Most entries of a large
+node are never read, and decoding one takes thirty times as long as loading its row, and three times the memory.
 """
 
 from bisect import bisect_left
@@ -29,16 +29,17 @@ _NOTHING: Final[Mapping[bytes, int]] = MappingProxyType({})
 
 
 class EntryTable:
-    """Entries, which keep their number for as long as they live.
+    """The entries of a shard. Each entry keeps its number for its whole lifetime.
 
-    Rows on disk speak of a number until `settle`. If the name of a dropped entry is used again before, it gets the
-    number again; to other names the number is given only after. So no name and no number ever has two rows.
+    Rows on disk refer to the number of a dropped entry until `settle`. If the entry is recreated before that, it gets
+    its old number back. Other entries can get the number only after `settle`. This ensures that no name and no number
+    ever has two rows.
 
     Args:
-        table: of the dots of the shard.
+        table: the replica ids of the shard's dots.
 
     Attributes:
-        piece_rows: by number of an entry, the pieces of it that have rows of their own on disk (`large_pieces`).
+        piece_rows: for each entry number, the dots of the pieces that have their own rows on disk (`large_pieces`).
     """
 
     __slots__ = (
@@ -61,59 +62,60 @@ class EntryTable:
     def __init__(self, system: str, table: ReplicaTable) -> None:
         self._system = system
         self._table = table
-        # By type and key the number: a pair as the name of each would take 72 bytes more. Keys stay in UTF-8, as rows
-        # have them: a start takes a tenth less. By number the entry, or the row that it is to be made of.
+        # `_by_type` maps type and key to the entry number; a flat map with tuple keys would take 72 bytes more per
+        # entry. Keys stay in UTF-8, as in the rows, which makes startup 10 % faster. `_numbered` maps the number to the
+        # entry or its packed row.
         self._by_type: dict[str, dict[bytes, int]] = {}
         self._numbered: list[Entry | bytes | None] = []
-        # By number, the pieces of entries that are still rows.
+        # The large pieces of packed entries, by entry number.
         self._pieces: dict[int, dict[Dot, bytes]] = {}
         self.piece_rows: dict[int, set[Dot]] = {}
-        # By number, the versions of entries that became rows again. A version must never stand for two states.
+        # Versions of entries that were packed again, by entry number. A version must never identify two states.
         self._repacked: dict[int, int] = {}
-        # Numbers of the entries that `voter_lists` yields: each call at a level may ask for them.
+        # Numbers of the entries that `voter_lists` yields. Cached because every quorum operation may need them.
         self._voter_lists: set[int] = set()
         self._free: list[int] = []
-        # Since the last `settle`: the entries that were dropped, and those of them that were made again.
+        # The entries that were dropped since the last `settle`, and the dropped entries that were recreated.
         self._dropped: dict[tuple[str, str], int] = {}
         self._returned: dict[tuple[str, str], Entry] = {}
-        # The keys of each type in order, as they were after so many removals, for lists that are read page by page.
+        # Cache for paged listings: the sorted keys of each type, with the value of `_removals` when they were sorted.
         self._orders: dict[str, tuple[int, list[bytes]]] = {}
         self._removals = 0
-        # Versions of an entry that was dropped and made again go on from here.
+        # The highest version of any dropped entry. New entries start here, so a recreated entry reuses no version.
         self._version = 0
 
     def __len__(self) -> int:
-        """Number of entries, those included that are bottom now."""
+        """Returns the number of entries, including empty entries."""
         return sum(map(len, self._by_type.values()))
 
     def __iter__(self) -> Iterator[Entry]:
-        """All entries, to be read only: rows are decoded for this once."""
+        """Yields all entries for reading only. Packed rows are decoded temporarily."""
         for _, number in self.names():
             if (entry := self.peek(number)) is not None:
                 yield entry
 
     def names(self) -> Iterator[tuple[EntryName, int]]:
-        """The names of all entries, each with its number. Nothing is decoded for it."""
+        """Yields the name and number of every entry. Decodes no entries."""
         for type_name, numbers in self._by_type.items():
             for key, number in numbers.items():
                 yield EntryName(key.decode(), type_name), number
 
     @property
     def types(self) -> Collection[str]:
-        """The types that some entry has, or had."""
+        """The type names of all current and former entries."""
         return self._by_type.keys()
 
     def keys_of(self, type_name: str) -> Mapping[bytes, int]:
-        """The keys of all entries of a type, in UTF-8, each with its number; the mapping stays current."""
+        """Returns a live mapping from UTF-8 key to entry number for all entries of a type."""
         return self._by_type.get(type_name, _NOTHING)
 
     def types_of(self, key: str) -> list[str]:
-        """The types of the entries under a key, sorted."""
+        """Returns the sorted type names of the entries under a key."""
         data = key.encode()
         return sorted(type_name for type_name, numbers in self._by_type.items() if data in numbers)
 
     def find(self, name: tuple[str, str]) -> Entry | None:
-        """The entry of a name, which may be bottom."""
+        """Returns the entry with this name, which may be empty, or None. Unpacks it permanently."""
         number = self._number_of(name)
         return None if number is None else self.numbered(number)
 
@@ -122,7 +124,7 @@ class EntryTable:
         return None if numbers is None else numbers.get(name[0].encode())
 
     def numbered(self, number: int) -> Entry | None:
-        """The entry of a number, unless it was dropped."""
+        """Returns the entry with this number, or None if it was dropped. Unpacks it permanently."""
         entry = self._numbered[number]
         if type(entry) is bytes:
             entry = self._numbered[number] = self._unpacked(number, entry)
@@ -131,17 +133,20 @@ class EntryTable:
         return entry  # type: ignore[return-value]  # it was decoded if it was bytes
 
     def name_of(self, number: int) -> tuple[str, str]:
-        """Key and type of the entry of a number, which there is. Nothing is decoded for it."""
+        """Returns the key and type of an existing entry without decoding it."""
         entry = self._numbered[number]
         return name_in(entry) if type(entry) is bytes else entry.name  # type: ignore[union-attr]
 
     def peek(self, number: int) -> Entry | None:
-        """The entry of a number, to be read only: a row is decoded for this once."""
+        """Returns the entry with this number for reading only. A packed row is decoded temporarily."""
         entry = self._numbered[number]
         return self._unpacked(number, entry) if type(entry) is bytes else entry  # type: ignore[return-value]
 
     def look_at(self, key: EntryKey) -> EntryView | None:
-        """An entry that is not bottom, to be read only: a row is decoded for this once, as far as it is looked at."""
+        """Returns a read-only view of an entry, or None if it is empty.
+
+        A packed row is decoded lazily and temporarily.
+        """
         number = self._number_of(key[1:])
         if number is None:
             return None
@@ -152,7 +157,7 @@ class EntryTable:
         return None if entry is None or entry.is_bottom else entry
 
     def packed(self, number: int) -> bytes | None:
-        """The row of an entry that was never decoded, if it is the whole entry; None for others."""
+        """Returns an entry's row if the entry is packed and has no separate pieces, otherwise None."""
         entry = self._numbered[number]
         return entry if type(entry) is bytes and number not in self._pieces else None
 
@@ -164,11 +169,11 @@ class EntryTable:
             self._repacked[entry.number] = entry.version
 
     def is_taken(self, number: int) -> bool:
-        """Whether there is an entry of this number."""
+        """Returns True if an entry has this number."""
         return self._numbered[number] is not None
 
     def is_bottom(self, number: int) -> bool:
-        """Whether there is no entry of this number, or nothing left of it. Nothing is decoded for it."""
+        """Returns True if the entry with this number is missing or empty. Does not decode it."""
         entry = self._numbered[number]
         if entry is None:
             return True
@@ -180,7 +185,7 @@ class EntryTable:
         try:
             row = read_row(data, self._table)
         except CrdtError as error:
-            # Not a fault of the peer whose message may have touched the entry.
+            # Raise a storage error, so that a peer whose message touched the entry is not blamed.
             raise CorruptRecord(f"the row of entry {number} can't be read: {error}; restore a backup") from error
         entry = Entry(self._system, row.name, number, row.data_type)
         entry.store, entry.size_bytes, entry.version = row.store, len(data), self._repacked.get(number, 1)
@@ -191,10 +196,10 @@ class EntryTable:
         return entry
 
     def make(self, name: EntryName, data_type: AnyType) -> Entry:
-        """The entry of a name, made if it is new.
+        """Returns the entry with this name, and creates it if necessary.
 
         Raises:
-            LimitExceeded: it would be one too many, or its type was not known before; nothing was changed.
+            LimitExceeded: the shard is full, or the entry was created while its type was unknown. Nothing was changed.
         """
         entry = self.find(name)
         if entry is not None:
@@ -222,46 +227,46 @@ class EntryTable:
         return number
 
     def require_room(self, count: int) -> None:
-        """Refuses entries that could be too many.
+        """Checks that the shard has capacity for `count` new entries.
 
         Raises:
-            LimitExceeded: the shard would hold too many if all of them were new.
+            LimitExceeded: the shard would exceed its limit.
         """
         if len(self) + count > ENTRIES_PER_SHARD_MAX:
             raise LimitExceeded(f"a shard of {self._system!r:.64} holds {ENTRIES_PER_SHARD_MAX} entries, its limit")
 
     def takes_row(self, name: tuple[str, str]) -> bool:
-        """Whether an entry can be put in as a row: none of its name is or was here, whose version had to go on."""
+        """Returns True if `add_row` may be used: the name is new, and no dropped entry's version must be continued."""
         return self._number_of(name) is None and name not in self._dropped and not self._version
 
     def add_row(self, name: EntryName, data: bytes) -> int:
-        """Puts in an entry as a row like those on disk, and returns its number; see `takes_row`."""
+        """Adds a packed entry, in the row format of the disk, and returns its number. Check `takes_row` first."""
         number = self._number_for(name)
         self._take(name, number)
         self._numbered[number] = data
         return number
 
     def restore(self, name: EntryName, data_type: AnyType, number: int, store: Any, size_bytes: int) -> Entry:
-        """Puts an entry from disk back under its number; see `restore_row`."""
+        """Restores a decoded entry from disk under its number; see `restore_row`."""
         entry = Entry(self._system, name, number, data_type)
         entry.store, entry.size_bytes, entry.version = store, size_bytes, 1
         self._put_back(name, number, entry)
         return entry
 
     def restore_row(self, number: int, data: bytes) -> None:
-        """Puts the row of an entry back under its number; numbers in between belong to entries that come later.
+        """Restores a packed entry from disk under its number. Skipped numbers are left for later rows.
 
         Raises:
-            CodecError: it does not begin like an entry.
+            CodecError: the row does not start like an entry.
             ValueError: the number or the name is taken, or the number is out of bounds.
         """
         self._put_back(name_in(data), number, data)
 
     def restore_piece(self, number: int, dot: Dot, data: bytes) -> None:
-        """Puts back a piece of an entry that was restored as a row.
+        """Restores a large piece of a packed entry.
 
         Raises:
-            ValueError: there is no such row.
+            ValueError: no packed entry has this number.
         """
         if not (number < len(self._numbered) and type(self._numbered[number]) is bytes):
             raise ValueError(f"entry number {number}, to which a piece belongs, has no row")
@@ -269,11 +274,14 @@ class EntryTable:
         self.piece_rows.setdefault(number, set()).add(dot)
 
     def restore_rows(self, numbers: Sequence[int], rows: Sequence[bytes]) -> bool:
-        """Puts rows back, by ascending numbers; False, and nothing is changed, if the table has higher numbers.
+        """Restores many packed entries with ascending numbers.
+
+        Returns:
+            False, without changing anything, if the numbers are out of bounds or not above all existing numbers.
 
         Raises:
-            CodecError: one of them does not begin like an entry; the table is not to be used.
-            ValueError: two entries have one name; likewise.
+            CodecError: a row does not start like an entry. The table must not be used afterwards.
+            ValueError: two entries have the same name. The table must not be used afterwards.
         """
         numbered = self._numbered
         first, last = numbers[0], numbers[-1]
@@ -315,7 +323,7 @@ class EntryTable:
             self._voter_lists.add(number)
 
     def restored(self) -> None:
-        """All entries are back from the disk: numbers without one are free."""
+        """Finishes loading from disk: finds the voter lists, and marks unused numbers as free."""
         if self._system == MESH_SYSTEM:
             lists = self.keys_of(VOTERS_TYPE).items()
             self._voter_lists.update(number for key, number in lists if key.startswith(VOTERS_PREFIX.encode()))
@@ -323,7 +331,7 @@ class EntryTable:
             self._free = [number for number, entry in enumerate(self._numbered) if entry is None]
 
     def take_back(self, entry: Entry) -> None:
-        """Forgets an entry that was just made and that nothing was applied to."""
+        """Undoes `make` for an entry to which nothing was applied."""
         self._remove(entry)
         if self._returned.pop(entry.name, None) is None:
             self._free.append(entry.number)
@@ -331,7 +339,7 @@ class EntryTable:
             self._dropped[entry.name] = entry.number
 
     def drop(self, entry: Entry) -> None:
-        """Forgets an entry of which nothing is left."""
+        """Removes an empty entry. Its number stays reserved until `settle`."""
         self._remove(entry)
         self._version = max(self._version, entry.version)
         self._returned.pop(entry.name, None)
@@ -340,21 +348,21 @@ class EntryTable:
 
     @property
     def dropped(self) -> list[int]:
-        """Numbers of entries that were dropped since the last `settle` and are gone."""
+        """The numbers of the entries that were dropped since the last `settle` and not recreated."""
         return list(self._dropped.values())
 
     @property
     def returned(self) -> list[Entry]:
-        """Entries that were dropped since the last `settle` and made again."""
+        """The entries that were dropped and recreated since the last `settle`."""
         return list(self._returned.values())
 
     def settle(self) -> None:
-        """The disk holds no row of dropped entries any more, and no earlier row of those that were made again."""
+        """Frees the numbers of dropped entries. Called when a checkpoint has deleted or replaced their rows."""
         self._free += self._dropped.values()
         self._dropped, self._returned = {}, {}
 
     def sorted(self, prefix: str = "", after: tuple[str, str] = ("", "")) -> Iterator[Entry]:
-        """Entries that are not bottom, in order of key and type; to be read only."""
+        """Yields the non-empty entries for reading only, ordered by key and type."""
         for _, number in self.sorted_names(prefix, after):
             entry = self.peek(number)
             if entry is not None and not entry.is_bottom:
@@ -363,30 +371,33 @@ class EntryTable:
     def sorted_names(
         self, prefix: str = "", after: tuple[str, str] = ("", ""), only: str = ""
     ) -> Iterator[tuple[EntryName, int]]:
-        """The names of entries, or of those of one type, in order, each with its number. Nothing is decoded for it.
+        """Yields the names and numbers of entries in order, restricted to the type `only` if given. Decodes no entries.
 
-        Complexity: O(entries that are taken), beside O(new names) and, when some were dropped, O(n log n).
+        Complexity: O(entries yielded), plus merging in new names, or O(n log n) after an entry was dropped.
         """
         types = [type_name for type_name in self._by_type if only in ("", type_name)]
         for name in merge(*[self._names_from(max(prefix, after[0]), type_name) for type_name in types]):
             if not name.key.startswith(prefix):
                 return
             number = self._number_of(name)
-            if name > after and number is not None:  # it was not dropped since
+            if name > after and number is not None:  # None if it was dropped during the iteration
                 yield name, number
 
     def live_names(self, prefix: str = "", only: str = "") -> Iterator[EntryName]:
-        """The names of entries that are not bottom, or of those of one type, in order. Nothing is decoded for it."""
+        """Yields the names of non-empty entries in order, restricted to the type `only` if given.
+
+        Decodes no entries.
+        """
         for name, number in self.sorted_names(prefix, only=only):
             if not self.is_bottom(number):
                 yield name
 
     def keys_below(self, prefix: str, type_name: str) -> list[bytes]:
-        """The keys of a type that begin with a prefix, in UTF-8 and in order, those of bottom entries included."""
+        """Returns the sorted UTF-8 keys of one type that start with a prefix, including those of empty entries."""
         if type_name not in self._by_type:
             return []
         keys, start = self._ordered(type_name), prefix.encode()
-        return keys[bisect_left(keys, start) : bisect_left(keys, start + b"\xff")]  # which no UTF-8 has
+        return keys[bisect_left(keys, start) : bisect_left(keys, start + b"\xff")]  # 0xff never occurs in UTF-8
 
     def _names_from(self, first: str, type_name: str) -> Iterator[EntryName]:
         keys = self._ordered(type_name)
@@ -394,7 +405,10 @@ class EntryTable:
             yield EntryName(keys[at].decode(), type_name)
 
     def _ordered(self, type_name: str) -> list[bytes]:
-        """The keys of a type in order. Those that are new stand last in their dict, as long as none was removed."""
+        """Returns the sorted keys of a type.
+
+        If no key was removed, new keys are at the end of the dict and are merged.
+        """
         numbers = self._by_type[type_name]
         removals, keys = self._orders.get(type_name, (-1, []))
         if removals != self._removals:
@@ -405,7 +419,7 @@ class EntryTable:
         return keys
 
     def voter_lists(self) -> Iterator[Entry]:
-        """The voter lists that are not bottom, if this is a shard of `_mesh`. Complexity: O(their number)."""
+        """Yields the non-empty voter lists, if this shard belongs to `_mesh`. Complexity: O(voter lists)."""
         return (e for number in self._voter_lists if (e := self.numbered(number)) is not None and not e.is_bottom)
 
     def _remove(self, entry: Entry) -> None:

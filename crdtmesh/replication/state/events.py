@@ -1,7 +1,7 @@
-"""Events: the deltas of one update under a run of dots.
+"""Replication events: the deltas of one update, identified by a dot range.
 
-Every primitive mutation takes a dot of its own. The dots of one update are a contiguous run of one replica id. An event
-is logged, sent, counted as applied and repaired as a whole. It changes one key, or several of one shard.
+Every primitive mutation takes its own dot, so the dots of one update are a contiguous range of one replica id. An event
+is logged, sent, applied and repaired atomically. It changes one key, or several keys of one shard.
 """
 
 from bisect import bisect_right
@@ -12,7 +12,7 @@ from crdtmesh.crdts.core.base import DataType, Delta
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.core.dots import Dot
 
-# Stores have a different shape in each data type; replication only carries them between methods of that type.
+# Each data type has its own kind of store. Replication only passes stores between the methods of that type.
 AnyType = DataType[Any]
 AnyDelta = Delta[Any]
 
@@ -33,10 +33,11 @@ class KeyDelta(NamedTuple):
 
 
 class Event(NamedTuple):
-    """Dots of one replica, `first` to `last`, and their deltas. All or nothing.
+    """The deltas of the dots `first` to `last` of one replica id. They are applied atomically.
 
-    An event of several keys has all dots of the run. One of a single key has those that its context holds: it may be
-    several updates of that key joined for the way (`push.coalesce`), and dots between them belong to other keys.
+    A multi-key event owns every dot in the range. A single-key event owns only the dots that are also in its delta's
+    context, because it may be several updates of that key that were merged for sending (`push.outbox.coalesce`). The
+    dots in between then belong to other keys.
     """
 
     first: Dot
@@ -45,20 +46,20 @@ class Event(NamedTuple):
 
     @property
     def dots(self) -> CausalContext:
-        """The dots that count as applied with it."""
+        """The dots that this event adds to the applied set."""
         spoken = self.parts[0].delta.context
         run = CausalContext.of_bounds(spoken.table, [self.first, self.last + 1])
         return run if len(self.parts) > 1 else run.intersection(spoken)
 
 
 class EntryState(NamedTuple):
-    """The state of one entry at a sender beyond a common vector; legal on its own.
+    """The part of a sender's entry that is newer than a vector that both sides share. It can be joined on its own.
 
     Attributes:
-        name: which entry.
-        store: the live part, as far as it lies outside the vector.
-        context: K_k, the dots that belong to this entry and lie outside the vector; or more of its dots.
-        unapplied: those of K_k that the sender knows as superseded, without having applied their events.
+        name: identifies the entry.
+        store: the part of the dot store that the vector does not cover.
+        context: the entry's dots that the vector does not cover. It may include further dots of the same entry.
+        unapplied: the dots in `context` that the sender knows are superseded, but whose events it has not applied.
     """
 
     name: EntryName
@@ -69,17 +70,17 @@ class EntryState(NamedTuple):
 
 
 class StaleOffer(Exception):
-    """A shard was offered for an earlier state of this replica; `args[0]` says why."""
+    """A shard transfer no longer fits this replica's state. `args[0]` says why."""
 
 
 class Offered(NamedTuple):
-    """The contexts of a replica that hands over its shard.
+    """The contexts of the sender of a shard transfer.
 
     Attributes:
-        known: its C.
-        applied: its E.
-        low: its L.
-        late: the dots of its C that became known here after entries were compared.
+        known: the sender's known set.
+        applied: the sender's applied set.
+        low: the sender's trim point.
+        late: the dots of `known` that the receiver learned from elsewhere after it compared the bucket hashes.
     """
 
     known: CausalContext
@@ -89,16 +90,17 @@ class Offered(NamedTuple):
 
 
 def covers(context: CausalContext, first: Dot, last: Dot) -> bool:
-    """Whether a context holds all dots `first..last` of one replica. Complexity: O(log intervals)."""
+    """Returns True if a context contains all dots `first..last` of one replica. Complexity: O(log intervals)."""
     bounds = context.bounds
     at = bisect_right(bounds, first)
     return at & 1 == 1 and bounds[at] > last
 
 
 def spoken_by(base: CausalContext, states: Sequence[EntryState]) -> CausalContext:
-    """The dots that entries which come together speak for, with those of the common `base`.
+    """Returns the union of `base` and the contexts of entries that arrive together.
 
-    All entries share this context: a dot of one entry is never live in another, so it speaks for nothing there.
+    All these entries can be joined under this one context. A dot of one entry is never live in another entry, so it
+    removes nothing there.
     """
     spoken = base.copy()
     for state in states:
@@ -107,5 +109,5 @@ def spoken_by(base: CausalContext, states: Sequence[EntryState]) -> CausalContex
 
 
 def are_applied(states: Sequence[EntryState], applied: CausalContext) -> bool:
-    """Whether the events of these entries are applied already, as several peers may send the same ones."""
+    """Returns True if all events of these states are already applied, which happens if several peers send them."""
     return all(state.context.issubset(applied) for state in states)

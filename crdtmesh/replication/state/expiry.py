@@ -1,26 +1,26 @@
-"""Expiry: entries are hidden when their time is over, and then removed by one node, unless an update prolongs them.
+"""Expiry: an entry is hidden when its ttl ends, and later removed by one node unless an update has extended it.
 
-The time stands in a cell beside the entry, in its shard: a register of milliseconds since 1970, written in one event
-with the update that set or raised it. A node shows the entry until then by its own clock. The clock only hides the
-entry; an ordinary event *removes* it, an observed remove of entry and cell together. So clocks that differ, and nodes
-that were away, never bring an entry back that others have removed. An update that the remover had not seen survives
-with the expiry that came with it.
+The expiry time is stored in a companion entry: a register of milliseconds since 1970, written in the same event as the
+update that set or raised it. Each node compares it with its own clock, but the clock only *hides* the entry. An
+ordinary event *removes* it, as an observed remove of both entries. Clock skew and long-absent nodes therefore never
+resurrect a removed entry. An update that the remover had not seen survives with its own expiry time.
 
-One node writes the removal (`quorum.expiry_removal`), once all voters were asked for their applied events, since one of
-them may have prolonged the entry's life.
+One node writes the removal (`quorum.expiry_removal`). It first asks all voters for their applied events, because one of
+them may have extended the ttl.
 
-A cell is written anew with each update that names a ttl, also when the time stays the same. So an update that is
-concurrent with the removal leaves the entry and its cell, or neither. One case needs more. Writing a cell supersedes
-its content, so a node may have the cell of a later update before it has an earlier update:
+Every update with a ttl rewrites the expiry entry, even if the time is unchanged. An update that is concurrent with the
+removal therefore leaves either both entries or neither. One case needs an extra rule. A write of the expiry entry
+supersedes earlier writes, so a node can have the expiry time of a later update before it has an earlier update:
 
-    a: adds milk, until 10:00; then bread, until 10:00      b: has the bread and its cell alone
-    b removes the bread and the only cell; the milk arrives later, and never expires
+    a: adds milk, until 10:00; then bread, until 10:00      b: has only the bread and its expiry time
+    b removes the bread and the only expiry time; the milk arrives later, and never expires
 
-So a node removes an entry only when it has applied all events that its cell has superseded. If such an event was lost
-with a disk, the entry stays hidden, and is not removed until it is written to again.
+A node therefore removes an entry only if it has applied all events that the expiry entry has superseded. If such an
+event was lost with a disk, the entry stays hidden and is not removed until it is written again.
 
-Operation ids (`operation_ids`) are removed in the same way when an entry got no new one for as long as one is kept. The
-time counts from when this node heard of the last one, and not by the wall clock: a wrong one makes no retry unsafe.
+The entry that holds a key's operation ids (`operation_ids`) is removed in the same way, once it has received no new id
+for the retention time of an id. That time is measured on the monotonic clock, from when this node saw the last id, so
+that a wrong wall clock cannot make a retry unsafe.
 """
 
 from collections.abc import Callable
@@ -40,36 +40,38 @@ from crdtmesh.replication.state.operation_ids import CELL_MARK, IDS_MARK, IDS_TY
 from crdtmesh.replication.state.systems import Systems
 
 CELL_TYPE: Final = "MVRegister"
-"""Its concurrent values are all kept, and the greatest counts."""
+"""The type of an expiry entry. It keeps all concurrent values, and the latest time wins."""
 
 NO_EXPIRY_MS: Final = 0
-"""As a ttl: the entry does not expire any more."""
+"""A special ttl that removes the entry's expiry."""
 
 INSIDE_MS: Final = -1
-"""As a ttl, and in a cell: the value itself holds its expiry (`agreement.registers`)."""
+"""A special ttl and expiry value: the expiry time is embedded in the entry's value (`agreement.registers`)."""
 
 GRACE_MS: Final = 2_000
-"""An entry is removed so long after it expired: updates and touches that came in time, at nodes whose clocks are behind
-by less, have arrived by then."""
+"""Delay between expiry and removal. It lets timely updates arrive from nodes whose clocks lag by less than this."""
 
 TAKEOVER_MS: Final = 10_000
-"""Each further node waits so long for those before it: longer than a link takes to come back after a restart."""
+"""How long each node waits for the preceding node to remove an entry.
+
+Longer than reconnecting after a restart takes.
+"""
 
 NEVER_DUE_MS: Final = 1 << 62
-"""In place of a time by the wall clock."""
+"""A wall-clock time that means "never"."""
 
 
 def cell_of(key: EntryKey) -> EntryKey:
-    """The cell that keeps the expiry of an entry."""
+    """Returns the key of the companion entry that stores an entry's expiry time."""
     return EntryKey(key.system, f"{key.key}{CELL_MARK}{key.type_name}", CELL_TYPE)
 
 
 def checked_ttl(key: EntryKey, ttl_ms: int) -> int:
-    """A ttl that a caller named for an entry.
+    """Validates and returns a ttl that a caller gave for an entry.
 
     Raises:
         LimitExceeded: the ttl is out of bounds.
-        TtlInvalid: entries of this type can't be removed.
+        TtlInvalid: entries of this type cannot be removed.
     """
     if not 0 <= ttl_ms <= TTL_MS_MAX:
         raise LimitExceeded(f"a ttl of 1 to {TTL_MS_MAX} ms expected, or 0 for none, {ttl_ms} found")
@@ -79,7 +81,7 @@ def checked_ttl(key: EntryKey, ttl_ms: int) -> int:
 
 
 def writing(cell: Entry | None, ttl_ms: int, *, wall_ms: int) -> Operation:
-    """The operation on a cell that lets its entry live for `ttl_ms` from now, or longer if it does; 0: for ever."""
+    """Returns the operation that moves an expiry time to `ttl_ms` from now, but never earlier. 0 clears the expiry."""
     if ttl_ms == NO_EXPIRY_MS:
         return Operation("clear")
     if ttl_ms == INSIDE_MS:
@@ -88,16 +90,16 @@ def writing(cell: Entry | None, ttl_ms: int, *, wall_ms: int) -> Operation:
 
 
 class Expiry:
-    """The times at which entries expire, and the queue of those that are due.
+    """Tracks when entries expire, hides expired entries, and queues them for removal.
 
     Args:
-        options: rules for keys.
-        systems: all that the replica holds.
-        changed: told of an entry that became hidden, or visible again.
+        options: provide the ttl rules.
+        systems: all data that the replica holds.
+        changed: called when an entry becomes hidden or visible again.
 
     Attributes:
         wall_ms, now_ns: wall clock and monotonic time, as of the last tick.
-        due_ms: no entry comes up before, by the wall clock; NEVER_DUE_MS while none expires.
+        due_ms: the earliest wall-clock time in the queue; NEVER_DUE_MS if the queue is empty.
     """
 
     def __init__(
@@ -112,34 +114,34 @@ class Expiry:
         self._rules = KeyRules(options.ttl_rules)
         self._systems = systems
         self._changed = changed
-        # By entry: when it expires. At most two places in the queue belong to each.
+        # `_due` has each entry's expiry time. `_queue` is a heap; an item is stale unless it matches `_queued`.
         self._due: dict[EntryKey, int] = {}
         self._queue: list[tuple[int, EntryKey]] = []
         self._queued: dict[EntryKey, int] = {}
-        # By entry of operation ids: when it changed last, by monotonic time.
+        # The monotonic time at which each entry of operation ids last changed.
         self._ids: dict[EntryKey, int] = {}
         self.wall_ms, self.now_ns = wall_ms, now_ns
         self.due_ms = NEVER_DUE_MS
 
     def __len__(self) -> int:
-        """Number of entries that expire."""
+        """Returns the number of entries that have an expiry time."""
         return len(self._due)
 
     def rule_ms(self, key: EntryKey) -> int | None:
-        """The ttl that each update of a key renews by the options."""
+        """Returns the ttl that the `ttl_rules` option sets on each update of a key, or None."""
         if self._rules.is_empty or SEPARATOR in key.key:
             return None
         ttl_ms = self._rules.of(key)
         return None if ttl_ms is None or removal_of(key.type_name) is None else ttl_ms
 
     def of(self, key: EntryKey) -> int | None:
-        """When an entry expires, in milliseconds since 1970; None for never."""
+        """Returns when an entry expires, in milliseconds since 1970, or None if it does not expire."""
         return self._due.get(key)
 
-    # --- changes of entries
+    # --- tracking changes
 
     def loaded(self) -> None:
-        """All entries are back from the disk."""
+        """Rebuilds the expiry times and the queue after the entries were loaded from disk."""
         for shard in self._systems:
             cells = [number for key, number in shard.entries.keys_of(CELL_TYPE).items() if CELL_MARK.encode() in key]
             ids = [number for key, number in shard.entries.keys_of(IDS_TYPE).items() if key.endswith(IDS_MARK.encode())]
@@ -149,7 +151,7 @@ class Expiry:
                     self.noted(cell)
 
     def noted(self, cell: Entry) -> None:
-        """A cell beside an entry has changed, its expiry or its operation ids; or a hidden entry has."""
+        """Handles a change of an expiry entry, an entry of operation ids, or a hidden entry. Ignores other entries."""
         if SEPARATOR not in cell.name.key and not cell.is_hidden:
             return
         name, mark, type_name = cell.name.key.partition(CELL_MARK)
@@ -162,11 +164,11 @@ class Expiry:
         self._note(EntryKey(cell.key.system, name, type_name))
 
     def _note(self, key: EntryKey) -> None:
-        """Notes when an entry expires, and shows it again if that is another time than before."""
+        """Records an entry's current expiry time, and unhides the entry if that time has changed."""
         before_ms, expires_ms = self._due.pop(key, None), self._stated_ms(key)
         is_gone = expires_ms == GONE_MS
         if is_gone:
-            expires_ms = self.wall_ms  # the voters are asked from now on
+            expires_ms = self.wall_ms  # start polling the voters now
         if expires_ms is not None:
             self._due[key] = expires_ms
             self.enqueue(key, expires_ms)
@@ -176,7 +178,7 @@ class Expiry:
             self._show(key)
 
     def _stated_ms(self, key: EntryKey) -> int | None:
-        """When an entry expires, as its value says or else the cell beside it; None for never."""
+        """Returns the expiry time embedded in an entry's value, or else that in its companion entry, or None."""
         shard = self._systems.find_for(key)
         if shard is None:
             return None
@@ -195,7 +197,7 @@ class Expiry:
     # --- entries that are due
 
     def advance(self, wall_ms: int, now_ns: int) -> None:
-        """Time has passed. Entries that a wall clock has hidden which was ahead, and is right now, are shown again."""
+        """Updates the time. If the wall clock jumped back, unhides the entries that were hidden too early."""
         was_ahead = wall_ms < self.wall_ms - GRACE_MS
         self.wall_ms, self.now_ns = wall_ms, now_ns
         if was_ahead:
@@ -205,7 +207,7 @@ class Expiry:
                     self.enqueue(key, expires_ms)
 
     def enqueue(self, key: EntryKey, due_ms: int) -> None:
-        """Has an entry come up at a time, unless it does before."""
+        """Queues an entry for `due_ms`, unless it is already queued for an earlier time."""
         queued_ms = self._queued.get(key)
         if queued_ms is None or due_ms < queued_ms:
             self._queued[key] = due_ms
@@ -213,7 +215,7 @@ class Expiry:
             self.due_ms = min(self.due_ms, due_ms)
 
     def pop_due(self, wall_ms: int) -> EntryKey | None:
-        """The next entry whose time has come; it does not come up again."""
+        """Removes and returns the next queued key that is due, or None."""
         queue, found = self._queue, None
         while found is None and queue and queue[0][0] <= wall_ms:
             due_ms, key = heappop(queue)
@@ -224,24 +226,24 @@ class Expiry:
         return found
 
     def expiring_ms(self, key: EntryKey) -> int | None:
-        """When an entry that came up expires; None if it does not any more, or if it holds operation ids."""
+        """Returns the expiry time of a dequeued entry. None if it no longer expires or holds operation ids."""
         expires_ms = self._due.get(key)
         if expires_ms is not None and key.type_name == REGISTER_TYPE and self._stated_ms(key) is None:
-            del self._due[key]  # it has another value since, which does not expire
+            del self._due[key]  # the register now has a value that does not expire
             return None
         return expires_ms
 
     def ids_rest_ms(self, key: EntryKey) -> int | None:
-        """For how long an entry of operation ids is still kept if it gets no new one; None for any other entry."""
+        """Returns the remaining retention time of an entry of operation ids, or None for any other entry."""
         since_ns = self._ids.get(key)
         return None if since_ns is None else OPERATION_ID_MS - (self.now_ns - since_ns) // 1_000_000
 
     def forget_ids(self, key: EntryKey) -> None:
-        """An entry of operation ids was removed."""
+        """Stops tracking an entry of operation ids that was removed."""
         self._ids.pop(key, None)
 
     def is_whole(self, key: EntryKey) -> bool:
-        """Whether all events are applied that have written the entry's cell, as far as this node knows of them."""
+        """Returns True if every known event that wrote the entry's expiry time has been applied."""
         shard = self._systems.find_for(key)
         cell = None if shard is None else shard.entries.find(cell_of(key)[1:])
         if shard is None or cell is None:
@@ -252,7 +254,7 @@ class Expiry:
     # --- hidden entries
 
     def hide(self, key: EntryKey, *, is_expired: bool = True) -> None:
-        """Has readers see no entry any more."""
+        """Hides an entry from readers."""
         entry = self._systems.entry(key)
         if entry is not None and not entry.is_hidden and not entry.is_bottom:
             entry.is_hidden = True
@@ -260,12 +262,12 @@ class Expiry:
             self._changed(Changed(key, WHOLE, False, entry.version, is_expired=is_expired))
 
     def live_on(self, key: EntryKey) -> None:
-        """Has readers see an entry again that has expired by the clock of this node alone."""
+        """Unhides an entry that had expired only according to this node's clock."""
         if self._stated_ms(key) != GONE_MS:
             self._show(key)
 
     def _show(self, key: EntryKey) -> None:
-        """Has readers see an entry again whose expiry has changed; if that is over, it is hidden when it comes up."""
+        """Unhides an entry. If its new expiry time has passed too, it is hidden again when it is dequeued."""
         entry = self._systems.entry(key)
         if entry is not None and entry.is_hidden:
             entry.is_hidden = False
@@ -274,7 +276,7 @@ class Expiry:
 
 
 def expires_ms(cell: EntryView | None) -> int | None:
-    """The time in a cell; None when there is none."""
+    """Returns the latest time in an expiry entry, or None if it has none."""
     value = () if cell is None else cell.value()
     times = value if isinstance(value, list | tuple) else (value,)
     return max((time for time in times if isinstance(time, int) and time != INSIDE_MS), default=None)

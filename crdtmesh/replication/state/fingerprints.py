@@ -1,10 +1,11 @@
-"""Fingerprints of a shard: sums over its entries, by which two replicas find the entries that differ.
+"""Fingerprints of a shard: bucket hashes that two replicas compare to find the entries that differ.
 
-Names of entries are hashed into 4,096 buckets. Each bucket has the sum, modulo 2**128, of one hash for each of its
-entries. To update a sum, the old hash is subtracted and the new one added. Only the live part of an entry counts, and
-an empty one counts nothing. So replicas with equal entries have equal sums, regardless of their contexts.
+Entry names are hashed into 4,096 buckets. A bucket hash is the sum, modulo 2**128, of the hashes of its entries, so it
+is updated by subtracting an entry's old hash and adding the new hash. Only an entry's dot store is hashed, and empty
+entries are omitted. Replicas with equal entries therefore have equal bucket hashes, whatever their contexts are.
 
-An update only lists its entry. Hashing is done when sums are wanted, in slices. Nothing is kept until then.
+An update only marks its entry. Hashing happens in slices when the bucket hashes are needed, and a shard has no
+fingerprints at all before their first use.
 """
 
 import hashlib
@@ -22,11 +23,11 @@ from crdtmesh.replication.state.unknown_types import canonical
 
 SUM_BYTES: Final = 16
 
-# Where a long entry changes while its row is written, every time, it is hashed at once after all, when only such ones
-# are left: of several there would else always be one that waits.
+# Attempts to encode a large entry in a thread. If all remaining entries changed during every attempt, they are hashed
+# on the loop, because otherwise one of them would always be outstanding.
 _TRIES_MAX: Final = 4
 
-# So many encoded bytes count as one more entry: a step of 512 entries encodes about as much as one of a checkpoint.
+# This many encoded bytes count as one more entry, so a step of 512 entries costs about as much as a checkpoint slice.
 _ENTRY_BYTES: Final = 512
 
 _NOTHING: Final = bytes(SUM_BYTES)
@@ -36,7 +37,7 @@ _PLACE: Final = b"crdtmesh bucket"
 
 
 def bucket_of(name: tuple[str, str]) -> int:
-    """The bucket of an entry, the same on every node."""
+    """Returns the bucket of an entry, which is the same on every node."""
     text = name[0].encode() + b"\0" + name[1].encode()
     return int.from_bytes(hashlib.blake2b(text, digest_size=2, person=_PLACE).digest(), "big") % BUCKETS
 
@@ -50,10 +51,10 @@ def _hash_of(name: tuple[str, str], content: bytes) -> bytes:
 
 
 class Fingerprints:
-    """The sums of one shard.
+    """The bucket hashes of one shard.
 
     Args:
-        long_rows: has rows of long entries written in a thread.
+        long_rows: encodes the rows of large entries in a thread.
     """
 
     __slots__ = ("_awaited", "_buckets", "_entries", "_long_rows", "_prints", "_sums", "_table", "_tries", "_unsummed")
@@ -61,45 +62,45 @@ class Fingerprints:
     def __init__(self, table: ReplicaTable, entries: EntryTable, long_rows: OffloadedRows) -> None:
         self._table = table
         self._long_rows = long_rows
-        # By number of an entry: the row that it waits for, and how many there were since no entry was left.
+        # By entry number: the row that a thread is encoding, and the attempts since hashing was last complete.
         self._awaited: dict[int, OffloadedRow] = {}
         self._tries: dict[int, int] = {}
         self._sums = [0] * BUCKETS
-        # The hash that is in the sums, by the number of the entry; zeros for none.
+        # Each entry's current contribution to its bucket hash, by entry number; zeros if it has none.
         self._prints = bytearray()
-        # The bucket of each entry that has a hash, by its number.
+        # The bucket of each hashed entry, by entry number.
         self._buckets = array("H")
-        # Numbers of entries to hash; one that was never decoded is hashed as it stands in its row.
+        # `_unsummed` lists the entries that must be hashed. A packed entry is hashed from its row, without decoding.
         self._entries = entries
         self._unsummed = [number for _, number in entries.names()]
 
     def changed(self, entry: Entry) -> None:
-        """Notes that an entry is to be hashed again. Complexity: O(1)."""
+        """Marks an entry to be hashed again. Complexity: O(1)."""
         if not entry.is_unsummed:
             entry.is_unsummed = True
             self._unsummed.append(entry.number)
 
     def added(self, numbers: Iterable[int]) -> None:
-        """Notes entries that were put in as rows."""
+        """Marks entries that were added as packed rows to be hashed."""
         self._unsummed += numbers
 
     def forget(self, entry: Entry) -> None:
-        """Takes an entry that is bottom, and about to be dropped, out of the sums."""
+        """Removes an empty entry that is about to be dropped from the bucket hashes."""
         self._replace(entry.number, entry.name, _NOTHING)
 
     def bucket(self, name: tuple[str, str], number: int) -> int:
-        """The bucket of an entry, which is known if it was summed up."""
+        """Returns the bucket of an entry, from the cache if the entry has been hashed."""
         start = number * SUM_BYTES
         is_summed = self._prints[start : start + SUM_BYTES] not in (b"", _NOTHING)
         return self._buckets[number] if is_summed else bucket_of(name)
 
     @property
     def is_summed_up(self) -> bool:
-        """Whether no entry is left to be hashed."""
+        """Whether the bucket hashes are up to date."""
         return not self._unsummed
 
     def sum_up(self, entries_max: int) -> bool:
-        """Hashes at most so many of the entries that changed, fewer of large ones; whether none is left."""
+        """Hashes up to `entries_max` changed entries, or fewer if they are large. Returns True if none remain."""
         awaiting: dict[int, bool] = {}
         left = entries_max
         while left > 0 and self._unsummed:
@@ -112,7 +113,7 @@ class Fingerprints:
                 left -= self._sum_up(number) // _ENTRY_BYTES
         later = [number for number, is_later in awaiting.items() if is_later]
         if self._unsummed or any(number in self._awaited for number in later):
-            self._unsummed[:0] = later  # behind all others
+            self._unsummed[:0] = later  # the list is popped from the end, so these come last
             return False
         for number in later:
             self._sum_up(number)
@@ -120,7 +121,7 @@ class Fingerprints:
         return True
 
     def _awaits_row(self, number: int) -> bool:
-        """Whether an entry is hashed later, when its row is there."""
+        """Returns True if hashing an entry is deferred because it is large. Asks a thread for its row if needed."""
         entry = None if self._entries.packed(number) is not None else self._entries.peek(number)
         row = self._awaited.pop(number, None)
         if entry is None or entry.row:
@@ -137,7 +138,7 @@ class Fingerprints:
         return True
 
     def _sum_up(self, number: int) -> int:
-        """Hashes one entry; how many bytes had to be encoded for that."""
+        """Hashes one entry. Returns the number of bytes that had to be encoded."""
         row = self._entries.packed(number)
         entry = None if row is not None else self._entries.peek(number)
         if entry is not None and entry.row:
@@ -152,7 +153,7 @@ class Fingerprints:
                         entry.row = b""
                 return 0
             entry = self._entries.peek(number)
-        if entry is None:  # it was dropped since
+        if entry is None:  # it was dropped after it was marked
             return 0
         entry.is_unsummed = False
         content = b"" if entry.is_bottom else canonical(entry.data_type, entry.store, self._table)
@@ -161,13 +162,13 @@ class Fingerprints:
 
     @property
     def sums(self) -> Sequence[int]:
-        """The sum of each bucket, as of the last time that none was left to be summed up."""
+        """The hash of each bucket. It is up to date only while `is_summed_up` is true."""
         return self._sums
 
     def _replace(self, number: int, name: tuple[str, str], new: bytes) -> None:
         start = number * SUM_BYTES
         if len(self._prints) < start + SUM_BYTES:
-            # Grown by an eighth, as lists are.
+            # Over-allocate by an eighth, as Python lists do.
             count = number + 1 + number // 8
             self._prints.extend(bytes(count * SUM_BYTES - len(self._prints)))
             self._buckets.extend([0] * (count - len(self._buckets)))
@@ -181,7 +182,7 @@ class Fingerprints:
 
 
 def pack_sums(sums: Sequence[int]) -> bytes:
-    """The bytes of sums: all of them, or, when most are zero, those that are not, each behind its bucket."""
+    """Encodes bucket hashes: all of them, or only the non-zero hashes with their bucket numbers if that is shorter."""
     present = [bucket for bucket, each in enumerate(sums) if each]
     if len(present) * (2 + SUM_BYTES) < BUCKETS * SUM_BYTES:
         return b"".join(bucket.to_bytes(2, "big") + sums[bucket].to_bytes(SUM_BYTES, "big") for bucket in present)
@@ -189,7 +190,7 @@ def pack_sums(sums: Sequence[int]) -> bytes:
 
 
 def unpack_sums(data: bytes) -> list[int] | None:
-    """Sums from their bytes; None if these have another form."""
+    """Decodes the result of `pack_sums`. Returns None if the bytes are malformed."""
     if len(data) == BUCKETS * SUM_BYTES:
         return [int.from_bytes(data[at : at + SUM_BYTES], "big") for at in range(0, len(data), SUM_BYTES)]
     width = 2 + SUM_BYTES

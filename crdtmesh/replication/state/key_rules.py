@@ -1,4 +1,4 @@
-"""Rules for keys by pattern: the first one whose pattern fits a key is in force."""
+"""Rules that assign values to keys by pattern. The first matching rule wins."""
 
 import re
 from collections.abc import Sequence
@@ -10,22 +10,22 @@ from crdtmesh.replication.state.operation_ids import SEPARATOR
 
 V = TypeVar("V")
 
-# Keys whose rule is remembered, about 2 MB: matching patterns takes a microsecond each, finding a key here a tenth.
+# Size of the cache of rules by key (about 2 MB). Matching takes 1 µs per pattern, and a cache lookup 0.1 µs.
 _REMEMBERED: Final = 16_384
 
 PATTERN_CHARS_MAX: Final = 256
 
 
 class KeyRules(Generic[V]):
-    """Values by pattern of a key, where `*` stands for any characters and `?` for one.
+    """Maps keys to values by glob pattern: `*` matches any characters and `?` matches one character.
 
-    Cells beside an entry follow the entry's rule. The system `_mesh` has none.
+    Companion entries use the rule of their entry. No rule applies in the system `_mesh`.
 
     Attributes:
-        is_empty: there are no rules.
+        is_empty: True if there are no rules.
 
     Args:
-        rules: (pattern, value), the first that fits wins.
+        rules: pairs of pattern and value. The first match wins.
 
     Raises:
         ValueError: a pattern is empty or too long.
@@ -39,7 +39,7 @@ class KeyRules(Generic[V]):
         self.is_empty: Final = not rules
 
     def of(self, key: EntryKey) -> V | None:
-        """The value in force for a key, or None."""
+        """Returns the value of the first rule that matches a key, or None."""
         if self.is_empty or key.system == MESH_SYSTEM:
             return None
         name = key.key

@@ -1,7 +1,7 @@
-"""Large pieces of Yjs documents, which have rows of their own on disk: a checkpoint writes those that are new.
+"""Large pieces of Yjs documents. Each has its own row on disk, so a checkpoint writes only the new pieces.
 
-A piece never changes under its dot. So a document of 30 MiB in which somebody types costs its small pieces at a
-checkpoint, and not 30 MiB.
+A piece is identified by its dot and never changes. If somebody types in a document of 30 MiB, a checkpoint therefore
+rewrites only the small pieces instead of all 30 MiB.
 """
 
 from collections.abc import Mapping
@@ -17,7 +17,7 @@ DOCUMENT_TYPE: Final = "YDocument"
 
 
 def large_pieces(entry: Entry) -> dict[Dot, bytes]:
-    """The pieces of an entry that get rows of their own; none for other types."""
+    """Returns the pieces of a document that get their own rows. Empty for entries of other types."""
     if entry.name.type_name != DOCUMENT_TYPE:
         return {}
     live: Mapping[Dot, Piece] = entry.store.live
@@ -25,7 +25,7 @@ def large_pieces(entry: Entry) -> dict[Dot, bytes]:
 
 
 def with_pieces(store: Any, pieces: Mapping[Dot, bytes], table: ReplicaTable) -> Updates:
-    """A document whose large pieces were read apart from it. They are as this node has written them."""
+    """Returns a document's store with its large pieces added. They come from the local disk and are not validated."""
     live: dict[Dot, Piece] = {**store.live}
     live.update((dot, Piece(table.id_of(replica_of(dot)), data)) for dot, data in pieces.items())
     return Updates(live)

@@ -1,7 +1,7 @@
-"""Events of several keys: maps each of their dots to the whole event.
+"""Multi-key events: maps each of their dots to the event's whole dot range.
 
-Repair has to send such an event whole, so it must find the whole run from one dot. Events of one key need no such map:
-all their dots lie in one entry.
+A repair must send such an event atomically, so it must find the whole range from any one dot. Single-key events need no
+such map, because all their dots belong to one entry.
 """
 
 from crdtmesh.crdts.core.context import CausalContext
@@ -13,7 +13,7 @@ Run = tuple[Dot, Dot]
 
 
 class Spans:
-    """Runs of dots, numbered as they came."""
+    """The dot ranges of multi-key events, numbered in order of arrival."""
 
     __slots__ = ("_index", "_runs")
 
@@ -25,21 +25,21 @@ class Spans:
         return len(self._runs)
 
     def add(self, first: Dot, last: Dot) -> None:
-        """Remembers that these dots are one event of several keys."""
+        """Records that the dots `first..last` are one multi-key event."""
         self._index.add(first >> DOT_BITS, first & N_MAX, last & N_MAX, len(self._runs))
         self._runs.append((first, last))
 
     def between(self, start: int, stop: int) -> list[Run]:
-        """The events from one to before another, by the order in which they came."""
+        """Returns the events with numbers from `start` up to but excluding `stop`."""
         return self._runs[start:stop]
 
     def within(self, first: Dot, last: Dot) -> list[Run]:
-        """The events that have a dot in `first..last`, each as its whole run."""
+        """Returns the whole dot range of each event that has a dot in `first..last`."""
         runs = self._index.runs(first >> DOT_BITS, first & N_MAX, last & N_MAX)
         return [self._runs[number] for _, _, number in runs]
 
     def above(self, low: CausalContext) -> "Spans":
-        """The events whose last dot is not in a context, numbered anew."""
+        """Returns a renumbered copy without the events whose last dot is in `low`."""
         left = Spans()
         for first, last in self._runs:
             if last not in low:

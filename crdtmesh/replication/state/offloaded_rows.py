@@ -1,9 +1,10 @@
-"""Rows of long entries: written beside the loop, from a copy.
+"""Encodes the rows of large entries in a worker thread, from a copy.
 
-A change of one element needs a new row: a checkpoint writes it, and the entry's fingerprint is made of it. So both ask
-for the row of a long entry here, and go on with other entries until it is there.
+Changing one element invalidates an entry's whole row, which both checkpoints and fingerprints need. Both request the
+row of a large entry here, and continue with other entries until it is ready.
 
-A row that the entry has left behind meanwhile is good enough for a checkpoint, whose log goes on from where it began.
+A checkpoint can use the row even if the entry has changed again since, because the log keeps all events since the start
+of the checkpoint.
 """
 
 from collections import deque
@@ -17,21 +18,20 @@ from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.large_pieces import DOCUMENT_TYPE
 from crdtmesh.replication.state.rows import write_row
 
-# Long updates and long messages wait behind them for the driver's thread. A second one keeps it busy in between.
+# Rows submitted at a time. Few, because large updates and messages queue for the same thread; two keep it busy.
 _AT_A_TIME: Final = 2
 
 
 class OffloadedRow(OffloadedWork):
-    """The row of an entry as it is when `begin` is called.
+    """Encodes the row of an entry in the state that it has when `begin` is called.
 
     Args:
-        entry: whose row it is.
-        rows: the queue in which it waits for its turn, if any.
+        entry: the entry to encode.
+        rows: the queue that schedules this work, if any.
 
     Attributes:
-        entry: whose row it is.
-        data: empty before it is written, and if that failed.
-        is_done: the driver is done with it.
+        data: the encoded row; empty until it is encoded, and if encoding failed.
+        is_done: whether the driver has finished the work.
     """
 
     __slots__ = ("_rows", "_store", "_table", "_version", "data", "entry", "is_done")
@@ -46,16 +46,16 @@ class OffloadedRow(OffloadedWork):
         self._version = 0
 
     def begin(self) -> None:
-        """Takes the copy that is written. Complexity: O(entry), in the time of C."""
+        """Copies the entry's store. Complexity: O(entry), in native code."""
         self._store = self.entry.data_type.copy(self.entry.store)
         self._version = self.entry.version
 
     def work(self) -> None:
-        """Writes the row."""
+        """Encodes the row."""
         self.data = write_row(self.entry.name, self.entry.data_type, self._store, self._table)
 
     def use(self) -> None:
-        """Gives the row to the entry, if that is still the same."""
+        """Caches the row in the entry, unless the entry has changed since `begin`."""
         self.is_done = True
         self._store = None
         if self.data and self.entry.version == self._version:
@@ -65,11 +65,11 @@ class OffloadedRow(OffloadedWork):
 
 
 class OffloadedRows:
-    """Has rows written in a thread.
+    """Queue of rows to encode in a worker thread.
 
     Args:
-        options: say which entries are long.
-        events: the list in which the driver finds a row to write.
+        options: define which entries are large.
+        events: the queue of core events, through which the driver receives the work.
     """
 
     __slots__ = ("_events", "_options", "_waiting", "_writing")
@@ -81,9 +81,10 @@ class OffloadedRows:
         self._writing = 0
 
     def ask(self, entry: Entry, table: ReplicaTable) -> OffloadedRow | None:
-        """The row of a long entry, which comes later; None for one that is there, or is to be written at once.
+        """Queues the row of a large entry for encoding, and returns the pending work.
 
-        A Yjs document is no matter of one row.
+        Returns None if the row is already cached, or if the entry is small, empty or a Yjs document (which is stored in
+        several rows). The caller then encodes it on the loop if necessary.
         """
         if entry.row or not self._options.is_long(entry.size_bytes):
             return None
@@ -95,7 +96,7 @@ class OffloadedRows:
         return row
 
     def written(self) -> None:
-        """The driver is done with one of the rows."""
+        """Records that a row is finished, and starts the next row."""
         self._writing -= 1
         self._go_on()
 

@@ -1,13 +1,13 @@
-"""Operation ids: an update that was done under an id is not done again, so an `unknown` outcome can be retried safely.
+"""Operation ids: idempotency keys that deduplicate updates, so that an `unknown` outcome can be retried safely.
 
-The ids of a key's updates are an entry beside it, hidden from readers: an add-wins set of (id, until when), and for a
-turn also its answer, which a repeat gets. It changes in the same event as the update, so every node that has the update
-knows its id. An id is kept for OPERATION_ID_MS, or until OPERATION_IDS_PER_KEY_MAX newer ones of the same key push it
-out. One update in PRUNE_EVERY removes ids that are over or too many, since that takes a look at each id; where no more
-updates come, `expiry` does it.
+A key's ids are stored in a companion entry: an add-wins set of (id, expiry time). For a turn the element also holds the
+reply, which is returned to a retry. The set changes in the same event as the update, so every node that has the update
+also has its id. An id is remembered for OPERATION_ID_MS, or until the key has OPERATION_IDS_PER_KEY_MAX newer ids.
+Pruning scans all ids, so only one update in PRUNE_EVERY does it. If updates stop, `expiry` removes the set.
 
-A node knows the ids of the updates that it has. Retry at the node that the update was sent to, also after a restart, or
-at a node that has its session token. Two nodes that lack each other's update both do it.
+A node knows only the ids of the updates that it has applied. A retry must therefore go to the same node, even after a
+restart, or to a node that has reached the update's session token. Two nodes that have not seen each other's update both
+apply it.
 """
 
 from collections.abc import Collection, Iterable, Iterator
@@ -22,35 +22,35 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entry import EntryView
 
 SEPARATOR: Final = "\0"
-"""Parts a key from the rest of a name that a cell beside its entry has; keys of users do not hold it."""
+"""Separates an entry's key from the suffix that names a companion entry. Users' keys cannot contain it."""
 
 CELL_MARK: Final = f"{SEPARATOR}expires{SEPARATOR}"
-"""Between the key of an entry and its type: the name of the cell that says when it expires (`expiry`)."""
+"""Joins an entry's key and type name to form the key of its expiry entry (`expiry`)."""
 
 IDS_MARK: Final = f"{SEPARATOR}operations"
-"""Ends the name of the entry that holds the operation ids of another one."""
+"""Appended to an entry's key to form the key of the entry that holds its operation ids."""
 
 IDS_TYPE: Final = "ORSet"
 
-# Much longer than clients wait between a timeout and a retry.
+# How long an id is remembered. Much longer than clients wait between a timeout and a retry.
 OPERATION_ID_MS: Final = 600_000
 
-# At about 60 bytes each they stay below the size at which an entry is worth a warning.
+# At about 60 bytes per id, the set stays below the soft size limit of an entry.
 OPERATION_IDS_PER_KEY_MAX: Final = 1_024
 
 OPERATION_ID_CHARS_MAX: Final = 128
 
-# With OPERATION_IDS_PER_KEY_MAX of them an entry stays below half a megabyte, and most answers are far shorter.
+# Limit on a stored reply. It keeps a full set of ids below half a megabyte, and most replies are much smaller.
 ANSWER_BYTES_MAX: Final = 256
 
 
 class Answer(NamedTuple):
-    """The answer that was given under an operation id.
+    """The reply that is stored with an operation id.
 
     Attributes:
-        type_url, payload: the parts of an Any.
-        stamp: of the write of an opaque state, in whose value the id is. Such an answer alone does not say that the
-            operation counts: the value may have lost.
+        type_url, payload: the fields of a protobuf `Any`.
+        stamp: for an opaque state, the stamp of the write whose value contains the id. Such a reply does not prove that
+            the operation took effect, because that write may have lost to a concurrent write.
     """
 
     type_url: str = ""
@@ -61,19 +61,19 @@ class Answer(NamedTuple):
 NO_ANSWER: Final = Answer()
 
 PRUNE_EVERY: Final = 64
-"""So many more ids than OPERATION_IDS_PER_KEY_MAX may be there."""
+"""Ids are pruned once per this many updates, so a set may exceed OPERATION_IDS_PER_KEY_MAX by this many."""
 
-# Nodes that were apart bring more ids together than one of them keeps. So many go with each update, which stays small.
+# Limit on the ids that one update removes. It keeps updates small when a healed partition merges many ids into one set.
 _REMOVED_AT_ONCE_MAX: Final = 256
 
 
 def beside(key: EntryKey) -> EntryKey:
-    """The entry that keeps the operation ids of another one, in its shard."""
+    """Returns the key of the companion entry that holds an entry's operation ids."""
     return EntryKey(key.system, f"{key.key}{IDS_MARK}", IDS_TYPE)
 
 
 def check_operation_id(operation_id: str) -> None:
-    """Refuses a malformed id.
+    """Validates an operation id.
 
     Raises:
         LimitExceeded: the id is empty or too long.
@@ -85,23 +85,27 @@ def check_operation_id(operation_id: str) -> None:
 
 
 def kept_until_ms(clock: HybridClock, wall_ms: int) -> int:
-    """Until when an id is kept that comes now.
+    """Returns the expiry time for an id that is recorded now.
 
-    By a wall clock that was set back, and soon is right again, it would be over before it is repeated.
+    It is based on the hybrid clock. If the wall clock was briefly set back, an id based on it would expire as soon as
+    the clock is corrected, before the retry arrives.
     """
     return clock.latest_ms(wall_ms) + OPERATION_ID_MS
 
 
 def is_repeated(kept: EntryView | None, operation_id: str, *, wall_ms: int) -> bool:
-    """Whether an id is kept, and not over.
+    """Returns True if the id is stored and has not expired. Ids with a stamp (see `Answer`) are ignored.
 
-    Complexity: O(ids), in the time of C for an id that is new.
+    Complexity: O(ids), in native code if the id is new.
     """
     return any(not each.stamp for each in _answers(kept, operation_id, wall_ms))
 
 
 def answer_to(kept: EntryView | None, operation_id: str, *, wall_ms: int) -> Answer:
-    """The answer under an id; of an opaque state the latest, since none follows one that counts."""
+    """Returns the reply that is stored for an id, or NO_ANSWER.
+
+    An opaque state may have several. The latest is returned, because no write repeats an operation that took effect.
+    """
     return max(_answers(kept, operation_id, wall_ms), key=lambda each: (each.stamp, each), default=NO_ANSWER)
 
 
@@ -123,7 +127,7 @@ def _answer(encoded: bytes) -> Answer:
 def noting(
     kept: EntryView | None, operation_id: str, *, answer: Answer = NO_ANSWER, wall_ms: int, until_ms: int
 ) -> list[Operation]:
-    """The operations that add an id, and now and then remove those that are over or too many."""
+    """Returns the operations that add an id, and that occasionally prune expired and surplus ids."""
     told = answer if any(answer) else ()
     added = Operation("add", ((operation_id, until_ms, *told),))
     encoded = _encoded(kept)
@@ -139,12 +143,12 @@ def noting(
 
 
 def _encoded(kept: EntryView | None) -> Collection[bytes]:
-    """The ids in their canonical bytes."""
+    """Returns the elements of a set of ids as canonical bytes."""
     return () if kept is None else cast("KeyedDots", kept.store).keys
 
 
 def _ids(encoded: Iterable[bytes]) -> Iterator[tuple[int, str, bytes]]:
-    """Until when each id is kept, the id, and its element of the set."""
+    """Yields the expiry time, the id and the encoded element of each id."""
     for each in encoded:
         items = first_items_of(each, 2)
         if len(items) == 2 and isinstance(items[0], str) and isinstance(items[1], int):

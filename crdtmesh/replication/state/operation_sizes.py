@@ -1,4 +1,4 @@
-"""Sizes of operations: roughly the bytes that they add to an entry."""
+"""Estimates how many bytes operations add to an entry."""
 
 from collections.abc import Mapping, Sequence
 from typing import Final, cast
@@ -6,7 +6,7 @@ from typing import Final, cast
 from crdtmesh.crdts.core.operations import Operation, SizedOperations
 from crdtmesh.crdts.core.values import VALUE_DEPTH_MAX, PlainValue
 
-# Bytes that an operation adds to an entry beside its arguments: dots, intervals, counts. Generous, since it only
+# Overhead of an operation in addition to its arguments: dots, intervals and counts. It can be generous, because it only
 # decides when an entry is measured.
 _OPERATION_BYTES: Final = 32
 _SCALAR_BYTES: Final = 9
@@ -15,7 +15,7 @@ _SCALARS: Final = _NUMBERS | {str, bytes}
 
 
 def size_of(operations: Sequence[Operation]) -> int:
-    """Roughly the bytes that operations add to an entry, without encoding them. Complexity: O(1) for `sized` ones."""
+    """Estimates the bytes that operations add to an entry, without encoding them. O(1) for the result of `sized`."""
     if isinstance(operations, SizedOperations):
         return operations.size_bytes
     size = 0
@@ -30,18 +30,18 @@ def size_of(operations: Sequence[Operation]) -> int:
 
 
 def sized(operations: Sequence[Operation]) -> SizedOperations:
-    """The same operations with their size, to be worked out in a thread."""
+    """Returns the operations with their size cached, so that a worker thread can compute the size in advance."""
     found = SizedOperations(operations)
     found.size_bytes = size_of(operations)
     return found
 
 
 def _size_within(value: PlainValue, depth: int) -> int:
-    """As `size_of`. An argument that is nested too deep, or no value, is refused by its type later on."""
+    """Estimates the size of a nested argument. Invalid or too deeply nested values are rejected later, by the type."""
     if isinstance(value, (str, bytes)):
         return len(value)
     if depth and isinstance(value, (list, tuple)):
-        if _SCALARS.issuperset(map(type, value)):  # the scalars, most of a long value, are counted together
+        if _SCALARS.issuperset(map(type, value)):  # fast path: large values are mostly flat lists of scalars
             texts = [item for item in value if type(item) not in _NUMBERS]
             return _SCALAR_BYTES * (len(value) - len(texts)) + sum(map(len, cast("list[str]", texts)))
         return sum([_size_within(item, depth - 1) for item in value])

@@ -1,4 +1,4 @@
-"""Own dots: the next dot of a shard's own replica id, and the stamps of its clock, for mutators."""
+"""Issues the dots and timestamps that CRDT mutators need for local updates in one shard."""
 
 from typing import Final
 
@@ -7,7 +7,7 @@ from crdtmesh.crdts.core.dots import DOT_BITS, Dot, ReplicaTable
 
 
 class OwnDots:
-    """The source of dots and stamps for mutators. Dots are taken for good only when the event is applied."""
+    """The source of dots and stamps for mutators. The shard resets `next` if an update fails, so no dot is wasted."""
 
     __slots__ = ("clock", "keeps_deleted", "next", "replica", "table", "wall_ms")
 
@@ -20,17 +20,17 @@ class OwnDots:
         self.next: Dot = self.replica << DOT_BITS | 1
 
     def renew(self, clock: HybridClock) -> None:
-        """Continues under the replica id of another clock, which was never used before."""
+        """Switches to a new clock, whose replica id must never have been used."""
         self.clock = clock
         self.replica = self.table.intern(clock.replica_id)
         self.next = self.replica << DOT_BITS | 1
 
     def next_dot(self) -> Dot:
-        """The next dot of the own replica id."""
+        """Issues the next dot of this node's replica id."""
         dot = self.next
         self.next = dot + 1
         return dot
 
     def stamp(self, after: Stamp | None) -> Stamp:
-        """A stamp of the node's clock, greater than all before and than `after`."""
+        """Returns a hybrid clock stamp that is greater than `after` and than all earlier stamps."""
         return self.clock.stamp(now_ms=self.wall_ms, after=after)

@@ -1,7 +1,7 @@
-"""Packed entry: an entry that is still a row, for a reader who looks at it once.
+"""A view of an entry that is still an encoded row, for readers that need it only once.
 
-Most of a large system is such rows, and a watch of all of it wants their values alone. To make entries of them would
-take ten times the memory, for as long as the node runs, and three times the time.
+Most entries of a large system are packed, and a watch of the whole system needs only their values. Unpacking them would
+take three times as long, and ten times the memory for as long as the node runs.
 """
 
 from collections.abc import Callable
@@ -16,18 +16,18 @@ from crdtmesh.replication.state.rows import single_write_in
 
 
 class PackedEntry:
-    """An `EntryView` of a row.
+    """An `EntryView` of an encoded row.
 
     Args:
-        row: of an entry that is not bottom.
-        unpacked: makes the whole entry of it.
+        row: the row of a non-empty entry.
+        unpacked: decodes the row into a temporary entry.
     """
 
     __slots__ = ("_row", "_unpacked", "is_hidden", "key", "size_bytes", "version")
 
     def __init__(self, key: EntryKey, row: bytes, unpacked: Callable[[], Entry]) -> None:
         self.key = key
-        self.version = 1  # as that of an entry which is made of its row
+        self.version = 1  # the version that an entry has when it is first unpacked
         self.size_bytes = len(row)
         self.is_hidden = False
         self._row = row
@@ -35,15 +35,15 @@ class PackedEntry:
 
     @property
     def store(self) -> Any:
-        """The live part."""
+        """The CRDT's dot store, decoded on each access."""
         return self._unpacked().store
 
     def value(self) -> PlainValue:
-        """The entry as fresh plain data."""
+        """Returns the value as newly allocated plain data."""
         if self.key.type_name == REGISTER_TYPE and (written := single_write_in(self._row)) is not None:
             return plain(values.plain(written[0]))
         return self._unpacked().value()
 
     def copied(self) -> EntryView:
-        """The entry as it is now."""
+        """Returns a decoded copy of the entry."""
         return self._unpacked().copied()

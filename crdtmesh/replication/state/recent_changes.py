@@ -1,14 +1,15 @@
-"""Recent changes of entries: the values before and after each, for `crdtmesh explain`.
+"""Recent changes of entries, with the value before and after each change, for `crdtmesh explain`.
 
-Values are worked out when they are asked for. Of a change its delta is kept, which is immutable, and of an entry one
-copy of its store, as it was before the first of its deltas. Joining these again gives the values in between.
+Values are computed on demand. For each entry, this module keeps one copy of the store and the immutable deltas that
+followed it. Replaying the deltas on the copy gives the intermediate values:
 
     copy of the store   {milk}
     deltas              add eggs, remove milk, add tea
-    told                {milk} > {milk, eggs} > {eggs} > {eggs, tea}
+    reported            {milk} > {milk, eggs} > {eggs} > {eggs, tea}
 
-All entries share one room. It has two halves: changes are noted in the younger one, and when that is full the older one
-is forgotten whole. So no change pays for a search for the oldest. Memory only: a node begins anew at each start.
+All entries share one memory budget, which is split into two generations. Changes go into the younger generation, and
+when it is full the whole older generation is dropped. This avoids searching for the oldest change. Nothing is stored on
+disk, so the record starts empty after a restart.
 """
 
 from itertools import pairwise
@@ -26,25 +27,25 @@ from crdtmesh.replication.state.entry_sizes import length_of, measure
 from crdtmesh.replication.state.events import AnyDelta, AnyType
 from crdtmesh.replication.state.operation_ids import SEPARATOR
 
-# Of one entry, before a copy is taken anew: the last 128 to 256 changes of a busy one are kept, and the room is not
-# filled by it alone.
+# An entry's store is copied again after this many changes. A busy entry thus keeps its last 128 to 256 changes per
+# generation, and cannot fill the whole budget.
 CHANGES_PER_COPY: Final = 128
 
-# Beside its payload: a delta, its context and store, and the row that names them.
+# Memory overhead of one change in addition to its payload: the delta, its context and store, and the tuple around them.
 _CHANGE_BYTES: Final = 650
 
-# A smaller store is copied without counting. Of larger ones so many bytes are copied in a millisecond, on average: less
-# than a hundredth of the time, whatever is updated. Of others only writers and times are kept.
+# Stores up to _COPIED_FREELY_BYTES are always copied. Larger copies are limited by a token bucket of _COPIED_PER_MS
+# bytes per millisecond, which is less than 1 % of CPU time. Without a copy, only writers and times are recorded.
 _COPIED_FREELY_BYTES: Final = 1_024
 _COPIED_PER_MS: Final = 1_000
 _CREDIT_MAX: Final = 1_000_000
 
-# Values that are worked out for one answer: some 20 ms.
+# Limit on the total size of the values that are computed for one request, which takes about 20 ms.
 _READ_BYTES_MAX: Final = 2 * 1024 * 1024
 
 
 class Reading(NamedTuple):
-    """The value of an entry at some time."""
+    """The value of an entry at one point in time. The wrapper distinguishes the value None from a missing entry."""
 
     value: PlainValue
 
@@ -53,11 +54,11 @@ class EntryChange(NamedTuple):
     """One change of an entry.
 
     Attributes:
-        at_ms: when it came to this replica, in milliseconds since 1970.
-        replica_ids: that made it; several where a repair brought missed events.
-        cause: why this replica made it; None if it is not known, and for changes by others.
-        is_known: whether `before` and `after` are known.
-        before, after: None where there was no entry.
+        at_ms: when this replica applied the change, in milliseconds since 1970.
+        replica_ids: the writers. There may be several if a repair delivered the change.
+        cause: why this replica made the change; None if unknown, and for remote changes.
+        is_known: whether `before` and `after` could be reconstructed.
+        before, after: the values; None if the entry was empty.
     """
 
     at_ms: int
@@ -77,14 +78,14 @@ class _Change(NamedTuple):
 
 
 class _Log:
-    """Changes of one entry behind a copy of its store.
+    """A copy of one entry's store, and the changes that followed it.
 
     Attributes:
-        store, context: of the copy to which the changes are joined, in turn; None when it could not be afforded.
-        changes: in order: plain tuples with the fields of `_Change`.
-        earlier: the log before this one in the same half, without another one behind it.
-        size_bytes: its memory, about, without the earlier one.
-        is_open: further changes are noted here.
+        store, context: the copy on which the changes are replayed; None if copying was too expensive.
+        changes: plain tuples with the fields of `_Change`, in order.
+        earlier: the previous log in the same generation. Only one previous log is kept.
+        size_bytes: approximate memory use, excluding `earlier`.
+        is_open: whether further changes are appended to this log.
     """
 
     __slots__ = ("changes", "context", "data_type", "earlier", "is_open", "size_bytes", "store")
@@ -100,21 +101,22 @@ class _Log:
 
     @property
     def value_bytes(self) -> int:
-        """The size of the longest value that the entry can have had, roughly."""
+        """An approximate upper bound on the size of the entry's value during this log."""
         return self.size_bytes - _CHANGE_BYTES * len(self.changes)
 
 
 class RecentChanges:
-    """The last changes of all entries of a replica.
+    """The recent changes of all entries of a replica.
 
     Args:
-        bytes_max: the memory that they may take, about.
+        bytes_max: approximate memory budget.
 
     Attributes:
-        is_on: whether changes are noted; not while the log of a start is applied again.
-        at_ms: wall clock of the change under way.
-        size_bytes: of each of its deltas, about.
-        cause: of the change, in any form that the replica's holder understands. The code that sets it resets it.
+        is_on: whether changes are recorded. False while the log is replayed at startup.
+        at_ms: wall-clock time of the current change.
+        size_bytes: approximate size of each delta of the current change.
+        cause: the cause of the current change, in a format that the replica's owner defines. Whoever sets it must reset
+            it.
     """
 
     def __init__(self, bytes_max: int = CHANGES_BYTES_MAX) -> None:
@@ -130,13 +132,13 @@ class RecentChanges:
         self._credited_ms = 0
 
     def note(self, entry: Entry, known: CausalContext, first: Dot, delta: AnyDelta) -> None:
-        """A delta is about to be joined with an entry. Complexity: O(1), amortised.
+        """Records a delta that is about to be joined into an entry. Complexity: O(1), amortised.
 
         Args:
-            entry: as it is before.
-            known: the context that it is joined under.
-            first: the first dot of the event; 0 when the delta is of a repair.
-            delta: stays as it is.
+            entry: the entry before the join.
+            known: the context under which the delta is joined.
+            first: the first dot of the event; 0 if the delta comes from a repair.
+            delta: is kept by reference, so it must not change.
         """
         log: _Log | None = entry.changes
         if log is None or not log.is_open:
@@ -144,7 +146,7 @@ class RecentChanges:
                 return
             log = self._begin(entry, known)
         changes, size_bytes = log.changes, _CHANGE_BYTES
-        if log.context is None:  # the value can't be told, and to free a long delta takes long
+        if log.context is None:  # no copy to replay on, so do not keep the store: freeing large deltas is slow
             delta = Delta(None, delta.context)
         else:
             size_bytes += self.size_bytes
@@ -157,7 +159,7 @@ class RecentChanges:
             self._turn_over()
 
     def forget(self, key: EntryKey) -> None:
-        """The entry was replaced by a state that no delta led to."""
+        """Drops the changes of an entry whose state was replaced without a delta."""
         self._older.pop(key, None)
         log = self._younger.pop(key, None)
         if log is not None:
@@ -192,24 +194,24 @@ class RecentChanges:
         self._credited_ms = self.at_ms
         if self._credit <= 0 or entry.size_bytes > ENTRY_BYTES_SOFT:
             return False
-        if length_of(entry) > OFFLOAD_BYTES_MIN:  # to measure it takes longer than to copy it
+        if length_of(entry) > OFFLOAD_BYTES_MIN:  # measuring would take longer than copying
             self._credit -= entry.size_bytes
             return True
-        # The known size is a sum of estimates, that of the update under way included.
+        # `size_bytes` is only a sum of estimates, so measure. Then add the current update's estimate back.
         self._credit -= measure(entry, known.table)
         entry.size_bytes += self.size_bytes
         return True
 
-    # --- questions
+    # --- queries
 
     def of(self, key: EntryKey, version: int, count: int) -> list[EntryChange]:
-        """The last changes of an entry, oldest first.
+        """Returns the latest changes of an entry, oldest first.
 
         Args:
-            version: of the entry, as it is.
-            count: at most so many; fewer of a large one.
+            version: the entry's current version.
+            count: the maximum number of changes. Fewer are returned for a large entry.
 
-        Complexity: O(entry) for each.
+        Complexity: O(entry) per change.
         """
         logs = [
             log
@@ -221,7 +223,7 @@ class RecentChanges:
         if not logs:
             return []
         versions = [change[3] for log in logs for change in log.changes] + [version]
-        # Changes that left the value as it was are joined, and not told.
+        # Changes that did not alter the value are replayed but not reported.
         are_told = [before != after for before, after in pairwise(versions)]
         count = min(count, _READ_BYTES_MAX // max(log.value_bytes for log in logs) or 1, sum(are_told))
         skipped = sum(are_told) - count
@@ -242,7 +244,7 @@ class RecentChanges:
 
 
 class _Replay:
-    """Joins the deltas of a log again."""
+    """Replays the deltas of a log on a copy of its store."""
 
     def __init__(self, log: _Log) -> None:
         self._type = log.data_type
@@ -251,13 +253,13 @@ class _Replay:
         self._context = None if log.context is None else log.context.copy()
 
     def join(self, delta: AnyDelta) -> None:
-        """Joins a change that is not told."""
+        """Joins a delta without reporting it."""
         if self._context is not None:
             self._store, _ = self._type.absorb(self._store, self._context, delta)
             self._context.update(delta.context)
 
     def tell(self, change: _Change) -> EntryChange:
-        """Joins a change, and tells it with the values before and after."""
+        """Joins a change, and returns it with the values before and after."""
         before, dots = self._reading(), self._dots()
         self.join(change.delta)
         table = change.delta.context.table

@@ -1,7 +1,6 @@
-"""Rows of entries on disk: key, type, a context of the live dots, and the store.
+"""The row format of an entry on disk: key, type name, a context of the live dots, and the store.
 
-A row is read in two steps. A start needs only the names of all entries. The rest is decoded when an entry is first
-read.
+A row is decoded in two steps. Startup reads only the names, and the rest is decoded when the entry is first used.
 """
 
 from collections.abc import Iterable
@@ -18,21 +17,21 @@ from crdtmesh.replication.options import NAME_BYTES_MAX
 from crdtmesh.replication.state.events import AnyType, EntryName
 from crdtmesh.replication.state.unknown_types import read_store, type_of, write_store
 
-# msgpack's strings and binary items: first byte, and how many bytes of length follow it.
+# For msgpack strings and binaries: the width of the length field, by first byte.
 _TEXT_WIDTHS: Final = {0xD9: 1, 0xDA: 2, 0xDB: 4}
 _BINARY_WIDTHS: Final = {0xC4: 1, 0xC5: 2, 0xC6: 4}
 
-# Where the names begin behind up to 15 replica ids, by what stands between the number of items and these.
+# The offset of the names in a row with up to 15 replica ids, by the three bytes between the item count and the ids.
 _NAMES_AT: Final = {bytes((FORMAT, 0xC4, size)): 4 + size for size in range(0, 256, 16)}
 
-# A text of less than 32 bytes has its length in its first byte: how many it takes with that one.
+# For msgpack strings of less than 32 bytes: the total size including the first byte, by first byte.
 _SHORT_TEXTS: Final = {0b1010_0000 | size: 1 + size for size in range(32)}
 
 _WRITE_ITEMS: Final = 11
 
 
 class Row(NamedTuple):
-    """The entry in a row; the context is that of its live dots."""
+    """A decoded row. `context` contains the entry's live dots."""
 
     name: EntryName
     data_type: AnyType
@@ -41,7 +40,7 @@ class Row(NamedTuple):
 
 
 def write_row(name: EntryName, data_type: AnyType, store: Any, table: ReplicaTable) -> bytes:
-    """The bytes of an entry."""
+    """Encodes an entry as a row."""
     writer = Writer(table)
     writer.text(name.key)
     writer.text(name.type_name)
@@ -51,12 +50,12 @@ def write_row(name: EntryName, data_type: AnyType, store: Any, table: ReplicaTab
 
 
 def read_row(data: bytes, table: ReplicaTable) -> Row:
-    """The entry of a row.
+    """Decodes a row.
 
     Raises:
-        CodecError: these are not the bytes of an entry.
+        CodecError: the bytes are not a valid row.
     """
-    # Its size was bounded before: by the message that brought it, or when this node wrote it.
+    # No size limit here: the size was checked when the row was received or written.
     reader = Reader(data, table, size_bytes_max=len(data))
     name = EntryName(reader.text(), reader.text())
     data_type = type_of(name.type_name)
@@ -67,13 +66,13 @@ def read_row(data: bytes, table: ReplicaTable) -> Row:
 
 
 def context_of_foreign(data: bytes, table: ReplicaTable) -> CausalContext:
-    """The dots of a row of a peer.
+    """Validates a row from a peer, and returns its live dots.
 
     Args:
-        table: of the shard; it is not changed.
+        table: the shard's replica ids; not modified.
 
     Raises:
-        CodecError: it is no row, or one with replica ids that were not named before; nothing of it may be kept.
+        CodecError: the row is malformed or uses replica ids that are not in `table`. It must be discarded.
     """
     ids = named_replica_ids(data)
     if not ids or not all(replica_id in table for replica_id in ids):
@@ -85,55 +84,55 @@ def context_of_foreign(data: bytes, table: ReplicaTable) -> CausalContext:
 
 
 def require_below(context: CausalContext, low: CausalContext) -> None:
-    """Refuses a row of a peer that has no dots, or dots that the peer has not told before.
+    """Checks that a peer's row has dots, and that all of them are within the trim point of the peer's offer.
 
     Raises:
-        CodecError: its dots don't lie in `low`; nothing of it may be kept.
+        CodecError: the check failed. The row must be discarded.
     """
     if not context or not context.issubset(low):
         raise CodecError("expected a row whose dots lie below the mark of the offer")
 
 
 def name_in(data: bytes) -> tuple[str, str]:
-    """Key and type of a row, without a look at the rest of it. Complexity: O(key).
+    """Returns the key and type name of a row without decoding the rest. Complexity: O(key).
 
     Raises:
-        CodecError: it does not begin like an entry.
+        CodecError: the row does not start like an entry.
     """
     return _begin(data)[:2]
 
 
 def names_in(rows: Iterable[tuple[int, bytes]], by_type: dict[str, dict[bytes, int]]) -> None:
-    """Puts the names of many rows, as `name_in` finds them, under their type and key, each with the number beside it.
+    """Bulk version of `name_in`: sets `by_type[type name][key] = number` for each pair of number and row.
 
-    A key is put in as it stands in the row, in UTF-8; a malformed one is found when it is first read as a text.
+    Keys are stored as the UTF-8 bytes of the row. A malformed key is detected only when it is first decoded.
 
     Raises:
-        CodecError: one of them does not begin like an entry; those before it were put in.
+        CodecError: a row does not start like an entry. The rows before it have been added.
     """
     found = {pack_scalar(type_name): keys for type_name, keys in by_type.items()}
     for number, data in rows:
         try:
-            # Nearly all rows have up to 15 replica ids and short names, which is read here: a start does it for each.
+            # Fast path for rows with up to 15 replica ids and short names, because startup runs this for every row.
             at = _NAMES_AT[data[1:4]]
             middle = at + _SHORT_TEXTS[data[at]]
             found[data[middle : middle + _SHORT_TEXTS[data[middle]]]][data[at + 1 : middle]] = number
-        except LookupError:  # one of the others, or the first of its type
+        except LookupError:  # the fast path does not apply, or this is the first row of its type
             key, type_name = name_in(data)
             found[pack_scalar(type_name)] = keys = by_type.setdefault(type_name, {})
             keys[key.encode()] = number
 
 
 def is_bottom_in(data: bytes) -> bool:
-    """Whether the entry of a row has no live dot, so that its context, which follows the names, is empty."""
+    """Returns True if a row's entry is empty, that is, if the context that follows the names has no dots."""
     return data[_begin(data)[2]] == 0
 
 
 def canonical_in(data: bytes) -> tuple[tuple[str, str], bytes | None]:
-    """The name of a row, and the bytes that `unknown_types.canonical` gives for its entry, without decoding it.
+    """Returns a row's name and the result of `unknown_types.canonical` for its entry, without decoding the store.
 
-    A row is the canonical bytes of its store with the two names put in. None for a type whose stores are sealed, and
-    for an entry that is bottom.
+    This works because a row is the canonical encoding of the store with the two names inserted. The bytes are None if
+    the entry is empty or its type is not built in (and therefore sealed).
     """
     key, type_name, at = _begin(data)
     if not registry.is_built_in(type_name) or data[at] == 0:
@@ -144,18 +143,18 @@ def canonical_in(data: bytes) -> tuple[tuple[str, str], bytes | None]:
 
 
 def single_write_in(data: bytes) -> list[Any] | None:
-    """The value in the row of a register that one write has set, as an item of the flat decoder, in a list; else None.
+    """Fast path for a register with exactly one write: returns a list with its undecoded value item, otherwise None.
 
     Raises:
         CodecError: the row is malformed.
     """
     items = unpack_message(data)
-    # Format, replica ids, two names; the context of one dot; one write: its rank, time and value.
+    # The items are: format, replica ids, two names, a context of one dot, and one write (rank, time, value).
     return items[_WRITE_ITEMS - 1 :] if len(items) == _WRITE_ITEMS and items[4] == ONE_DOT else None
 
 
 def _begin(data: bytes) -> tuple[str, str, int]:
-    """Key and type of a row, and where its context begins."""
+    """Returns the key and type name of a row, and the offset of its context."""
     try:
         key, at = _text(data, _names_at(data))
         type_name, at = _text(data, at)
@@ -165,7 +164,7 @@ def _begin(data: bytes) -> tuple[str, str, int]:
 
 
 def _names_at(data: bytes) -> int:
-    """Where the names begin, behind the format and the replica ids."""
+    """Returns the offset of the names, which follow the format and the replica ids."""
     at = HEADER_SIZES.get(data[0], 1)
     if data[at] != FORMAT:
         raise CodecError(f"expected format {FORMAT}, got {data[at : at + 1].hex()}")

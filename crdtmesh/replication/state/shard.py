@@ -1,30 +1,31 @@
-"""Shard: the state machine of one part of a system's keys, with its entries, applied events and known dots.
+"""Shard: the state machine for one part of a system's keys, with its entries, applied set and known set.
 
-It keeps two sets of dots. E holds the events that are applied with all their effects. C holds the dots that the entries
-know of. L is the prefix of E below which the index has forgotten which entry a dot belongs to. These rules hold:
+The *applied set* (E) has the dots of the events whose effects are completely applied. The *known set* (C) is the causal
+context of the entries. The *trim point* (L) is a prefix of E for which the dot index no longer maps dots to entries.
+These rules hold:
 
-- *Missing events are found by E, never by C.* A delta names dots that it supersedes. Knowing such a dot is less than
-  having applied its event, which may have removed other elements:
+- *Missing events are detected with the applied set, never with the known set.* A delta names the dots that it
+  supersedes. Knowing such a dot is weaker than having applied its event, which may have removed other elements:
 
       event 1 sets a; event 2 sets b and removes a; event 3 sets b, and names 2 as superseded
       a replica has applied 1 and 3:   E = {1, 3}, C = {1, 2, 3}
-      by C it lacks nothing, and keeps a for ever; by E it lacks 2, and is repaired
+      judged by C it lacks nothing and keeps a forever; judged by E it lacks 2 and is repaired
 
-- *A context is absorbed only with the entries that it speaks of.* The context of an entry holds dots of this entry, or
-  dots that this shard has applied itself:
+- *A context is absorbed only together with the entries that own its dots.* An entry's context may contain only dots of
+  that entry, or dots that this shard has already applied. Otherwise:
 
-      dot 5 belongs to entry b, and comes in the context of entry a alone
-      C now holds 5, so the live dot 5 of b counts as removed when it arrives
+      dot 5 belongs to entry b, but arrives only in the context of entry a
+      C now contains 5, so the live dot 5 of b is treated as removed when it arrives
 
-- *The context of a repaired entry reaches down to the events that both sides have applied* (`base`). Otherwise an
-  element that was superseded among these would stay.
-- *A replica that lacks events which the index has forgotten takes over the whole shard* (`take_over`): it gets all
-  entries that differ, and the sender's contexts only together with the last of them.
-- *An event is applied as a whole or not at all.*
+- *The context of a repaired entry includes the events that both sides have applied* (`base`). Otherwise an element from
+  these events would survive although the sender has superseded it.
+- *A replica that lacks trimmed events needs a shard transfer* (`take_over`). It receives all entries that differ, and
+  absorbs the sender's contexts only together with the last of them.
+- *An event is applied atomically.*
 
-Invariants: the dots of entries are in C, E is part of C, L is part of E, and each dot of C above L is in the index. All
-changes go through `update`, `apply_event`, `apply_states`, `take_over` or `put_back`, also those of the log at a start.
-The module is long because these five keep the invariants together, and nothing else may touch E, C and L.
+Invariants: all live dots are in C, E is a subset of C, L is a subset of E, and every dot of C above L is in the index.
+All changes, including log replay, go through `update`, `apply_event`, `apply_states`, `take_over` or `put_back`. The
+module is long because these five methods maintain the invariants together, and no other code may change E, C or L.
 """
 
 from bisect import bisect_right
@@ -68,27 +69,25 @@ NOTHING_READY: Final[Mapping[EntryName, Ready]] = MappingProxyType({})
 
 
 class Shard:
-    """Entries under one numbering, one E and one C.
+    """Entries that share one sequence of dots, one applied set and one known set.
 
     Args:
-        number: which of the system's shards.
-        table: replica ids of its dots; shared by the shards of one system, or its own.
-        recent: is told of each change before it is made.
-        long_rows: has rows of long entries written elsewhere.
+        number: the shard's number within its system.
+        table: the replica ids of its dots, usually shared by all shards of the system.
+        recent: records each change before it is made.
+        long_rows: encodes the rows of large entries in a thread.
 
     Attributes:
-        number: which of the system's shards.
-        table: replica ids of this shard's dots.
-        applied: E, the events whose every effect is in the entries.
-        known: C, the dots that the entries speak for; E is part of it.
-        low: L, for each replica id a prefix of E below which the index is trimmed.
-        index: which entry each dot of C above L belongs to.
-        entries: all that are or were in it.
-        spans: events of several keys.
-        mutation: the own replica id, and its next dot.
-        revision: grows when E grows.
-        dirty: numbers of entries changed since the last checkpoint took them.
-        trims: grows when the index is trimmed.
+        applied: the applied set: the events whose effects are all in the entries.
+        known: the known set: the causal context of the entries, a superset of `applied`.
+        low: the trim point: for each replica id, the prefix of `applied` that was dropped from the index.
+        index: maps each known dot above the trim point to its entry.
+        entries: all entries, including empty entries that have not been dropped yet.
+        spans: the dot ranges of multi-key events.
+        mutation: this node's replica id and its next dot.
+        revision: increases whenever `applied` grows.
+        dirty: the numbers of the entries that the next checkpoint must write.
+        trims: increases whenever the index is trimmed.
     """
 
     __slots__ = (
@@ -140,13 +139,13 @@ class Shard:
     # --- local updates
 
     def update(self, entry: Entry, operations: Sequence[Operation], wall_ms: int) -> tuple[Event, Touched] | None:
-        """Applies operations to an entry, and to its open snapshot, against which they are computed.
+        """Applies operations to an entry. If it has an open snapshot, they are computed on that and applied to both.
 
         Returns:
-            The event and the parts of the entry that it changed, or None when no operation had an effect.
+            The event and the parts of the entry that it changed, or None if no operation had an effect.
 
         Raises:
-            InvalidOperation: an operation does not fit; nothing was changed.
+            InvalidOperation: an operation is invalid for this entry; nothing was changed.
         """
         mutation = self.mutation
         mutation.wall_ms = wall_ms
@@ -159,7 +158,7 @@ class Shard:
             else:
                 delta = mutate_all(entry.data_type, seen, operations, mutation)
         except Exception:
-            # These dots were not shown to anybody, so they are free again.
+            # Nobody has seen these dots, so they can be reused.
             mutation.next = first
             raise
         if delta is None:
@@ -171,7 +170,7 @@ class Shard:
         entry.store, touched = entry.data_type.absorb(entry.store, self.known, delta)
         if touched:
             entry.version += 1
-        # The dots that the event supersedes were seen in this entry, so C and the index have them; its own run is new.
+        # Only the event's own dots are new. The dots that it supersedes are already known and indexed.
         self.index.add(first >> DOT_BITS, first & N_MAX, event.last & N_MAX, entry.number)
         if event.last == first:
             self.known.add(first)
@@ -189,14 +188,14 @@ class Shard:
         """Applies operations to several entries as one event.
 
         Args:
-            parts: each entry once; each operation is computed on the state that the one before it left.
-            view: an open snapshot of one of the entries, against which its operations are computed.
+            parts: distinct entries with their operations. Each operation sees the result of the previous operation.
+            view: an open snapshot of one of the entries, against which that entry's operations are computed.
 
         Returns:
-            The event and the entries that it changed, or None when no operation had an effect.
+            The event and the entries that it changed, or None if no operation had an effect.
 
         Raises:
-            InvalidOperation: an operation does not fit; nothing was changed.
+            InvalidOperation: an operation is invalid for its entry; nothing was changed.
         """
         mutation = self.mutation
         mutation.wall_ms = wall_ms
@@ -225,10 +224,10 @@ class Shard:
         changed = [entry for (entry, _), delta in zip(parts, deltas, strict=True) if delta is not None]
         return event, self._join_event(event, changed, view, NOTHING_READY)
 
-    # --- applying events, also those that were loaded and received
+    # --- applying events, including received and replayed events
 
     def has_applied(self, event: Event) -> bool:
-        """Whether E holds all dots of an event. Complexity: O(log intervals) for a run without gaps."""
+        """Returns True if all dots of an event are applied. Complexity: O(log intervals) if its range has no gaps."""
         first, last, parts = event
         if covers(self.applied, first, last):
             return True
@@ -237,15 +236,15 @@ class Shard:
     def apply_event(
         self, event: Event, *, view: Snapshot | None = None, ready: Mapping[EntryName, Ready] = NOTHING_READY
     ) -> list[Change]:
-        """Joins an event of another replica, or of the log. Complexity: O(event).
+        """Joins an event from a peer, from the log or from an offloaded update. Complexity: O(event).
 
         Args:
             event: the event to join.
-            view: the open snapshot through which it was made, which goes on to show its entry.
-            ready: the joined stores, by entry, as far as a thread has worked them out.
+            view: the open snapshot through which the event was made. It is not detached, so it sees the change.
+            ready: join results that a thread has precomputed, by entry name.
 
         Returns:
-            The entries that became different.
+            The entries that changed.
 
         Raises:
             LimitExceeded: too many entries; nothing was changed.
@@ -272,13 +271,13 @@ class Shard:
     def apply_states(
         self, base: CausalContext, states: Sequence[EntryState], *, ready: Mapping[EntryName, Ready] = NOTHING_READY
     ) -> tuple[list[Change], bool]:
-        """Joins entry states that were sent to a replica with at least `base` applied.
+        """Joins the entry states of a repair.
 
-        The caller has checked that E holds `base`, so absorbing its dots into C claims nothing new. `ready` is as in
-        `apply_event`.
+        The caller must have checked that `base` is a subset of the applied set, so that joining under its dots claims
+        nothing new. For `ready`, see `apply_event`.
 
         Returns:
-            The entries that became different, and whether E grew.
+            The entries that changed, and whether the applied set grew.
 
         Raises:
             LimitExceeded: too many entries; nothing was changed.
@@ -306,13 +305,13 @@ class Shard:
         return changes, True
 
     def owners_within(self, first: Dot, last: Dot) -> Iterator[tuple[Dot, Dot, int]]:
-        """The runs of dots in `first..last`, each with the number of the entry that it belongs to."""
+        """Yields the indexed dot ranges within `first..last`, each with the number of the entry that owns it."""
         base = first >> DOT_BITS << DOT_BITS
         for low, high, number in self.index.runs(first >> DOT_BITS, first & N_MAX, last & N_MAX):
             yield base | low, base | high, number
 
     def is_above(self, context: CausalContext) -> bool:
-        """Whether a context claims dots of our own replica id that were never issued."""
+        """Returns True if a context contains dots of our own replica id that this node never issued."""
         return context.greatest(self.mutation.replica) >= self.mutation.next & N_MAX
 
     def _absorb(self, entry: Entry, delta: AnyDelta, ready: Ready | None = None) -> Touched:
@@ -324,7 +323,7 @@ class Shard:
         return touched
 
     def _learn(self, entry: Entry, context: CausalContext) -> None:
-        """Adds the dots of an entry to C, and the new ones among them to the index."""
+        """Adds an entry's dots to the known set, and indexes the dots that are new."""
         known = self.known.bounds
         bounds = context.bounds
         for at in range(0, len(bounds), 2):
@@ -353,7 +352,7 @@ class Shard:
         if self._fingerprints is not None and not entry.is_unsummed:
             self._fingerprints.changed(entry)
 
-    # --- the whole shard at once
+    # --- shard transfer and trimming
 
     def take_over(
         self,
@@ -363,19 +362,20 @@ class Shard:
         is_sent: Callable[[tuple[str, str]], bool],
         rows: Mapping[EntryName, bytes] = NO_ROWS,
     ) -> list[Change]:
-        """Joins another replica's whole copy of this shard in one step.
+        """Atomically joins another replica's complete copy of this shard.
 
         Args:
-            offered: contexts of the other replica, as they were before the first of the states was read.
-            states: of all its entries that may differ from ours, and of all that own a dot which is new to us.
-            is_sent: whether an entry would be among the states unless it was bottom there; it is equal otherwise.
-            rows: further entries, which were not here; all their events lie below L of the other replica.
+            offered: the sender's contexts.
+            states: the sender's entries that may differ from ours, or that own a dot which is new to us.
+            is_sent: returns True for a name whose bucket was sent. Such an entry is empty at the sender if it is
+                missing from `states`. Other missing entries are equal on both sides.
+            rows: further entries, as packed rows. They must be new here, and within the sender's trim point.
 
         Returns:
-            The entries that became different, without those of the rows.
+            The entries that changed, excluding those in `rows`.
 
         Raises:
-            StaleOffer: dots would be known whose entry is not; nothing was changed.
+            StaleOffer: the offer has dots whose entries were not sent; nothing was changed.
             LimitExceeded: too many entries; nothing was changed.
         """
         owned = CausalContext(self.table)
@@ -386,7 +386,7 @@ class Shard:
             raise StaleOffer(f"{len(unowned)} dots come without their entries")
         self.entries.require_room(len(states) + len(rows))
         entries = [self.entries.make(state.name, state.data_type) for state in states]
-        # One context for all: a dot of another entry is never live in this one, so it speaks for nothing here.
+        # All entries can share one context, because a dot of another entry is never live in this entry.
         scoped = offered.known.union(owned)
         stores = [state.store for state in states]
         present = set(entries)
@@ -420,9 +420,9 @@ class Shard:
             self._fingerprints.added(numbers)
 
     def _remove_late(self, late: CausalContext, present: set[Entry]) -> list[Change]:
-        """Removes elements that came here after the sums were compared, and were removed at the other replica.
+        """Removes elements that arrived here after the bucket hashes were compared, but that the sender has removed.
 
-        Such a dot is known to the other replica, whose entry is the same as ours was without it.
+        The sender knows their dots, yet did not send their entry, so its entry equals ours before they arrived.
         """
         owners = {number for first, last in late.intervals() for _, _, number in self.owners_within(first, last)}
         changes: list[Change] = []
@@ -433,7 +433,7 @@ class Shard:
         return changes
 
     def put_back(self, state: EntryState) -> Change:
-        """Puts in the whole state of an entry that had lost a part: no event leads there, and no dot is learnt."""
+        """Overwrites the store of an entry to restore lost elements. This creates no event and adds no dots."""
         entry = self.entries.make(state.name, state.data_type)
         entry.detach()
         self._recent.forget(entry.key)
@@ -447,7 +447,7 @@ class Shard:
         self._recent.note(entry, self.known, 0, delta)
         touched: Touched = WHOLE
         if is_new and entry.is_bottom and not entry.data_type.is_bottom(delta.store):
-            entry.store = entry.data_type.copy(delta.store)  # in the time of C: the new store is all there will be
+            entry.store = entry.data_type.copy(delta.store)  # fast native copy: there is nothing to merge with
         else:
             entry.store, touched = entry.data_type.absorb(entry.store, self.known, delta)
         self._mark(entry)
@@ -456,14 +456,15 @@ class Shard:
             changes.append((entry, touched))
 
     def trim(self, low: CausalContext) -> None:
-        """Forgets to which entries old events belong, and the entries of which only that was left.
+        """Trims old events from the dot index, and drops the empty entries that only these events referred to.
 
         Args:
-            low: for each replica id a prefix; E holds it. A peer that lacks one of these events needs `take_over`.
+            low: the new trim point, a prefix of the applied set for each replica id. A peer that lacks any of these
+                events needs a shard transfer from now on.
 
         Complexity: O(index).
         """
-        if not low.issubset(self.applied):  # also where `assert` is compiled away
+        if not low.issubset(self.applied):  # not an `assert`, because it must also run in optimized builds
             raise AssertionError("the index is trimmed only where all events are applied")
         if low.issubset(self.low):
             return
@@ -490,15 +491,15 @@ class Shard:
                     self._fingerprints.forget(entry)
                 self.entries.drop(entry)
 
-    # --- questions
+    # --- queries
 
     def reaches(self, theirs: CausalContext) -> bool:
-        """Whether the index has all events that a replica lacks which has applied `theirs`."""
+        """Returns True if the index still has all events that a peer with the applied set `theirs` is missing."""
         return self.low.issubset(theirs)
 
     @property
     def fingerprints(self) -> Fingerprints:
-        """The sums of the entries; the first call, O(entries), has them kept up from then on."""
+        """The shard's bucket hashes. The first access costs O(entries) and starts tracking changes."""
         if self._fingerprints is None:
             self._fingerprints = Fingerprints(self.table, self.entries, self.long_rows)
         return self._fingerprints

@@ -1,11 +1,13 @@
-"""Stability: decides up to which events the index of a shard may forget.
+"""Causal stability: decides how far the dot index of a shard may be trimmed.
 
-Normally it forgets up to the stability floor: the events that all members have applied, according to their vectors and
-equal digests. Members are the voters of the system, with or without a link, and all linked peers. Without voters,
-every peer that had a link in this run is a member. An absent member holds the floor back, which costs only space in the
-index. Limits on the number and age of runs bound that space. A peer that lacks forgotten events is sent the whole shard
-(`transfer`), so a wrong floor costs bytes and never makes replicas diverge. A voter that never had a peer forgets
-everything: deleted or expired entries would else take memory for an hour.
+Normally the index is trimmed up to the stability floor: the events that all members have applied, as shown by their
+vectors or by equal digests. The members are the system's voters, reachable or not, and all linked peers. If there are
+no voters, every peer that was linked in this run is a member. An unreachable member holds the floor back, which costs
+only index space, and limits on the number and age of dot ranges bound that space.
+
+A peer that lacks trimmed events gets a shard transfer (`transfer`), so a wrong floor costs bandwidth but never causes
+divergence. A voter that has never had a peer trims everything, because deleted and expired entries would otherwise stay
+in memory for an hour.
 """
 
 from collections import deque
@@ -17,14 +19,14 @@ from crdtmesh.crdts.core.dots import DOT_BITS
 from crdtmesh.replication.options import PEERS_MAX, ReplicationOptions
 from crdtmesh.replication.state.shard import Shard
 
-# Marks of applied events are kept at eighths of each limit, so that hitting one forgets an eighth.
+# The applied set is sampled at every eighth of the size and age limits, so that reaching a limit trims about an eighth.
 _MARKS = 8
 
 ShardName = tuple[str, int]
 
 
 class _Mark(NamedTuple):
-    """The events that a shard had applied at a time, and their number."""
+    """A sample of a shard's applied set, with its time and its number of events."""
 
     time_ns: int
     events: int
@@ -32,11 +34,12 @@ class _Mark(NamedTuple):
 
 
 class Trimmer:
-    """Trims the indexes of shards by the events that all members have applied.
+    """Trims the events that all members have applied from the dot indexes.
 
     Attributes:
-        next_ns: when to look again.
-        forced: how often a limit had events forgotten that a member may lack.
+        next_ns: when `tick` next has work to do.
+        forced: number of times that the size or age limit trimmed the index, whether or not all members had applied the
+            events.
     """
 
     def __init__(
@@ -45,7 +48,7 @@ class Trimmer:
         self._options = options
         self._voters = voters
         self._node = node
-        # The peers that had a link in this run, and whether it is up.
+        # The peers that were linked in this run, and whether each link is up now.
         self._seen: dict[str, bool] = {}
         self._reports: dict[ShardName, dict[str, CausalContext]] = {}
         self._copies: dict[ShardName, tuple[int, CausalContext]] = {}
@@ -53,20 +56,20 @@ class Trimmer:
         self.forced = 0
         self.next_ns = now_ns + options.trim_interval_ns
 
-    # --- what is known of members
+    # --- what the members have applied
 
     def linked(self, peer: str, *, is_up: bool) -> None:
-        """A link to a peer is up, or down again."""
+        """Records that the link to a peer went up or down."""
         self._seen[peer] = is_up
         if len(self._seen) > 2 * PEERS_MAX:
             self._seen = {peer: True for peer, is_up in self._seen.items() if is_up}
 
     def reported(self, peer: str, shard: Shard, applied: CausalContext) -> None:
-        """A peer told its applied events; the context is kept and must not change."""
+        """Records a peer's applied set. The context is kept by reference, so it must not change."""
         self._reports.setdefault((shard.system, shard.number), {})[peer] = applied
 
     def agreed(self, peer: str, shard: Shard) -> None:
-        """A peer has applied the same events as this replica."""
+        """Records that a peer has the same applied set as this replica."""
         name = shard.system, shard.number
         copy = self._copies.get(name)
         if copy is None or copy[0] != shard.revision:
@@ -74,18 +77,18 @@ class Trimmer:
         self.reported(peer, shard, copy[1])
 
     def is_at_a_peer(self, shard: Shard, events: CausalContext) -> bool:
-        """Whether a peer with a link has told that it has some of these events."""
+        """Returns True if a linked peer has reported applying any of these events."""
         reports = self._reports.get((shard.system, shard.number), {})
         return any(self._seen.get(peer) and not events.isdisjoint(applied) for peer, applied in reports.items())
 
     def floor(self, shard: Shard) -> CausalContext:
-        """The events that all members have applied, up to the first gaps; none while a member has not told."""
+        """Returns the gapless prefixes that all members have applied. Empty until every member has reported."""
         members = self._members(shard.system)
         reports = self._reports.get((shard.system, shard.number), {})
         for gone in [peer for peer in reports if peer not in members]:
             del reports[gone]
         if not members and not self._seen and self._voters(shard.system):
-            # The only node so far: a new peer has no events, and is sent the whole shard in any case.
+            # This node has always been alone. A future peer has no events, and needs the whole shard anyway.
             return prefixes(shard.applied)
         if not members or len(reports) < len(members):
             return CausalContext(shard.table)
@@ -99,14 +102,14 @@ class Trimmer:
         members = {peer for peer, is_up in self._seen.items() if is_up or not voters}
         return (members | voters) - {self._node}
 
-    # --- forgetting
+    # --- trimming
 
     def tick(self, shards: Iterable[Shard], *, is_held: Callable[[Shard], bool], now_ns: int) -> list[Shard]:
-        """Trims the shards that are due.
+        """Trims the shards, if the interval has passed.
 
         Args:
-            shards: all of them.
-            is_held: whether a handover or a checkpoint needs the index of a shard as it is.
+            shards: all shards of the replica.
+            is_held: returns True for a shard whose index a shard transfer or a checkpoint needs unchanged.
 
         Returns:
             The shards that were trimmed.
@@ -143,7 +146,7 @@ class Trimmer:
 
 
 def prefixes(context: CausalContext) -> CausalContext:
-    """For each replica id the dots of a context up to its first gap."""
+    """Returns the dots of a context up to the first gap of each replica id."""
     bounds: list[int] = []
     for replica in context.replicas():
         count = context.contiguous(replica)

@@ -1,11 +1,11 @@
 """Systems and their shards, and the hash that assigns a key to a shard.
 
-The keys of a system are spread over a fixed number of shards, each with a numbering of its own. The number of shards is
-a constant of the cluster: every message and every row of the disk carries it, and another one is refused. A keyed hash
-of the key alone picks the shard, never the type, so two types under one key share a shard.
+The keys of a system are spread over a fixed number of shards, each with its own sequence of dots. The number of shards
+is a constant of the cluster. Every message and every shard row on disk carries it, and a mismatch is rejected. The
+shard depends only on a hash of the key, not on the type, so all types under one key share a shard.
 
-A part of the key in braces decides alone, as in Redis Cluster: `cart/{alice}` and `orders/{alice}` share a shard, so
-one event may change both.
+If a key contains a hash tag in braces, only the tag is hashed, as in Redis Cluster. `cart/{alice}` and `orders/{alice}`
+share a shard, so one event can change both.
 """
 
 import hashlib
@@ -40,10 +40,10 @@ _MARK: Final = SEPARATOR.encode()
 
 _PERSON: Final = b"crdtmesh shard"
 
-# Three for each entry: some 5 ms.
+# Fields hashed in one step of `digesting`, which takes about 5 ms. Each entry has three fields.
 _FIELDS_PER_STEP: Final = 1_536
 
-# Keys whose shard is remembered, about 2 MB: hashing one takes ten times as long as finding it here.
+# Size of the cache of shard numbers by key (about 2 MB). A lookup is ten times faster than hashing.
 _REMEMBERED: Final = 16_384
 
 
@@ -58,9 +58,9 @@ class SystemSummary(NamedTuple):
 
 
 def co_located(key: str) -> str:
-    """The part of a key that decides about its shard: the text between its first braces, if that is not empty.
+    """Returns the part of a key that selects its shard: the text in its first braces if any, otherwise the key.
 
-    Cells beside an entry (`operation_ids`, `expiry`) lie in its shard.
+    The suffix of a companion entry is ignored, so that it is in the same shard as its entry.
     """
     key = key.partition("\0")[0]
     start = key.find("{")
@@ -72,17 +72,17 @@ def co_located(key: str) -> str:
 
 @lru_cache(maxsize=_REMEMBERED)
 def shard_number(key: str, shards: int) -> int:
-    """The shard of a key, the same on every node and in every run."""
+    """Returns the shard number of a key, which is the same on every node and in every run."""
     digest = hashlib.blake2b(co_located(key).encode(), digest_size=8, person=_PERSON).digest()
     return int.from_bytes(digest, "big") % shards
 
 
 def require_batch(keys: Sequence[EntryKey], *, shards: int) -> None:
-    """Refuses entries that can't be changed by one update.
+    """Checks that these entries can be changed atomically by one update.
 
     Raises:
-        BatchInvalid: says how to name keys that belong together.
-        LimitExceeded: there are too many.
+        BatchInvalid: an entry is listed twice, or the entries are in different systems or shards.
+        LimitExceeded: there are no entries or too many.
     """
     if not 1 <= len(keys) <= KEYS_PER_UPDATE_MAX:
         raise LimitExceeded(f"1 to {KEYS_PER_UPDATE_MAX} entries in one update expected, {len(keys)} found; split it")
@@ -100,10 +100,10 @@ def require_batch(keys: Sequence[EntryKey], *, shards: int) -> None:
 
 
 class System:
-    """One namespace: its shards, made when they are first needed, and the replica ids of all their dots.
+    """One namespace, with its lazily created shards and the replica ids of all their dots.
 
     Attributes:
-        table: shared by the shards, so that one message can speak of several.
+        table: the replica ids. The shards share it, so that one message can cover several shards.
     """
 
     __slots__ = ("_clock", "_keeps_deleted", "_long_rows", "_recent", "_shards", "name", "table")
@@ -127,15 +127,15 @@ class System:
         self._shards: list[Shard | None] = [None] * shards
 
     def __iter__(self) -> Iterator[Shard]:
-        """The shards that hold something, or once did, by number."""
+        """Yields the shards that have been created, ordered by number."""
         return (shard for shard in self._shards if shard is not None)
 
     def find(self, number: int) -> Shard | None:
-        """A shard, unless nothing was ever in it."""
+        """Returns a shard, or None if it has not been created."""
         return self._shards[number]
 
     def shard(self, number: int) -> Shard:
-        """A shard, made if it is new."""
+        """Returns a shard, and creates it if necessary."""
         shard = self._shards[number]
         if shard is None:
             shard = Shard(
@@ -151,11 +151,11 @@ class System:
         return shard
 
     def shard_of(self, key: str) -> Shard:
-        """The shard of a key, made if it is new."""
+        """Returns the shard of a key, and creates it if necessary."""
         return self.shard(shard_number(key, len(self._shards)))
 
     def renew(self, clock: HybridClock) -> None:
-        """Continues under the replica id of another clock."""
+        """Switches all shards to a new clock and its replica id."""
         self._clock = clock
         for shard in self:
             shard.mutation.renew(clock)
@@ -165,15 +165,15 @@ class Systems:
     """All systems of a replica.
 
     Args:
-        options: of the replica.
-        events: the list in which the driver finds long rows to write in a thread.
+        options: the replica's options.
+        events: the queue of core events, through which the driver receives rows to encode in a thread.
 
     Attributes:
-        shards: how many each system has.
-        clock: of the replica; another one after `renew`.
-        document_bytes_max: of each Yjs document.
-        recent: the last changes of all entries.
-        long_rows: has rows of long entries written in a thread.
+        shards: the number of shards per system.
+        clock: the replica's hybrid clock; `renew` replaces it.
+        document_bytes_max: the size limit of a Yjs document.
+        recent: the recent changes of all entries.
+        long_rows: encodes the rows of large entries in a thread.
     """
 
     def __init__(self, options: ReplicationOptions, clock: HybridClock, events: list[Event]) -> None:
@@ -186,7 +186,7 @@ class Systems:
         self._systems: dict[str, System] = {}
 
     def __iter__(self) -> Iterator[Shard]:
-        """All shards, by system and number."""
+        """Yields all shards, ordered by system and number."""
         for name in sorted(self._systems):
             yield from self._systems[name]
 
@@ -198,11 +198,11 @@ class Systems:
 
     @property
     def names(self) -> list[str]:
-        """The systems that are held, sorted."""
+        """The sorted names of the systems."""
         return sorted(self._systems)
 
     def summary(self) -> list[SystemSummary]:
-        """Sizes of each system."""
+        """Returns size statistics for each system."""
         found: list[SystemSummary] = []
         for name in self.names:
             shards = list(self._systems[name])
@@ -218,7 +218,7 @@ class Systems:
         return found
 
     def applied_by_run(self) -> dict[bytes, int]:
-        """How many events of each replica id are applied, of all systems. Complexity: O(shards x replica ids)."""
+        """Returns the number of applied events per replica id, over all systems. Complexity: O(shards x ids)."""
         found: dict[bytes, int] = {}
         for name in self._systems:
             for shard in self._systems[name]:
@@ -229,21 +229,21 @@ class Systems:
         return found
 
     def get(self, system: str) -> System | None:
-        """A system, unless it is unknown."""
+        """Returns a system, or None if it is unknown."""
         return self._systems.get(system)
 
     def find(self, system: str, number: int) -> Shard | None:
-        """A shard, unless it is empty and was never anything else."""
+        """Returns a shard, or None if it has not been created."""
         found = self._systems.get(system)
         return None if found is None else found.find(number)
 
     def find_for(self, key: EntryKey) -> Shard | None:
-        """The shard of a key, unless it is empty and was never anything else."""
+        """Returns the shard of a key, or None if it has not been created."""
         found = self._systems.get(key.system)
         return None if found is None else found.find(shard_number(key.key, self.shards))
 
     def entry(self, key: EntryKey) -> Entry | None:
-        """The entry of a key, which may be bottom, or hidden."""
+        """Returns the entry of a key, even if it is empty or hidden; None if it does not exist."""
         shard = self.find_for(key)
         return None if shard is None else shard.entries.find(key[1:])
 
@@ -304,7 +304,7 @@ class Systems:
         yield hashed.digest()
 
     def draft(self, system: str) -> System:
-        """A system: the one that is held, or a new one that is not held until `keep`.
+        """Returns the system with this name, or a new draft system that is not registered until `keep`.
 
         Raises:
             LimitExceeded: the name is empty or too long.
@@ -336,10 +336,10 @@ class Systems:
                 raise LimitExceeded(f"at most {SYSTEMS_KNOWN_MAX} names of systems expected; one more was named")
 
     def require_room(self, system: str) -> None:
-        """Refuses the first entry of a system beyond the bound. O(1) up to as many names.
+        """Checks that a system may get its first entry. O(1) while fewer than SYSTEMS_MAX systems are known.
 
         Raises:
-            LimitExceeded: says how to make room.
+            LimitExceeded: SYSTEMS_MAX other systems already have entries.
         """
         if len(self._systems) < SYSTEMS_MAX or self._is_used(system):
             return
@@ -349,10 +349,10 @@ class Systems:
             )
 
     def told(self, turn: int) -> list[str]:
-        """The systems that a DIGEST names: all, or as many as it may hold, those with entries first.
+        """Returns the systems to list in a DIGEST. If there are too many, systems with entries have priority.
 
         Args:
-            turn: counts the digests, so that each of the others has its turn.
+            turn: the number of digests sent so far, used to rotate through the empty systems.
         """
         names = self.names
         if len(names) <= SYSTEMS_MAX:
@@ -363,7 +363,7 @@ class Systems:
         return sorted([*used, *(others[start:] + others[:start])[: SYSTEMS_MAX - len(used)]])
 
     def _is_used(self, system: str) -> bool:
-        """Whether a system has entries, not counting the cells of entries that are gone."""
+        """Returns True if a system has a non-empty entry that is not a companion entry."""
         return any(
             SEPARATOR not in name.key and not shard.entries.is_bottom(number)
             for shard in self._systems.get(system) or ()
@@ -371,29 +371,29 @@ class Systems:
         )
 
     def make(self, system: str) -> System:
-        """A system, held from here on.
+        """Returns a system, and creates and registers it if necessary.
 
         Raises:
-            LimitExceeded: the name is empty or too long, or there are too many.
+            LimitExceeded: the name is empty or too long, or there are too many systems.
         """
         made = self.draft(system)
         self.keep(made)
         return made
 
     def take_back(self, system: str) -> None:
-        """Forgets a system that never had an event: it was named by an update without effect."""
+        """Drops a system if it has no entries and no events, as after an update without effect."""
         if not any(len(shard.entries) or shard.known for shard in self._systems.get(system) or ()):
             self._systems.pop(system, None)
 
     def renew(self, clock: HybridClock) -> None:
-        """Continues under another clock, and its replica id."""
+        """Switches all systems to a new clock and its replica id."""
         self.clock = clock
         for system in self._systems.values():
             system.renew(clock)
 
 
 def _canonical_fields(shard: Shard) -> Iterator[bytes]:
-    """Key, type and live store of each entry that is not bottom: equal for equal states, on every node."""
+    """Yields the key, type name and canonical store of each non-empty entry. Equal states yield equal bytes."""
     for name, number in shard.entries.sorted_names():
         row = shard.entries.packed(number)
         content = None if row is None else canonical_in(row)[1]
@@ -408,17 +408,17 @@ def _canonical_fields(shard: Shard) -> Iterator[bytes]:
 
 
 def require_replica_id(replica_id: bytes) -> None:
-    """Refuses a replica id of another length.
+    """Checks the length of a replica id.
 
     Raises:
-        ValueError: the id has another length.
+        ValueError: the id has the wrong length.
     """
     if len(replica_id) != REPLICA_ID_BYTES:
         raise ValueError(f"replica_id has {len(replica_id)} bytes; {REPLICA_ID_BYTES} random ones expected")
 
 
 def require_name(key: EntryKey) -> None:
-    """Refuses a name that no entry can have; a cell beside an entry is named after it.
+    """Validates the system and key of an entry. The suffix of a companion entry does not count toward the limit.
 
     Raises:
         LimitExceeded: the system or the key is empty or too long.
@@ -429,7 +429,7 @@ def require_name(key: EntryKey) -> None:
 
 
 def checked_system(system: str) -> str:
-    """The name of a system.
+    """Validates and returns the name of a system.
 
     Raises:
         LimitExceeded: the name is empty or too long.

@@ -1,9 +1,9 @@
-"""Entries of unknown types: a node keeps, counts, repairs and passes on entries whose type it doesn't know.
+"""Entries of unknown types: a node stores, repairs and forwards entries even if it does not know their type.
 
-The types of the first codec are written as they are. Any other type, from a package or a later version, is written
-sealed (`crdts.sealed`). A node that doesn't know it keeps the sealed content under its dots, so joins, removals and
-repair are exact. It opens the content when it starts with code that knows the type. A new version of a type is another
-type with a name of its own, such as `ORSet.2`.
+Built-in types are encoded directly. Any other type, from a plugin package or a later version, is encoded in a sealed
+envelope (`crdts.sealed`). A node that does not know the type stores the sealed content under its dots, so joins,
+removals and repairs stay exact. It decodes the content once it is restarted with code that knows the type. A new
+version of a type is a separate type with its own name, such as `ORSet.2`.
 """
 
 from typing import Any
@@ -19,7 +19,7 @@ from crdtmesh.replication.state.events import AnyType
 
 
 def type_of(name: str) -> AnyType:
-    """The type of a name; one that only keeps and passes on if it is not known."""
+    """Returns the data type with this name, or a placeholder type that only stores and forwards it if it is unknown."""
     try:
         return registry.get(name)
     except UnknownType:
@@ -27,7 +27,7 @@ def type_of(name: str) -> AnyType:
 
 
 def write_store(writer: Writer, data_type: AnyType, store: Any) -> None:
-    """Writes a store, after its context was written."""
+    """Writes a store. Its context must have been written first."""
     if registry.is_built_in(data_type.name):
         data_type.encode(store, writer)
         return
@@ -38,10 +38,10 @@ def write_store(writer: Writer, data_type: AnyType, store: Any) -> None:
 
 
 def read_store(reader: Reader, data_type: AnyType) -> Any:
-    """Reads a store, after its context was read.
+    """Reads a store. Its context must have been read first.
 
     Raises:
-        CodecError: the items are none of this type.
+        CodecError: the items are not a store of this type.
     """
     if registry.is_built_in(data_type.name):
         return data_type.decode(reader)
@@ -51,10 +51,10 @@ def read_store(reader: Reader, data_type: AnyType) -> Any:
 
 
 def canonical(data_type: AnyType, store: Any, table: ReplicaTable) -> bytes:
-    """Bytes that are equal for equal stores on every node, whether it knows the type or not.
+    """Returns bytes that are equal for equal stores on every node, whether or not the node knows the type.
 
-    Of a sealed store only the dots are compared: each has one content, and a node that does not know the type can't
-    encode it canonically.
+    For a sealed store, only the dots are encoded. This is enough because a dot has exactly one content, and necessary
+    because a node that does not know the type cannot encode the content canonically.
     """
     if registry.is_built_in(data_type.name):
         return deltas.encode_store(data_type, store, table)
@@ -64,7 +64,7 @@ def canonical(data_type: AnyType, store: Any, table: ReplicaTable) -> bytes:
 
 
 def encoded(data_type: AnyType, store: Any, context: CausalContext) -> bytes:
-    """The bytes of a store under a context."""
+    """Encodes a context followed by a store."""
     writer = Writer(context.table)
     writer.context(context)
     write_store(writer, data_type, store)

@@ -1,16 +1,16 @@
-"""Audit: compares the entries of replicas that applied the same events, one shard a minute.
+"""Audit: compares the entries of replicas that have the same applied set, one shard per minute.
 
-Vectors can't show a bug, a flipped bit or one event with two contents; the sums of the entries do. A mismatch must
-never happen. It is counted and reported, and each side gets the parts that it has lost (`lost_parts`):
+Vectors cannot reveal a bug, a flipped bit or an event with two contents, but bucket hashes can. A mismatch should never
+happen. It is counted and reported, and each side recovers the parts that it has lost (`lost_parts`):
 
-    A                                       B
-    AUDIT  hashes of E and of the sums  ──►
-         ◄── AUDIT  E, and no sums          has the same E and other sums
-    OFFER  and wants one back           ──►
-         ◄── OFFER                          when it has taken over the shard of A
+    A                                                   B
+    AUDIT  hashes of applied set and of buckets  ──►
+                                                 ◄──    AUDIT  without the bucket hash, if only that hash differs
+    OFFER  asks for an offer in return           ──►
+                                                 ◄──    OFFER  after the transfer from A is applied
 
-B does not offer first: A may run an earlier release, which would drop the parts that B has lost. Such a node takes the
-answer for an audit of its own, and offers as well.
+B does not offer first, because A may run an earlier release that would drop the parts that B has lost. Such a node
+treats B's response as a failed audit of its own, and therefore also sends an offer.
 """
 
 import hashlib
@@ -30,15 +30,16 @@ from crdtmesh.replication.transfer import messages
 from crdtmesh.replication.transfer.sender import SUMMED_PER_STEP
 
 Digest = Callable[[Shard], bytes]
-"""The hash of E of a shard."""
+"""A function that returns the hash of a shard's applied set."""
 
 
 class Difference(NamedTuple):
-    """A shard that is not equal to that of a peer, though both have applied the same events.
+    """A shard whose entries differ from a peer's, although both replicas have the same applied set.
 
     Attributes:
-        peer, shard: that were compared.
-        answer: the body of an AUDIT that tells the peer; empty if the peer has told it, and is to be offered the shard.
+        peer, shard: what was compared.
+        answer: the body of the AUDIT that reports the mismatch to the peer. Empty if the peer reported it, in which
+            case this node must offer the shard.
     """
 
     peer: str
@@ -47,13 +48,13 @@ class Difference(NamedTuple):
 
 
 class Auditor:
-    """Chooses a peer and a shard to compare, and answers the audits of peers.
+    """Chooses peers and shards to audit, and responds to the audits of peers.
 
     Attributes:
         next_ns: when the next audit is due.
-        count: comparisons of shards that had applied the same events, since the start.
-        mismatches: those of them whose entries differed; must be 0.
-        restored: entries of which a part was lost here, and has come back.
+        count: number of comparisons between shards with equal applied sets, since the start.
+        mismatches: number of these comparisons in which the entries differed. Should always be 0.
+        restored: number of entries whose lost parts were restored from a peer.
     """
 
     def __init__(self, options: ReplicationOptions, digest: Digest, rng: random.Random, now_ns: int) -> None:
@@ -61,9 +62,9 @@ class Auditor:
         self._digest = digest
         self._rng = rng
         self._mine: tuple[str, Shard] | None = None
-        # Peers ask once a minute each; when one asks more often, its earlier questions fall out.
+        # Pending audits from peers. Each peer sends one a minute; if they arrive too fast, the oldest are dropped.
         self._asked: deque[tuple[str, Shard, messages.Audit]] = deque(maxlen=PEERS_MAX)
-        # Shards that were not equal to those of a peer, until they are compared again.
+        # Shards that differed from a peer's copy, until they are compared again.
         self._unequal: dict[tuple[str, str, int], Shard] = {}
         self.count = self.mismatches = self.restored = 0
         self._restored = ""
@@ -71,20 +72,20 @@ class Auditor:
 
     @property
     def is_preparing(self) -> bool:
-        """Whether sums are being prepared, so that `tick` is wanted soon."""
+        """Whether bucket hashes are being computed, so that the next step should run soon."""
         return self._mine is not None or bool(self._asked)
 
     def forget(self, peer: str) -> None:
-        """The link to a peer is gone."""
+        """Drops the mismatches with a peer whose link is down."""
         self._unequal = {name: shard for name, shard in self._unequal.items() if name[0] != peer}
 
     def on_audit(self, peer: str, shard: Shard, audit: messages.Audit) -> None:
-        """A peer shows its sums, or says that they are not those that this replica has shown; `found` compares."""
+        """Queues a peer's AUDIT for `found`. It has the peer's hashes, or reports a mismatch with our hashes."""
         if not audit.sums or audit.applied == self._digest(shard):
             self._asked.append((peer, shard, audit))
 
     def tick(self, peers: Sequence[str], shards: Iterable[Shard], *, now_ns: int) -> list[tuple[str, Shard, bytes]]:
-        """Begins an audit when one is due: the body of an AUDIT, with its peer and shard, when sums are ready."""
+        """Starts an audit if one is due. Returns its peer, shard and AUDIT body once the bucket hashes are ready."""
         if now_ns >= self.next_ns:
             self.next_ns = now_ns + self._options.audit_interval_ns
             self._mine = self._choice(peers, list(shards))
@@ -97,7 +98,7 @@ class Auditor:
         return [(peer, shard, self._body(shard, sums_digest(shard)))]
 
     def _choice(self, peers: Sequence[str], shards: Sequence[Shard]) -> tuple[str, Shard] | None:
-        """The next peer and shard to audit: every second time a pair that was not equal, if there is one."""
+        """Chooses the next peer and shard at random. With probability 1/2 it rechecks an earlier mismatch, if any."""
         if not peers or not shards:
             return None
         if self._unequal and self._rng.getrandbits(1):
@@ -109,7 +110,7 @@ class Auditor:
         return body_of(ReplicaTable(), messages.AUDIT.write, messages.Audit(shard.number, self._digest(shard), sums))
 
     def found(self) -> list[Difference]:
-        """Compares the sums that peers have shown; the shards that are not equal."""
+        """Processes the queued audits of peers, and returns the shards that differ."""
         found: list[Difference] = []
         while self._asked:
             peer, shard, audit = self._asked[0]
@@ -123,7 +124,7 @@ class Auditor:
                 if audit.sums != sums_digest(shard):
                     self.mismatches += 1
                     found.append(Difference(peer, shard, self._body(shard, b"")))
-            # else an event was applied meanwhile, so nothing follows from a difference
+            # Otherwise an event was applied in the meantime, so a difference would prove nothing.
             self._asked.popleft()
         for peer, shard, _ in found:
             if len(self._unequal) < PEERS_MAX:
@@ -131,7 +132,7 @@ class Auditor:
         return found
 
     def came_back(self, lost: Sequence[EntryName], system: str, peer: str) -> str:
-        """Counts entries whose lost parts have come back from a peer; the warning for an operator."""
+        """Counts entries whose lost parts were restored from a peer, and returns the warning for the operator."""
         self.restored += len(lost)
         self._restored = (
             f"{len(lost)} entries of {system!r:.64}, {key_text(lost[0].key)} among them, had lost something here that "
@@ -140,7 +141,7 @@ class Auditor:
         return self._restored
 
     def warnings(self) -> list[str]:
-        """Warnings for an operator."""
+        """Returns the current warnings for the operator."""
         found = [
             f"{peer!r} and this node differ in shard {number} of {system!r:.64}, though both have applied the same "
             "updates: what one of them has lost comes back, unless it runs an earlier version; upgrade it then"
@@ -150,5 +151,5 @@ class Auditor:
 
 
 def sums_digest(shard: Shard) -> bytes:
-    """A hash of the sums of a shard, which are all prepared."""
+    """Returns one hash over all bucket hashes of a shard, which must be up to date."""
     return hashlib.blake2b(pack_sums(shard.fingerprints.sums), digest_size=DIGEST_BYTES).digest()

@@ -1,4 +1,4 @@
-"""Chunks of a shard: a STAGE is noted with stores or rows as they are at hand, and encoded with whole entries."""
+"""Encodes the chunks of a shard transfer. A chunk is drafted from stores and rows, and encoded in a second step."""
 
 from typing import Any, NamedTuple
 
@@ -10,7 +10,7 @@ from crdtmesh.replication.transfer import messages
 
 
 class Unwritten(NamedTuple):
-    """An entry whose row is yet to be written."""
+    """An entry that must still be encoded as a row."""
 
     name: EntryName
     data_type: AnyType
@@ -18,13 +18,13 @@ class Unwritten(NamedTuple):
 
 
 class Chunk(NamedTuple):
-    """A STAGE message that is yet to be encoded.
+    """The draft of a STAGE message.
 
     Attributes:
-        numbers: of all its entries.
-        stage: with the stores of entries, or their rows, and the dots that the peer lacks; without `rows`.
-        rows: of further entries, some yet to be written.
-        is_long: it has copies, and is to be encoded in a thread.
+        numbers: the numbers of all entries in the chunk.
+        stage: the message without `rows`. Its entries have a store or a packed row, and the dots that the peer lacks.
+        rows: the entries that are sent as rows; some may not be encoded yet.
+        is_long: True if the chunk has a large entry. It then holds copies, and is encoded in a thread.
     """
 
     numbers: list[int]
@@ -34,14 +34,14 @@ class Chunk(NamedTuple):
 
 
 def encode_chunk(table: ReplicaTable, chunk: Chunk) -> bytes:
-    """The body of the STAGE; changes nothing, so a thread may do it."""
+    """Returns the body of the STAGE. Changes no shared state, so it can run in a worker thread."""
     rows = tuple([each if isinstance(each, bytes) else write_row(*each, table) for each in chunk.rows])
     entries = tuple([_whole(each, table) for each in chunk.stage.entries])
     return messages.encode_stage(table, chunk.stage._replace(entries=entries, rows=rows))
 
 
 def _whole(state: EntryState, table: ReplicaTable) -> EntryState:
-    """An entry with all of its dots: the peer's copy may lack some that its E has."""
+    """Adds all live dots to an entry's context, because the peer's copy may lack dots that the peer has applied."""
     store = read_row(state.store, table).store if type(state.store) is bytes else state.store
     live = CausalContext(table, state.data_type.dots(store))
     return state._replace(store=store, context=state.context.union(live))

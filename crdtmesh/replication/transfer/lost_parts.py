@@ -1,15 +1,15 @@
-"""Lost parts of entries: told from removed ones when a shard comes from a replica that has forgotten no news.
+"""Distinguishes lost elements from removed elements during a shard transfer, and restores the lost elements.
 
-A removal is an event, and an entry is the result of the events that touched it. So two replicas that have applied the
-same events of an entry hold the same. Where one of them lacks an element that is live at the other, no event has
-removed it: a fault of the program, a memory or a disk has lost it. It stays where it is, and comes back where it is
-missing:
+A removal is an event, and an entry is the result of the events that touched it. Two replicas that have applied the same
+events of an entry must therefore hold the same state. If one lacks an element that is live on the other, no event
+removed it: it was lost to a bug or to faulty memory or storage. The element is kept, and restored where it is missing:
 
-    events 1 and 2 of a basket are applied at both      a: {milk: 1, eggs: 2}     b: {milk: 1}
-    whichever of them hands its shard over              eggs stay at a            eggs come back at b
+    both have applied events 1 and 2 of a basket      a: {milk: 1, eggs: 2}     b: {milk: 1}
+    whichever of them sends its shard                 a keeps the eggs          b gets the eggs back
 
-This can be told as long as the sender's index has all events that the receiver lacks, as in each audit. A replica that
-lacks forgotten events takes all elements that are missing at the sender for removed ones, as it can't tell.
+This works only if the sender's index still has all events that the receiver lacks, which is always true in an audit. A
+receiver that lacks trimmed events cannot tell the cases apart, and treats every element that the sender lacks as
+removed.
 """
 
 from collections.abc import Iterable
@@ -23,11 +23,12 @@ from crdtmesh.replication.state.unknown_types import canonical
 
 
 class Compared(NamedTuple):
-    """The entries of a peer, compared with those of this replica.
+    """The result of comparing a peer's entries with the local entries.
 
     Attributes:
-        states: entries to be joined, which lack only elements that an event has removed.
-        whole: entries of which a part was lost here, with that part; no join would bring it back.
+        states: the states to join. They include any elements that the peer has lost, so the join does not remove them.
+        whole: complete states for the entries that have lost elements here. A join would not restore these elements,
+            because their dots are already known.
     """
 
     states: tuple[EntryState, ...]
@@ -35,17 +36,17 @@ class Compared(NamedTuple):
 
 
 def are_told(shard: Shard, low: CausalContext) -> bool:
-    """Whether lost parts can be told from removed ones: no event that a sender has forgotten, below L, is news here."""
+    """Returns True if lost elements can be detected: all events within the sender's trim point are applied here."""
     return low.issubset(shard.applied)
 
 
 def compare(shard: Shard, applied: CausalContext, states: Iterable[EntryState]) -> Compared:
-    """Compares entries of a replica that has forgotten no event which is news here. Complexity: O(entries).
+    """Compares a sender's entries with the local entries. Requires `are_told`. Complexity: O(entries).
 
     Args:
-        shard: as it is before they are joined.
-        applied: E of the other replica.
-        states: its entries; their contexts have all of their dots that are news here.
+        shard: the local shard, before the join.
+        applied: the sender's applied set.
+        states: the sender's entries. Their contexts must include all their dots that are new here.
     """
     news = applied.difference(shard.applied)
     is_ahead = _ahead_of(shard, applied)
@@ -53,13 +54,14 @@ def compare(shard: Shard, applied: CausalContext, states: Iterable[EntryState]) 
     whole: list[EntryState] = []
     for state in states:
         if not state.context.isdisjoint(news):
-            joined.append(state)  # one of these events may have removed the elements that are missing there
+            joined.append(state)  # one of the new events may have removed the elements that the sender lacks
             continue
         data_type, theirs = state.data_type, state.store
         entry = shard.entries.find(state.name)
         ours = data_type.bottom() if entry is None else entry.store
         if is_ahead is None or (entry is not None and entry.number in is_ahead):
-            theirs = data_type.restrict(theirs, lambda dot: dot not in shard.known)  # may have been removed here
+            # Known dots may have been removed here, by events that the sender lacks.
+            theirs = data_type.restrict(theirs, lambda dot: dot not in shard.known)
         both = state._replace(store=united(data_type, ours, theirs, shard.table))
         joined.append(both)
         known = data_type.restrict(both.store, lambda dot: dot in shard.known)
@@ -69,7 +71,7 @@ def compare(shard: Shard, applied: CausalContext, states: Iterable[EntryState]) 
 
 
 def _ahead_of(shard: Shard, applied: CausalContext) -> set[int] | None:
-    """The numbers of the entries that events touched which another replica lacks; None if they are forgotten."""
+    """Returns the numbers of the entries touched by events that the peer lacks; None if such events were trimmed."""
     if not shard.low.issubset(applied):
         return None
     runs = shard.applied.difference(applied).intervals()
@@ -77,10 +79,10 @@ def _ahead_of(shard: Shard, applied: CausalContext) -> set[int] | None:
 
 
 def united(data_type: AnyType, ours: Any, theirs: Any, table: ReplicaTable) -> Any:
-    """A new store with all elements that are live in either one, the same on both sides.
+    """Returns a new store with all elements that are live in either store. Both replicas compute the same result.
 
-    Where an element is live in both and differs, as after a changed byte or one event with two contents, the greater
-    one is taken.
+    If a shared dot has different contents, as after a flipped bit or a duplicated replica id, the store whose shared
+    part has the greater canonical encoding wins.
     """
     held, others = frozenset(data_type.dots(ours)), frozenset(data_type.dots(theirs))
     shared = held & others

@@ -25,14 +25,14 @@ from crdtmesh.replication.state.events import EntryState
 
 
 class Offer(NamedTuple):
-    """Offers a whole shard, since the sender's index has forgotten events that the receiver lacks.
+    """Offers a shard transfer, because the receiver lacks trimmed events or cannot be repaired in another way.
 
     Attributes:
-        known: its C.
-        unapplied: those of C that are not in its E.
-        low: its L.
-        sums: of the entries, as `fingerprints` packs them.
-        wants_back: the receiver is to offer its own shard when it has taken over this one.
+        known: the sender's known set.
+        unapplied: the dots of `known` that the sender has not applied.
+        low: the sender's trim point.
+        sums: the sender's bucket hashes, encoded by `fingerprints.pack_sums`.
+        wants_back: asks the receiver to offer its own copy of the shard after this transfer.
     """
 
     shard: int
@@ -45,26 +45,26 @@ class Offer(NamedTuple):
 
 
 class Want(NamedTuple):
-    """The answer to an `Offer`: the buckets to send, in order."""
+    """The response to an `Offer`: the buckets to send, in ascending order."""
 
     session: int
     buckets: tuple[int, ...]
 
 
 class Stage(NamedTuple):
-    """A chunk of an offered shard. It is put by until all chunks are there.
+    """One chunk of a shard transfer. The receiver stages it until all chunks have arrived.
 
     Attributes:
-        chunk: counts from 0.
-        clock: the sender's.
-        entries: states; their contexts are complete together with `known` of the offer.
-        spans: events of several keys among them.
-        buckets: the wanted buckets that entries are of.
-        done: the wanted buckets that end with this chunk.
-        grown: in the last chunk, the dots that the sender's C has got since the offer; else None.
-        unapplied: in the last chunk, the dots of its C that are not in its E; else None.
-        rows: entries all of whose events lie below the mark of the offer, as they stand on disk (`rows`); for a peer
-            without events.
+        chunk: position in the transfer, from 0.
+        clock: the sender's hybrid clock.
+        entries: entry states. Their contexts are complete only together with the offer's `known`.
+        spans: the dot ranges of the multi-key events among the entries.
+        buckets: the requested buckets to which the entries belong.
+        done: the requested buckets that this chunk completes.
+        grown: in the last chunk, the dots added to the sender's known set since the offer; otherwise None.
+        unapplied: in the last chunk, the sender's known dots that it has not applied; otherwise None.
+        rows: entries in their disk format (`state.rows`), whose events are all within the offer's trim point. Used only
+            for a receiver that has no events.
     """
 
     shard: int
@@ -81,14 +81,14 @@ class Stage(NamedTuple):
 
 
 class Takeover(NamedTuple):
-    """The row that stands in the log behind the chunks of a shard, in one group with them, and makes them count.
+    """The log row that commits a shard transfer. It follows the chunks in the same commit group.
 
     Attributes:
-        known: C of the sender, as it was with the last chunk.
-        unapplied: the dots of `known` that were not in its E.
-        low: L of the sender, as it was with the offer.
-        late: dots that became known here meanwhile by other ways.
-        buckets: those that were sent.
+        known: the sender's known set at the time of the last chunk.
+        unapplied: the dots of `known` that the sender had not applied.
+        low: the sender's trim point at the time of the offer.
+        late: the dots of `known` that the receiver learned from elsewhere during the transfer.
+        buckets: the buckets that were sent.
     """
 
     shard: int
@@ -100,11 +100,11 @@ class Takeover(NamedTuple):
 
 
 class Audit(NamedTuple):
-    """Hashes of a shard, to be compared by a peer that has applied the same events.
+    """Hashes of a shard, for comparison by a peer that has the same applied set.
 
     Attributes:
-        applied: hash of E.
-        sums: hash of the sums of the entries; empty to tell the peer that they differ from those that it has shown.
+        applied: hash of the applied set.
+        sums: hash over the bucket hashes. Empty in a response, which reports a mismatch.
     """
 
     shard: int
@@ -145,10 +145,10 @@ def _read_offer(reader: Reader) -> Offer:
 
 
 def read_stage(reader: Reader) -> Stage:
-    """Reads the body of a STAGE, whose rows are not decoded.
+    """Reads the body of a STAGE, without decoding its rows.
 
     Raises:
-        CodecError: it is none.
+        CodecError: the body is malformed.
     """
     names = NameReader(reader)
     shard, session = reader.integer(SHARDS_MAX - 1), reader.integer(SESSION_MAX)
@@ -157,7 +157,7 @@ def read_stage(reader: Reader) -> Stage:
     grown, unapplied = (reader.context(), reader.context()) if is_last else (None, None)
     buckets, done = _read_buckets(reader), _read_buckets(reader)
     entries = read_entries(reader, names)
-    # Left out when there are none, as before there were any.
+    # The field is omitted if there are no rows, which matches the format from before it was added.
     rows = () if reader.is_at_end else tuple(reader.binary() for _ in range(reader.count()))
     return Stage(shard, session, chunk, clock, entries, spans, buckets, done, grown, unapplied, rows)
 
@@ -188,4 +188,4 @@ FORMS: Final[Mapping[Kind, Form]] = {
     Kind.TAKEOVER: Form(TAKEOVER.read, one_shard),
     Kind.AUDIT: Form(AUDIT.read, one_shard),
 }
-"""By kind."""
+"""The decoder of each message kind that this module defines."""

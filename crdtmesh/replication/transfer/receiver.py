@@ -1,7 +1,7 @@
-"""Receiver of whole shards: stages the chunks of a shard, and applies all of them in one step.
+"""Receiving side of a shard transfer: stages the chunks, and then applies all of them atomically.
 
-`sender` describes the protocol. Chunks are kept when a transfer breaks off. The next one, from whichever peer, asks
-only for the buckets that are missing here, or whose sum has changed.
+`sender` describes the protocol. If a transfer is interrupted, its chunks are kept. The next transfer, from any peer,
+then requests only the buckets that are still missing or whose hash has changed.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -25,23 +25,23 @@ ShardName = tuple[str, int]
 
 
 class _Chunk(NamedTuple):
-    """A chunk: the message, for the log, and its content."""
+    """A staged chunk: the raw message, which goes into the log, and its decoded content."""
 
     message: bytes
     stage: shard_wire.Stage
 
 
 class Complete(NamedTuple):
-    """A shard that is here whole.
+    """A shard transfer whose chunks have all arrived.
 
     Attributes:
-        messages: the chunks as they came, for the log.
-        takeover: the row that makes them count.
-        states: their entries.
-        rows: further entries, as they stand on disk.
-        spans: events of several keys among them.
-        wants_back: the sender wants to be offered this replica's shard.
-        began_ns: when it was offered.
+        messages: the raw chunks, for the log.
+        takeover: the log row that commits them.
+        states: the entries of all chunks.
+        rows: further entries, in their disk format.
+        spans: the dot ranges of the multi-key events among the entries.
+        wants_back: whether the sender asked for an offer in return.
+        began_ns: when the shard was offered.
     """
 
     messages: tuple[bytes, ...]
@@ -54,12 +54,12 @@ class Complete(NamedTuple):
 
 
 class Taken(NamedTuple):
-    """The changes by a shard that was taken over.
+    """The changes that a shard transfer made.
 
     Attributes:
-        changes: the entries that became different, but for those of `cold`.
-        cold: names of the entries that came as rows and were put in as such.
-        lost: names of the entries of which a part had been lost here without an event, and is back.
+        changes: the entries that changed, excluding those in `cold`.
+        cold: the names of the entries that were added as packed rows.
+        lost: the names of the entries whose lost parts were restored (`lost_parts`).
     """
 
     changes: list[Change]
@@ -68,15 +68,15 @@ class Taken(NamedTuple):
 
 
 class Staging:
-    """One shard that a peer hands over.
+    """One incoming shard transfer.
 
     Attributes:
-        peer: the peer; None after its link went down.
-        offer: its contexts and sums.
-        progress_ns: when the last chunk came.
-        began_ns: when it was offered.
-        is_compared: the sums were compared, and the buckets asked for.
-        wanted: those buckets.
+        peer: the sender; None after its link went down or the transfer timed out.
+        offer: the sender's contexts and bucket hashes.
+        progress_ns: when the transfer last made progress.
+        began_ns: when the shard was offered.
+        is_compared: whether the bucket hashes have been compared and the WANT was built.
+        wanted: the requested buckets.
     """
 
     __slots__ = (
@@ -102,21 +102,21 @@ class Staging:
         self.is_compared = False
         self.wanted: tuple[int, ...] = ()
         self._chunks: list[_Chunk] = []
-        # The buckets that are here whole, each with the sum that it was sent for.
+        # The completely staged buckets, each with the hash that the sender offered for it.
         self._done: dict[int, int] = {}
-        # The wanted buckets of which more is to come.
+        # The requested buckets that are not complete yet.
         self._awaited: set[int] = set()
-        # Buckets with entries that are younger than the offer, and so than their sums.
+        # Buckets with entries that changed after the offer, so that their offered hashes are out of date.
         self._changed: set[int] = set()
         self._before = CausalContext(offer.known.table)
         self._next_chunk = 0
         self._sums = sums
 
     def resume(self, earlier: "Staging") -> None:
-        """Takes over the chunks of an earlier handover whose buckets are still the same at the new sender.
+        """Reuses the chunks of an interrupted transfer whose buckets have the same hashes in the new offer.
 
-        A bucket may begin in one chunk and end in the next: it is whole only with all of its chunks. So a chunk that is
-        dropped takes with it those that share a bucket with it. Nodes of earlier releases send nearly all chunks so.
+        A bucket may span several chunks, and is complete only with all of them. Dropping a chunk therefore also drops
+        every chunk that shares a bucket with it. In chunks from earlier releases, nearly all neighbours share one.
         """
         chunks = [chunk for chunk in earlier._chunks if chunk.stage.buckets]
         holding: dict[int, list[int]] = {}
@@ -125,7 +125,7 @@ class Staging:
                 holding.setdefault(bucket, []).append(at)
         dropped: set[int] = set()
         missing = [bucket for bucket in holding if earlier._done.get(bucket) != self._sums[bucket]]
-        for bucket in missing:  # it grows meanwhile
+        for bucket in missing:  # the list grows during the iteration
             for at in holding[bucket]:
                 if at not in dropped:
                     dropped.add(at)
@@ -134,7 +134,7 @@ class Staging:
         self._done = {bucket: self._sums[bucket] for chunk in self._chunks for bucket in chunk.stage.buckets}
 
     def compare(self, shard: Shard) -> shard_wire.Want | None:
-        """The answer to the offer; None while sums are being prepared, call again then."""
+        """Returns the response to the offer, or None if the local bucket hashes are not ready. Call it again then."""
         if not shard.fingerprints.sum_up(SUMMED_PER_STEP):
             return None
         self.is_compared = True
@@ -147,15 +147,15 @@ class Staging:
         return shard_wire.Want(self.offer.session, self.wanted)
 
     def add(self, message: bytes, stage: shard_wire.Stage, contexts: Sequence[CausalContext] = ()) -> bool:
-        """Puts a chunk by; False for one that is not the next.
+        """Stages a chunk. Returns False if it is not the next expected chunk.
 
         Args:
-            contexts: of its rows, if they were read before.
+            contexts: the contexts of its rows, if a thread has already decoded them.
 
         Raises:
-            CodecError: one of its rows is none, or speaks of more than the offer; or it is the last one, and leaves out
-                buckets, whose entries would count as removed.
-            LimitExceeded: the shard is larger than STAGED_BYTES_MAX.
+            CodecError: a row is malformed or has dots above the offer's trim point. Or this is the last chunk and
+                buckets are missing, whose entries would be treated as removed.
+            LimitExceeded: the staged chunks exceed STAGED_BYTES_MAX.
         """
         if not self.is_compared or stage.session != self.offer.session or stage.chunk != self._next_chunk:
             return False
@@ -171,15 +171,15 @@ class Staging:
         self._next_chunk += 1
         known = self.offer.known
         self._changed.update(bucket_of(each.name) for each in stage.entries if not each.context.issubset(known))
-        # Once such an entry is removed again, the old sum is right and these chunks are not: they are not kept (seed
-        # 355).
+        # Changed buckets must not be reused by `resume`. If the new entry is removed again, a later offer has the old
+        # hash, but these chunks would still contain the entry.
         self._done.update({bucket: self._sums[bucket] for bucket in stage.done if bucket not in self._changed})
         return True
 
     def complete(self, shard: Shard) -> Complete:
-        """The whole shard, after its last chunk."""
+        """Combines the staged chunks. Call it after the last chunk has arrived."""
         offer, last = self.offer, self._chunks[-1].stage
-        assert last.grown is not None  # it is the last one
+        assert last.grown is not None  # set only in the last chunk
         assert last.unapplied is not None
         known = offer.known.union(last.grown)
         late = known.difference(self._before).intersection(shard.known)
@@ -196,11 +196,11 @@ class Staging:
 
 
 class Stagings:
-    """The shards that are being handed over to this replica.
+    """The incoming shard transfers of this replica.
 
     Attributes:
-        count: shards taken over since the start.
-        entries: that came in chunks since the start.
+        count: number of completed transfers since the start.
+        entries: number of entries received in chunks since the start.
     """
 
     def __init__(self, options: ReplicationOptions) -> None:
@@ -209,36 +209,36 @@ class Stagings:
         self.count = self.entries = 0
 
     def __len__(self) -> int:
-        """Number of shards that come, or of which chunks are kept."""
+        """Returns the number of transfers, including interrupted transfers whose chunks are kept."""
         return len(self._stagings)
 
     @property
     def is_preparing(self) -> bool:
-        """Whether sums are being prepared, so that `tick` is wanted soon."""
+        """Whether bucket hashes are being computed, so that `tick` should be called soon."""
         return any(staging.peer is not None and not staging.is_compared for staging in self._stagings.values())
 
     def holds(self, shard: Shard) -> bool:
-        """Whether a shard is being handed over now."""
+        """Returns True if a transfer of this shard is in progress."""
         staging = self._stagings.get((shard.system, shard.number))
         return staging is not None and staging.peer is not None
 
     def forget(self, peer: str) -> None:
-        """The link to a peer is gone; its chunks are kept for a while."""
+        """Interrupts the transfers from a peer whose link is down. Their chunks are kept for STAGED_KEPT_NS."""
         for staging in self._stagings.values():
             if staging.peer == peer:
                 staging.peer = None
 
     def heard(self, peer: str, now_ns: int) -> None:
-        """A part of a message came from a peer: a chunk may be on its way for long."""
+        """Counts a fragment from a peer as progress, because a large chunk can take longer than the timeout."""
         for staging in self._stagings.values():
             if staging.peer == peer:
                 staging.progress_ns = now_ns
 
     def on_offer(self, peer: str, shard: Shard, offer: shard_wire.Offer, sums: list[int], *, now_ns: int) -> None:
-        """Takes an offer, unless the shard is being handed over by another peer; `tick` sends the answer.
+        """Accepts an offer, unless another peer is already transferring the shard. `tick` yields the response.
 
-        A repeated offer is ignored: its sums are old by now, and a second comparison would wait for buckets that
-        the sender was not asked for the first time.
+        A duplicate offer is ignored. Its hashes are out of date, so a second comparison could wait for buckets that
+        were never requested from the sender.
         """
         name = shard.system, shard.number
         earlier = self._stagings.get(name)
@@ -250,7 +250,7 @@ class Stagings:
         self._stagings[name] = staging
 
     def tick(self, systems: Systems, *, now_ns: int) -> Iterator[tuple[str, shard_wire.Want]]:
-        """Gives up handovers that make no progress, and answers offers that were compared."""
+        """Times out stalled transfers, and yields the responses to offers whose comparison has finished."""
         for name, staging in list(self._stagings.items()):
             waited_ns = now_ns - staging.progress_ns
             if waited_ns >= STAGED_KEPT_NS:
@@ -274,11 +274,11 @@ class Stagings:
         contexts: Sequence[CausalContext] = (),
         now_ns: int,
     ) -> bool:
-        """Puts a chunk by; False for one that is not awaited. `contexts` is as in `Staging.add`.
+        """Stages a chunk. Returns False if it is unexpected. For `contexts`, see `Staging.add`.
 
         Raises:
-            CodecError: its rows are not of the offer; nothing was changed.
-            LimitExceeded: the shard is larger than STAGED_BYTES_MAX; it is forgotten.
+            CodecError: the chunk does not fit the offer, and was not staged.
+            LimitExceeded: the staged chunks exceed STAGED_BYTES_MAX. The transfer is dropped.
         """
         name = shard.system, shard.number
         staging = self._stagings.get(name)
@@ -295,7 +295,7 @@ class Stagings:
         return True
 
     def take(self, shard: Shard) -> Complete:
-        """The shard whose last chunk came; it is forgotten here."""
+        """Removes and returns a transfer whose last chunk has arrived."""
         self.count += 1
         return self._stagings.pop((shard.system, shard.number)).complete(shard)
 
@@ -307,10 +307,10 @@ def take_over(
     rows: Sequence[bytes],
     spans: Iterable[tuple[int, int]],
 ) -> Taken:
-    """Applies a shard that was handed over; also from the log.
+    """Applies a complete shard transfer, either from a peer or during log replay.
 
     Raises:
-        StaleOffer: it does not fit the present state of this shard; nothing was changed.
+        StaleOffer: the transfer does not fit the shard's current state; nothing was changed.
         LimitExceeded: too many entries; nothing was changed.
     """
     buckets = frozenset(takeover.buckets)
@@ -318,7 +318,7 @@ def take_over(
     def is_sent(name: tuple[str, str]) -> bool:
         return bool(buckets) and bucket_of(name) in buckets
 
-    # Of an entry that was kept from an earlier handover and sent again, the later state is the greater one.
+    # If an entry was sent more than once, for example in a resumed transfer, the last state is the newest.
     latest = {state.name: state for state in states}
     cold, opened = _sorted_out(shard, takeover, rows, latest)
     latest.update(opened)
@@ -326,7 +326,8 @@ def take_over(
     offered = Offered(takeover.known, applied, takeover.low, takeover.late)
     found = lost_parts.Compared(tuple(latest.values()), ())
     if lost_parts.are_told(shard, takeover.low):
-        # The event that removed an entry at the sender is known here too, or comes with its state.
+        # Any event that removed an entry at the sender is known here or arrives with that entry's state, so an entry
+        # that the sender did not send must not be treated as removed.
         found = lost_parts.compare(shard, applied, found.states)
         offered = offered._replace(late=CausalContext(shard.table))
         buckets = frozenset()
@@ -341,11 +342,12 @@ def take_over(
 def _sorted_out(
     shard: Shard, takeover: shard_wire.Takeover, rows: Sequence[bytes], states: Mapping[EntryName, EntryState]
 ) -> tuple[dict[EntryName, bytes], dict[EntryName, EntryState]]:
-    """The rows that can be put in as they are, and the entries of those that have to be joined.
+    """Splits rows into those that can be added packed and those that must be decoded and joined.
 
-    A row is the whole entry only where none of it was here: no entry of its name, and none of its dots known. Where a
-    dot below the mark is known here, which is rare, it may be of any entry. Cells beside entries are decoded when they
-    come, for `expiry`. Of an entry that comes as a row and as a state, the state is the later one.
+    A row can be added packed only if its entry is entirely new: no local entry has its name, and none of its dots is
+    known. In the rare case that any dot within the sender's trim point is known here, it could belong to any entry, so
+    all rows are joined. Companion entries are always decoded, because `expiry` needs them. If an entry arrives both as
+    a row and as a state, the state is newer.
     """
     is_new = shard.known.isdisjoint(takeover.low)
     cold: dict[EntryName, bytes] = {}

@@ -1,19 +1,19 @@
-"""Sender of whole shards, for peers that lack events which the index has forgotten.
+"""Sending side of a shard transfer, for peers that lack events which were trimmed from the index.
 
-    A                                          B
-    OFFER  C, E and L of A, sums of its     ──►
-           entries in buckets
-            ◄── WANT  the buckets that differ
-    STAGE  entries, in chunks               ──►  staged
-            ◄── ACK  of each chunk               with the last, all in one step: entries, C, E and L
+    A                                                    B
+    OFFER  known set, applied set, trim point,   ──►
+           bucket hashes
+                                                 ◄──     WANT  the buckets that differ
+    STAGE  entries, in chunks                    ──►     stages each chunk; applies all with the last
+                                                 ◄──     ACK of each chunk
 
-A sends three kinds of entries: those of the buckets whose sums differ; those that own a dot above L which B has not
-applied; and, all in the last chunk, those that changed since the offer. So B takes over the shard as it was at one
-moment, that of the last chunk, with its C and E. An entry of a sent bucket that is not among the sent ones is empty at
-A. A bucket with equal sums needs no entries: equal live parts stay equal under any union of contexts.
+A sends three kinds of entries: those in the buckets that differ, those that own a dot above the trim point which B has
+not applied, and finally those that changed since the offer. B thus receives a consistent snapshot of the shard and its
+contexts, as of the last chunk. If an entry of a requested bucket is not sent, it is empty at A. A bucket with equal
+hashes needs no entries, because equal dot stores stay equal under any union of contexts.
 
-A transfer that breaks off has changed nothing. B keeps the chunks for a while, and asks the next one only for buckets
-that it lacks or that changed since.
+An interrupted transfer changes nothing. B keeps the chunks for a while, and in the next transfer requests only the
+buckets that it lacks or that have changed.
 """
 
 from collections import deque
@@ -35,27 +35,27 @@ from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.transfer import messages as shard_wire
 from crdtmesh.replication.transfer.chunks import Chunk, Unwritten, encode_chunk
 
-# Entries hashed in one step while sums are prepared: about 5 ms.
+# Entries hashed in one step of computing the bucket hashes, which takes about 5 ms.
 SUMMED_PER_STEP: Final = 512
 
-# The bytes around a row in its message.
+# Estimated overhead of one row in a message.
 _ROW_BYTES: Final = 8
 
-# Entries that change while a handover runs have to fit into its last chunk. When they don't, they are sent, and those
-# that changed since are looked for again; after so many times they make a last chunk of any size.
+# Entries that change during a transfer should fit in its last chunk. If they do not, they are sent in ordinary chunks
+# and the check is repeated for newer changes. After this many repetitions, the last chunk may have any size.
 _TAILS_MAX: Final = 8
 
 
 class OutgoingTransfer(RepairSession):
-    """One shard on its way to one peer.
+    """The transfer of one shard to one peer.
 
     Attributes:
-        is_offered: sums and contexts were read.
-        is_wanted: the peer has said which buckets it wants.
-        is_failed: an entry is too large for any message.
-        oversized: that entry.
-        awaited: chunks that were not acknowledged.
-        staging: the chunk that is being encoded; the next one follows when it is sent.
+        is_offered: whether the OFFER has been built.
+        is_wanted: whether the peer's WANT has arrived.
+        is_failed: True if a chunk exceeded the message limit.
+        oversized: the entry that caused the failure, if it was alone in its chunk.
+        awaited: the numbers of the unacknowledged chunks.
+        staging: the chunk that is being encoded. The next chunk starts only after it is sent.
     """
 
     __slots__ = (
@@ -87,17 +87,17 @@ class OutgoingTransfer(RepairSession):
         self.oversized: list[Entry] = []
         self.awaited: deque[int] = deque()
         self._buckets: deque[tuple[int, deque[int]]] = deque()
-        # The first of them has begun in an earlier chunk.
+        # True if part of the first bucket in `_buckets` was sent in an earlier chunk.
         self._is_cut = False
         self._wants_return = wants_return
-        # A peer without events has nothing to join: it gets rows of entries that lie below L as they stand on disk.
+        # A peer without events has nothing to join, so entries within the trim point are sent as disk rows.
         self._sends_rows = not theirs
-        # C of the offer; then C and E, after which changes are to be sent.
+        # `_offered` is the offer's known set. `_known` and `_applied` are the contexts at the last check for changes.
         self._offered = self._known = self._applied = CausalContext(shard.table)
         self._tails = 0
 
     def offer(self) -> bytes | None:
-        """The body of the OFFER; None while sums are being prepared, call again then."""
+        """Returns the body of the OFFER, or None if the bucket hashes are not ready. Call it again then."""
         shard = self.shard
         if not shard.fingerprints.sum_up(SUMMED_PER_STEP):
             return None
@@ -116,7 +116,7 @@ class OutgoingTransfer(RepairSession):
         return body_of(shard.table, shard_wire.OFFER.write, offer)
 
     def want(self, buckets: tuple[int, ...]) -> None:
-        """The peer's answer to the offer."""
+        """Queues the entries of the buckets that the peer has requested, and the other entries that it lacks."""
         self.is_wanted = True
         shard = self.shard
         wanted: dict[int, deque[int]] = {bucket: deque() for bucket in buckets}
@@ -126,12 +126,12 @@ class OutgoingTransfer(RepairSession):
                 numbers.append(number)
         self._buckets = deque(wanted.items())
         self._refresh()
-        # A deleted entry with dots that are new to the peer goes here, also from a bucket that is sent.
+        # This queue also gets deleted entries with dots that the peer lacks, even if their bucket is requested.
         within = {number for numbers in wanted.values() for number in numbers}
         self._queue = deque(number for number in self._dots if number not in within)
 
     def stage(self, clock: int) -> Chunk:
-        """The next STAGE; `staged` gives its body."""
+        """Drafts the next STAGE. `staged` then returns its body."""
         self._refresh()
         numbers: list[int] = []
         buckets: list[int] = []
@@ -153,7 +153,7 @@ class OutgoingTransfer(RepairSession):
         return self.staging
 
     def staged(self, body: bytes | None) -> bytes:
-        """The body of the chunk that was made; it is encoded now unless a thread has done so."""
+        """Returns the body of the drafted chunk. Encodes it now if `body` is None."""
         chunk, self.staging = self.staging, None
         assert chunk is not None
         if body is None:
@@ -191,7 +191,7 @@ class OutgoingTransfer(RepairSession):
         return entry.size_bytes
 
     def _row(self, number: int, *, is_copied: bool) -> bytes | Unwritten:
-        """An entry that has no event above L."""
+        """Returns the row of an entry that has no events above the trim point, or the data to encode it from."""
         row = self.shard.entries.packed(number)
         if row is not None:
             return row
@@ -204,18 +204,18 @@ class OutgoingTransfer(RepairSession):
         return super()._cost(number, is_exact=is_exact) if row is None else len(row) + _ROW_BYTES
 
     def _changed(self) -> list[int]:
-        """The entries that changed since C and E were looked at last; nothing changes without growing one of them."""
+        """Returns the entries that changed since the last check. Every change grows the known or the applied set."""
         shard = self.shard
         runs = [*shard.known.difference(self._known).intervals(), *shard.applied.difference(self._applied).intervals()]
         owners = (number for first, last in runs for _, _, number in shard.owners_within(first, last))
         return [number for number in dict.fromkeys(owners) if shard.entries.is_taken(number)]
 
     def _collect(self) -> tuple[list[int], list[int], list[int]]:
-        """The entries of the next chunk, the buckets that they are of, and those of them that end with it.
+        """Selects the next chunk. Returns its entries, their buckets, and the buckets that it completes.
 
-        The receiver keeps whole buckets for a later handover, and a chunk only with all that is in it. So a chunk never
-        mixes entries of buckets with others, a bucket that does not fit begins the next one, and one that takes several
-        chunks has them to itself.
+        To resume a transfer, the receiver can reuse only complete buckets and whole chunks. A chunk therefore never
+        mixes entries of requested buckets with other entries, a bucket that does not fit starts the next chunk, and a
+        bucket that needs several chunks does not share them.
         """
         numbers: list[int] = []
         size = self._take(self._queue, numbers, 0)
@@ -251,10 +251,10 @@ class OutgoingTransfer(RepairSession):
 
 
 class OutgoingTransfers:
-    """The shards on their way to peers, one after the other for each peer.
+    """The outgoing shard transfers. Each peer receives one shard at a time.
 
     Attributes:
-        count: handovers that ended, since the start.
+        count: number of completed transfers since the start.
     """
 
     def __init__(self, kernel: Kernel, number: int) -> None:
@@ -265,12 +265,12 @@ class OutgoingTransfers:
         self.count = 0
 
     def __len__(self) -> int:
-        """Number of peers that get shards."""
+        """Returns the number of peers that have transfers queued or in progress."""
         return len(self._queues)
 
     @property
     def is_preparing(self) -> bool:
-        """Whether sums are being prepared, so that `tick` is wanted soon."""
+        """Whether bucket hashes are being computed, so that `tick` should be called soon."""
         return any(
             not queue[0].is_offered or (len(queue) > 1 and not queue[1].shard.fingerprints.is_summed_up)
             for queue in self._queues.values()
@@ -289,17 +289,17 @@ class OutgoingTransfers:
         queue.append(self._handover(shard, theirs, wants_return=wants_return))
 
     def holds(self, shard: Shard) -> bool:
-        """Whether a shard is being handed over now, so that its index has to stay as it is."""
+        """Returns True if a transfer of this shard is in progress, so that its index must not be trimmed."""
         return any(
             handover.shard is shard and handover.is_offered for queue in self._queues.values() for handover in queue
         )
 
     def serves(self, peer: str, shard: Shard) -> bool:
-        """Whether a shard is on its way to a peer, or queued for it."""
+        """Returns True if a transfer of this shard to this peer is queued or in progress."""
         return any(handover.shard is shard for handover in self._queues.get(peer, ()))
 
     def give_up(self, shard: Shard) -> None:
-        """Ends the handovers of a shard that changed as a whole; a peer that still lacks events asks again."""
+        """Aborts the running transfers of a shard that an incoming transfer has changed. Later rounds restart them."""
         for peer, queue in list(self._queues.items()):
             kept = [
                 handover
@@ -312,12 +312,12 @@ class OutgoingTransfers:
                 self.forget(peer)
 
     def forget(self, peer: str) -> None:
-        """Ends the handovers to a peer whose link is gone."""
+        """Aborts all transfers to a peer."""
         self._queues.pop(peer, None)
         self._progress_ns.pop(peer, None)
 
     def tick(self) -> None:
-        """Gives up handovers that make no progress, and offers the shards that are ready."""
+        """Times out stalled transfers, and sends the offers that are ready."""
         now_ns = self._kernel.now_ns
         for peer, progress_ns in list(self._progress_ns.items()):
             if now_ns - progress_ns >= self._kernel.options.repair_timeout_ns:
@@ -330,18 +330,18 @@ class OutgoingTransfers:
                 if body is not None:
                     self._kernel.tell(peer, wire.Kind.OFFER, body, head.shard.system)
             elif len(queue) > 1:
-                # So that the peer need not wait for it when it has this one.
+                # Hash the next shard in advance, so that the peer need not wait for it.
                 queue[1].shard.fingerprints.sum_up(SUMMED_PER_STEP)
 
     def on_want(self, peer: str, want: shard_wire.Want) -> None:
-        """Sends the first chunks; nothing for an answer to another offer."""
+        """Handles a WANT by sending the first chunks. Ignores a response to any offer but the current one."""
         head = self._head(peer, want.session)
         if head is not None and not head.is_wanted:
             head.want(want.buckets)
             self._continue(peer, head)
 
     def on_ack(self, peer: str, ack: wire.Ack) -> None:
-        """Sends the next chunks."""
+        """Handles an ACK by sending the next chunks."""
         head = self._head(peer, ack.session)
         if head is None or ack.chunk not in head.awaited:
             return
@@ -353,7 +353,7 @@ class OutgoingTransfers:
             self._progress_ns[peer] = self._kernel.now_ns
 
     def _on_written(self, peer: str, chunk: Chunk, body: bytes | None) -> None:
-        """Sends a chunk that was encoded in a thread, and those after it, if its handover still goes on."""
+        """Sends a chunk that a thread has encoded, and the following chunks, unless the transfer was aborted."""
         queue = self._queues.get(peer)
         if queue is not None and (head := queue[0]).staging is chunk and self._send(peer, head, body):
             self._continue(peer, head)
@@ -378,7 +378,7 @@ class OutgoingTransfers:
             self._end(peer)
 
     def _send(self, peer: str, head: OutgoingTransfer, encoded: bytes | None) -> bool:
-        """Sends the chunk that was made; False, and the handover is over, if no message holds it."""
+        """Sends the drafted chunk. If it exceeds the message limit, aborts the transfer and returns False."""
         body = head.staged(encoded)
         if not head.is_failed:
             self._kernel.tell(peer, wire.Kind.STAGE, body, head.shard.system)

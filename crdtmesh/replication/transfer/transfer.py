@@ -1,6 +1,6 @@
-"""Whole shards between this replica and its peers: the sender, the receiver and the audit behind one face.
+"""Facade over the sending side, the receiving side and the audit of shard transfers.
 
-Driven by time (`on_chore`) and by messages (`Receiver`).
+It is driven by timers (`on_chore`) and by incoming messages (`Receiver`).
 """
 
 import random
@@ -27,18 +27,18 @@ from crdtmesh.replication.transfer.audit import Auditor
 from crdtmesh.replication.transfer.receiver import Stagings, take_over
 from crdtmesh.replication.transfer.sender import OutgoingTransfers
 
-# Pause between the slices of long work: about as long as one, so it takes half of the time at most.
+# Pause between slices of hashing. A slice takes about as long, so hashing uses at most half of the loop's time.
 _STEP_NS: Final = 5_000_000
 
 
 class Transfer:
-    """The shards that are handed over, and those that are compared.
+    """Coordinates shard transfers and audits.
 
     Attributes:
-        handovers: whole shards on their way to peers.
-        stagings: whole shards on their way from peers.
-        auditor: compares shards with peers that applied the same events.
-        on_chore: the method for each chore.
+        handovers: the outgoing shard transfers.
+        stagings: the incoming shard transfers.
+        auditor: compares shards with peers that have the same applied set.
+        on_chore: the handler of each maintenance task.
     """
 
     def __init__(
@@ -63,14 +63,14 @@ class Transfer:
         kernel.chores.arm(MaintenanceTask.AUDIT, self.auditor.next_ns)
 
     def peer_down(self, peer: str) -> None:
-        """The link to a peer is down."""
+        """Stops the transfers and audits with a peer whose link is down."""
         self.handovers.forget(peer)
         self.stagings.forget(peer)
         self.auditor.forget(peer)
 
     @property
     def is_preparing(self) -> bool:
-        """Whether work goes on in slices."""
+        """Whether bucket hashes are being computed, so that another slice must be scheduled."""
         return self.handovers.is_preparing or self.stagings.is_preparing or self.auditor.is_preparing
 
     def counters(self) -> dict[str, int]:
@@ -85,13 +85,13 @@ class Transfer:
         }
 
     def holds(self, shard: Shard) -> bool:
-        """Whether a shard is handed over, from here or to here, so that its index has to stay as it is."""
+        """Returns True if a shard is being sent or received, so that its index must not be trimmed."""
         return self.stagings.holds(shard) or self.handovers.holds(shard)
 
-    # --- chores
+    # --- maintenance tasks
 
     def _audit(self) -> None:
-        """Compares whole shards with peers, in slices."""
+        """Advances this node's audit and those of peers by one slice, and handles mismatches."""
         kernel = self._kernel
         for peer, shard, body in self.auditor.tick(kernel.outbox.peers, kernel.systems, now_ns=kernel.now_ns):
             kernel.tell(peer, wire.Kind.AUDIT, body, shard.system)
@@ -106,7 +106,7 @@ class Transfer:
         self._go_on()
 
     def _step(self) -> None:
-        """The next slice of all work that goes on in slices."""
+        """Runs the next slice of hashing for audits and transfers."""
         if self.auditor.is_preparing:
             self._audit()
         self.advance()
@@ -116,7 +116,7 @@ class Transfer:
             self._kernel.chores.arm_by(MaintenanceTask.STEP, self._kernel.now_ns + _STEP_NS)
 
     def advance(self) -> None:
-        """Sends offers and answers that became ready, and gives up handovers that make no progress."""
+        """Sends the offers and responses that have become ready, and times out stalled transfers."""
         if not (self.handovers or self.stagings):
             return
         self.handovers.tick()
@@ -124,10 +124,10 @@ class Transfer:
             self._kernel.tell(peer, wire.Kind.WANT, body_of(ReplicaTable(), shard_wire.WANT.write, want))
         self._go_on()
 
-    # --- messages of peers, by kind
+    # --- peer messages, by kind
 
     def on_offer(self, source: str, offer: shard_wire.Offer, system: System, _: wire.Frame) -> None:
-        """A peer offers a whole shard."""
+        """Handles an OFFER of a shard."""
         sums = unpack_sums(offer.sums)
         if sums is None:
             raise CodecError(f"expected the sums of {BUCKETS} buckets, got {len(offer.sums)} bytes")
@@ -138,12 +138,12 @@ class Transfer:
         self.advance()
 
     def on_want(self, source: str, want: shard_wire.Want) -> None:
-        """A peer takes an offer."""
+        """Handles a WANT, with which a peer accepts our offer."""
         self.handovers.on_want(source, want)
         self.advance()
 
     def on_stage(self, source: str, stage: shard_wire.Stage, system: System, frame: wire.Frame) -> None:
-        """A peer sends a chunk of a shard that it has offered."""
+        """Handles a STAGE: stages and acknowledges the chunk, and applies the shard after the last chunk."""
         if self._long_messages.hold_back(frame, source, stage):
             return
         kernel = self._kernel  # no `Systems.keep`: a chunk is accepted only after its offer, which added the system
@@ -161,14 +161,14 @@ class Transfer:
         )
 
     def on_audit(self, source: str, audit: shard_wire.Audit, system: System, _: wire.Frame) -> None:
-        """A peer shows the sums of a shard."""
+        """Handles an AUDIT of a shard."""
         shard = system.find(audit.shard)
         if shard is not None:
             self.auditor.on_audit(source, shard, audit)
             self._go_on()
 
     def _take_over(self, shard: Shard, source: str) -> None:
-        """Applies a shard that is here whole, and logs it: chunks and the row that makes them count, in one group."""
+        """Applies a complete transfer, and logs its chunks and its TAKEOVER row in one commit group."""
         kernel, outlet = self._kernel, self._outlet
         complete = self.stagings.take(shard)
         try:

@@ -1,4 +1,4 @@
-"""Differences between the value of an entry that a subscriber was shown and its present value."""
+"""Computes the difference between the value that a subscriber last saw and an entry's current value."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -10,32 +10,32 @@ from crdtmesh.replication.options import OFFLOAD_BYTES_MIN
 from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.replication.state.entry_sizes import length_of
 
-# Types whose value is a sequence of distinct elements in the order of their bytes, and types whose value is keyed.
+# The value of a set type is a sequence of distinct elements in byte order. The value of a map type is a mapping.
 SETS: Final = frozenset({"GSet", "ORSet", "RWSet", "TwoPhaseSet"})
 MAPS: Final = frozenset({"JsonDocument", "LWWMap", "ORMap", "ORMultiMap", "PNCounterMap", "RWMap", "UWMap"})
 
-# Memory of an object beside its text: CPython's header, and its place in a container.
+# Memory overhead of an object: CPython's header and a slot in a container.
 _OBJECT_BYTES: Final = 64
 
 SHOWN_BYTES: Final = 2 * _OBJECT_BYTES
-"""Memory of a version whose value is not remembered."""
+"""Memory used by a `Shown` that has only a version and no value."""
 
-# Memory of a value for each encoded byte, about, where elements are small.
+# Approximate memory of a decoded value per encoded byte, if its elements are small.
 _MEMORY_PER_BYTE: Final = 8
 
-# Memory of each element beside its text, with a few objects under a key.
+# Memory overhead of one element, which may consist of a key and a few objects.
 _ELEMENT_BYTES: Final = 8 * _OBJECT_BYTES
 
 
 class SetDifference(NamedTuple):
-    """Elements that came and went."""
+    """The elements that were added to and removed from a set."""
 
     added: tuple[PlainValue, ...]
     removed: tuple[PlainValue, ...]
 
 
 class KeyChange(NamedTuple):
-    """One key of a map. `had` and `has` tell an absent key from one whose value is None."""
+    """The change of one map key. `had` and `has` distinguish an absent key from a key whose value is None."""
 
     key: str
     had: bool
@@ -45,29 +45,29 @@ class KeyChange(NamedTuple):
 
 
 class MapDifference(NamedTuple):
-    """Keys that came, went, or have another value."""
+    """The keys of a map that were added, removed or changed."""
 
     keys: tuple[KeyChange, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class DocumentDifference:
-    """A Yjs document before and after edits; the event's `new` has these as an update."""
+    """A Yjs document before and after edits. `WatchEvent.new` holds the edits as a Yjs update."""
 
     old: "ShownDocument | None"
     new: "ShownDocument"
 
     @property
     def is_rewritten(self) -> bool:
-        """Whether items have replaced others that were shown: a library that has the old ones keeps them for ever."""
+        """Whether the document was rewritten. A client's Yjs library would keep the replaced items forever."""
         return self.old is not None and self.old.rewritten != self.new.rewritten
 
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """An entry before and now; None where there was none, or is none. Of a long one the difference is worked out later.
+    """The old and new value of an entry, whose difference is not computed yet. None means that it had no state.
 
-    `is_latest`: only the entry's current value is wanted.
+    For a large entry, a worker thread computes the difference. If `is_latest` is set, only the new value is wanted.
     """
 
     old: "Shown | None"
@@ -79,15 +79,15 @@ Difference = SetDifference | MapDifference | DocumentDifference | Comparison
 
 
 class Shown:
-    """The value of an entry at one version. Subscribers share it, so it is never changed.
+    """The value of an entry at one version. It is immutable, because subscribers share it.
 
     Args:
-        read: gives the value of a long entry when it is first asked for, in any thread.
-        size_bytes: memory of that value, about.
+        read: for a large entry, computes the value on first access. It may be called in any thread.
+        size_bytes: approximate memory of that value.
 
     Attributes:
-        size_bytes: memory of the value with the index of its elements, about.
-        is_long: to read and to compare it takes long.
+        size_bytes: approximate memory of the value and of the index of its elements.
+        is_long: True if the entry is large, so that reading and comparing it should be offloaded.
     """
 
     __slots__ = ("__weakref__", "_elements", "_read", "_value", "is_long", "size_bytes", "version")
@@ -109,7 +109,7 @@ class Shown:
 
     @property
     def value(self) -> PlainValue:
-        """Plain data."""
+        """The value as plain data."""
         read = self._read
         if read is not None:
             self._value = read()
@@ -117,11 +117,11 @@ class Shown:
         return self._value
 
     def is_like(self, other: "Shown") -> bool:
-        """Whether both have the same value."""
+        """Returns True if both have the same value."""
         return is_same(self.value, other.value)
 
     def elements(self) -> dict[bytes, PlainValue]:
-        """The elements of a set by their canonical bytes, computed once."""
+        """Returns the elements of a set by their canonical bytes. The result is cached."""
         if self._elements is None:
             assert isinstance(self.value, Sequence)
             self._elements = {encode(item): item for item in self.value}
@@ -129,7 +129,7 @@ class Shown:
 
 
 class ShownDocument(Shown):
-    """A Yjs document at one version: its updates, which the entry shares, joined into one when asked for."""
+    """A Yjs document at one version. It shares its updates with the entry, and merges them only on demand."""
 
     __slots__ = ("_store",)
 
@@ -141,48 +141,48 @@ class ShownDocument(Shown):
 
     @property
     def rewritten(self) -> int:
-        """How often items of the document were replaced by others."""
+        """How many times the document's items have been replaced by a rewrite."""
         return self._store.rewritten
 
     def whole(self) -> bytes:
-        """The document as one update. Complexity: O(document), once."""
+        """Returns the whole document as one Yjs update. Complexity: O(document) for the first call."""
         return self._store.value()
 
     def is_like(self, other: Shown) -> bool:
-        """Whether both have the same content: updates may have been written anew."""
+        """Returns True if both have the same content, even if their updates have been re-encoded."""
         return isinstance(other, ShownDocument) and self._store.edition is other._store.edition
 
     def news(self, old: "ShownDocument | None") -> bytes:
-        """The content of this one beyond an older one, as one update."""
+        """Returns one Yjs update with the content that this version adds to `old`."""
         return news(self._store, Y_DOCUMENT.bottom() if old is None else old._store)
 
 
 def shown_of(type_name: str, view: EntryView) -> Shown:
-    """The present value of an entry."""
+    """Captures the current value of an entry."""
     if type_name == Y_DOCUMENT.name:
         return ShownDocument(view.version, view.store)
     size_bytes = length_of(view)
-    if size_bytes > OFFLOAD_BYTES_MIN:  # it is read in a thread, when its event is told
+    if size_bytes > OFFLOAD_BYTES_MIN:  # copy now, and decode in a thread when the event is resolved
         return Shown(view.version, read=view.copied().value, size_bytes=_memory_of(view.store, size_bytes))
     return Shown(view.version, view.value())
 
 
 def _memory_of(store: Any, size_bytes: int) -> int:
-    """Memory of the value of a long entry, about: a few long texts take little more than in the store."""
+    """Estimates the memory of a large entry's value. A few large strings take little more than their encoded size."""
     parts = (getattr(store, name, None) for name in ("keys", "live", "facts"))
     count = next((len(each) for each in (*parts, store) if isinstance(each, dict)), size_bytes)
     return min(_MEMORY_PER_BYTE * size_bytes, 2 * size_bytes + _ELEMENT_BYTES * count)
 
 
 def whole(shown: Shown) -> PlainValue:
-    """The value that was shown."""
+    """Returns the complete value; for a document, as one Yjs update."""
     return shown.whole() if isinstance(shown, ShownDocument) else shown.value
 
 
 def difference(type_name: str, old: Shown | None, new: Shown) -> Difference | None:
-    """The difference within a set, a map or a document; None for other types, which are shown whole.
+    """Returns the difference of a set, map or document, or None for other types, which are always sent in full.
 
-    Complexity: O(entry); of a document O(its updates).
+    Complexity: O(entry), or O(updates) for a document.
     """
     if isinstance(new, ShownDocument):
         return DocumentDifference(old if isinstance(old, ShownDocument) else None, new)
@@ -198,7 +198,7 @@ def difference(type_name: str, old: Shown | None, new: Shown) -> Difference | No
 
 
 def is_same(a: PlainValue, b: PlainValue) -> bool:
-    """Whether two values are the same one; `True`, `1` and `1.0` are three."""
+    """Compares two values strictly, so that `True`, `1` and `1.0` are all different."""
     if isinstance(a, Mapping):
         return isinstance(b, Mapping) and a.keys() == b.keys() and all(is_same(a[key], b[key]) for key in a)
     if isinstance(a, list | tuple):
@@ -209,9 +209,9 @@ def is_same(a: PlainValue, b: PlainValue) -> bool:
 
 
 def size_of(value: PlainValue | Difference) -> int:
-    """Memory of a value in bytes, about."""
+    """Estimates the memory of a value in bytes."""
     kind = type(value)
-    if kind is str or kind is bytes:  # most values, and to ask for an abstract type takes long
+    if kind is str or kind is bytes:  # fast path for the common types, because checks for abstract types are slow
         return _OBJECT_BYTES + len(value)  # type: ignore[arg-type]
     if kind is int or value is None:
         return _OBJECT_BYTES

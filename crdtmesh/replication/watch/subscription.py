@@ -1,9 +1,9 @@
-"""Subscription: its filter, the changes that its reader was shown, and those that are still to be shown.
+"""One subscription: its filter, what its reader has seen, and the changes that it has yet to deliver.
 
-A subscription is in one of three states: free; a batch waits for the disk (`committing`); a batch waits for its reader
-(`queue`). Only a free one takes the next batch. So a slow reader costs one batch and the names of the keys that changed
-meanwhile, however often they changed. Delivered batches are kept for a while: a reader that comes back names the last
-one that it got, and is given those behind it.
+A subscription is in one of three states: free, waiting for a batch to reach the disk (`committing`), or waiting for the
+reader to take a batch (`queue`). Only a free subscription builds the next batch. A slow reader therefore costs one
+batch plus the keys that changed in the meantime, however often they changed. Recently delivered batches are retained,
+so that a reconnecting reader can name the last batch that it received and get the later batches again.
 """
 
 import enum
@@ -24,21 +24,20 @@ from crdtmesh.replication.watch.differences import (
     whole,
 )
 
-# Handed-over batches of a watch that a reader may be given again: more than gRPC and the kernel hold of a stream whose
-# client is gone (64 KiB windows, some socket buffers).
+# Limits on the delivered batches that are retained for resuming. They exceed what gRPC and the kernel can buffer for a
+# client that has disappeared (64 KiB windows and a few socket buffers).
 KEPT_BATCHES_MAX: Final = 64
 KEPT_SIZE_BYTES_MAX: Final = 1024 * 1024
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Selection:
-    """The entries of a system that are watched.
+    """Selects the entries of one system that a watch covers.
 
     Attributes:
-        key: one key; None for all keys that begin with `prefix`.
-        type_name: only entries of this type; empty for all.
-        is_latest: events give an entry's current value, and nothing of the value shown before. So such a watch
-            remembers no values.
+        key: a single key, or None for all keys that start with `prefix`.
+        type_name: restricts the selection to one type; empty for all types.
+        is_latest: if True, events have only the current value and no difference, so the watch stores no values.
     """
 
     system: str
@@ -48,45 +47,47 @@ class Selection:
     is_latest: bool = False
 
     def has(self, key: EntryKey) -> bool:
-        """Whether an entry is selected; cells beside entries never are."""
+        """Returns True if an entry is selected. Companion entries are never selected."""
         if key.system != self.system or self.type_name not in ("", key.type_name) or SEPARATOR in key.key:
             return False
         return key.key.startswith(self.prefix) if self.key is None else key.key == self.key
 
 
 class WatchKind(enum.IntEnum):
-    """Kinds of events; the numbers of `crdtmesh.v1.StateChange.Kind`."""
+    """Kinds of watch events. The values match `crdtmesh.v1.StateChange.Kind`."""
 
     PRESENT = 1
-    """Part of the snapshot."""
+    """The entry is part of the initial snapshot."""
     ABSENT = 2
-    """There is no state under the one key that is watched: the whole snapshot."""
+    """The single watched key has no state. This event is the whole snapshot."""
     CHANGED = 3
     DELETED = 4
 
 
 class SnapshotReason(enum.IntEnum):
-    """Reasons why a snapshot begins; the numbers of `crdtmesh.v1.SnapshotReason`."""
+    """Reasons for starting a snapshot. The values match `crdtmesh.v1.SnapshotReason`."""
 
     FIRST = 1
     OTHER_NODE = 2
-    """The token is of another node, or of an earlier run of this one."""
+    """The resume token is from another node, or from an earlier run of this node."""
     EXPIRED = 3
-    """The reader was away for too long, or too much was underway."""
+    """The reader was disconnected for too long, or the batches that it missed are no longer retained."""
     OTHER_SELECTION = 4
-    """The token is of a watch of other entries."""
+    """The resume token is from a watch with a different selection."""
 
 
 class WatchEvent(NamedTuple):
-    """One entry, and how it differs from the value that the reader was shown before.
+    """One entry, and how it differs from the value that the reader last saw.
 
     Attributes:
-        new: PRESENT, and CHANGED without difference: the value now. Of a Yjs document: the new content, as an update.
-        old: DELETED, and CHANGED without difference: the value shown before; None for an entry that is new.
-        had: whether a value was shown before.
-        difference: for sets, maps and Yjs documents that changed; a `Comparison` for a long entry until it is `told`.
-        is_lagged: the reader was slow, and changes that it would have got one by one were joined into this one.
-        is_expired: DELETED because its time was over, by this node's clock.
+        new: the current value, for PRESENT and for CHANGED without a `difference`. For a Yjs document, the new content
+            as a Yjs update.
+        old: the previous value, for DELETED and for CHANGED without a `difference`. None if the entry is new.
+        had: whether the reader had seen a previous value.
+        difference: the change of a set, map or Yjs document. For a large entry it is a `Comparison` until `told`
+            resolves it.
+        is_lagged: True if several changes were merged into this event because the reader was slow.
+        is_expired: True if the entry is DELETED because it expired according to this node's clock.
     """
 
     kind: WatchKind
@@ -100,7 +101,10 @@ class WatchEvent(NamedTuple):
 
 
 def told(event: WatchEvent) -> WatchEvent | None:
-    """The event with its difference; None if there is none. O(entry) for a long entry, in any thread."""
+    """Resolves an event's `Comparison` into values or a difference. Returns None if the value is unchanged.
+
+    This costs O(entry), and may run in any thread.
+    """
     compared = event.difference
     if not isinstance(compared, Comparison):
         return event
@@ -119,14 +123,14 @@ def told(event: WatchEvent) -> WatchEvent | None:
 
 
 class WatchBatch(NamedTuple):
-    """Events that leave as one message.
+    """Watch events that are delivered as one message.
 
     Attributes:
-        seq: number within the watch, from 1.
-        begins: a snapshot begins here, for this reason: the reader is to forget the entries that it has.
-        events: in order.
-        completes: the snapshot is complete with this batch.
-        size_bytes: its memory, about.
+        seq: sequence number within the watch, from 1.
+        begins: if set, a snapshot starts with this batch for this reason, and the reader must discard its entries.
+        events: the events, in order.
+        completes: True if this batch ends the snapshot.
+        size_bytes: approximate memory use.
     """
 
     seq: int
@@ -137,16 +141,16 @@ class WatchBatch(NamedTuple):
 
     @property
     def is_told(self) -> bool:
-        """Whether the differences of all events are worked out."""
+        """Whether the differences of all events have been computed."""
         return not any(isinstance(event.difference, Comparison) for event in self.events)
 
     @property
     def says_nothing(self) -> bool:
-        """Whether its reader need not see it."""
+        """Whether the batch is empty, so that it need not be sent to the reader."""
         return not (self.events or self.begins or self.completes)
 
     def told(self) -> "WatchBatch":
-        """The same batch with all differences worked out. Complexity: O(long entries)."""
+        """Returns the batch with all differences computed. Complexity: O(size of its large entries)."""
         return self._replace(events=tuple(event for each in self.events if (event := told(each)) is not None))
 
 
@@ -154,29 +158,30 @@ WatchEnd = Literal["limit_reached", "storage_failed"]
 
 
 class Watch:
-    """One subscription; changed by `watches.Watches` only.
+    """One subscription. Only `watches.Watches` may change it.
 
     Attributes:
-        number: its name within the run of the node.
+        number: identifies the watch within this run of the node.
         selection: the watched entries.
-        interval_ns: between batches, at least.
-        begins: a snapshot begins with the next batch, and why.
-        is_complete: the snapshot has been taken whole.
-        snapshot: entries of the snapshot that are still to be taken, in order.
-        dirty: entries that changed since they were shown; whether the reader missed changes of them.
-        expired: those of them that have expired.
-        own: versions of its only entry that its reader has made, and is not told of.
-        is_early: whether changes by peers are shown before they are on this disk, since they are on the peers'.
-        noted: the last version of its only entry that was reported to the watch.
-        awaits_disk: whether a reported change may be on no disk yet.
-        shown: the values that the reader was shown, or is about to be.
-        committing: a batch that waits for the disk.
-        queue: batches that wait for the reader.
-        kept: batches that were handed over, the last ones.
-        parked_ns: since when there is no reader; None while there is one.
-        end: why it has ended; None while it goes on.
-        detail: of the end, for people.
-        held_bytes: its memory, about.
+        interval_ns: minimum time between batches.
+        begins: if set, the next batch starts a snapshot for this reason.
+        is_complete: whether the whole snapshot has been put into batches.
+        snapshot: the keys of the snapshot that are not in a batch yet, in order.
+        dirty: the keys that changed since the reader last saw them, each with whether the reader missed changes.
+        expired: the dirty keys whose entries have expired.
+        own: for a single-key watch, the versions that the reader wrote itself. They are not reported to it.
+        is_early: whether changes from peers are delivered before they are on the local disk. This is safe because they
+            are already on the peer's disk.
+        noted: for a single-key watch, the latest version that was reported to the watch.
+        awaits_disk: whether a reported change may not be on any disk yet.
+        shown: the values that the reader has seen or is about to see.
+        committing: the batch that waits for the disk, if any.
+        queue: the batches that wait for the reader.
+        kept: the most recently delivered batches, retained for resuming.
+        parked_ns: when the reader disconnected; None while it is connected.
+        end: why the watch has ended; None while it is running.
+        detail: a human-readable explanation of `end`.
+        held_bytes: approximate memory use.
     """
 
     def __init__(
@@ -205,17 +210,17 @@ class Watch:
         self._seq = 0
         self._kept_bytes = 0
         self._free_ns = 0
-        # The last batch had no room for all that had changed.
+        # True if the last batch could not hold all dirty entries.
         self._is_cut = False
 
     @property
     def keys(self) -> int:
-        """How many entries it remembers; one that was shown and changed counts twice."""
+        """The number of keys that the watch tracks. A key that was delivered and is dirty again counts twice."""
         return len(self.shown) + len(self.snapshot) + len(self.dirty)
 
     @property
     def is_free(self) -> bool:
-        """Whether the next batch may be taken, once it is due."""
+        """Whether the next batch may be built once it is due."""
         return self.parked_ns is None and self.committing is None and not self.queue
 
     @property
@@ -225,18 +230,18 @@ class Watch:
 
     @property
     def is_on_disks(self) -> bool:
-        """Whether the batch that was just taken shows only states that are on some disk, though perhaps not on this."""
+        """Whether all states in the latest batch are on a peer's disk, so it need not wait for the local disk."""
         return (
             self.is_early and not self.awaits_disk and all(each.version <= self.noted for each in self.shown.values())
         )
 
     @property
     def due_ns(self) -> int:
-        """When the next batch may be taken: a snapshot, or the rest of a batch that was cut, goes on at once."""
+        """When the next batch may be built. A snapshot, or the rest of an overfull batch, continues immediately."""
         return self._free_ns if self.is_complete and not self._is_cut else 0
 
     def mark(self, key: EntryKey, now_ns: int, *, is_expired: bool = False) -> None:
-        """An entry has changed, or has expired; it is removed some seconds later, which is another change."""
+        """Marks an entry as changed or expired. An expired entry is marked again when it is removed, seconds later."""
         if key in self.snapshot:
             return
         if is_expired:
@@ -246,7 +251,7 @@ class Watch:
         self.dirty[key] = self.dirty.get(key, False) or (was_marked and is_late)
 
     def taken(self, events: list[WatchEvent], size_bytes: int, now_ns: int) -> WatchBatch | None:
-        """Makes a batch of events that were taken; None for an empty one."""
+        """Makes events the next batch, which then waits for the disk. Returns None if there is nothing to deliver."""
         completes = not self.is_complete and not self.snapshot
         self._is_cut = self.is_complete and bool(self.dirty)
         self.is_complete = self.is_complete or completes
@@ -261,13 +266,13 @@ class Watch:
         return batch
 
     def committed(self) -> None:
-        """The batch is on disk, and may be read."""
+        """Queues the waiting batch for the reader, now that its state is on disk."""
         assert self.committing is not None
         self.queue.append(self.committing)
         self.committing = None
 
     def advance(self) -> None:
-        """The reader has the first batch of the queue."""
+        """Moves the first queued batch, which the reader has taken, to the retained batches."""
         batch = self.queue.popleft()
         self.kept.append(batch)
         self._kept_bytes += batch.size_bytes
@@ -277,7 +282,7 @@ class Watch:
             self.held_bytes -= dropped.size_bytes
 
     def rewind(self, seq: int) -> bool:
-        """Has the queue begin behind a batch that the reader has; False when a batch behind it is gone."""
+        """Makes the queue start after batch `seq`. Returns False if `seq` is unknown or a later batch was discarded."""
         last = self._seq if self.committing is None else self.committing.seq - 1
         first = self.kept[0].seq if self.kept else self.queue[0].seq if self.queue else last + 1
         if not first - 1 <= seq <= last:

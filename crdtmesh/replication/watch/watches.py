@@ -1,12 +1,13 @@
-"""Watches of a node: mark changed entries, and build batches for subscriptions when they are due, within bounds.
+"""The watches of a node: tracks changed entries, and builds batches for subscribers within memory limits.
 
-This is a core. It is told which entries changed, reads them from the replica when a batch is due, and names a ticket
-for each batch: the batch may be shown when the replica's barrier has passed the ticket. Versions and values decide a
-reader's events, not the number of notices: a change is shown once and none is skipped, in any order of the notices.
-Snapshots go through the same steps, some entries at a time, so that a big one does not block the engine.
+This is a core without I/O. It is notified of changed entries, reads them from the replica when a batch is due, and
+returns a ticket for each batch. The batch may be delivered once the replica's commit barrier has released the ticket.
+Events are derived from versions and values, not from the notifications, so the order and number of notifications cannot
+duplicate or hide a change. Snapshots take the same path, a limited number of entries at a time, so that a large
+snapshot does not block the engine.
 
-Streams and waiting are in `crdtmesh.engine.watch_streams`. Levels don't apply: a watch shows the state on this node's
-disk, and an early one also changes that peers have on theirs.
+`crdtmesh.engine.watch_streams` does the streaming and waiting. Consistency levels do not apply: a watch shows the state
+on this node's disk, and with `is_early` also changes that are on a peer's disk.
 """
 
 from collections import OrderedDict
@@ -32,12 +33,12 @@ from crdtmesh.replication.watch.subscription import (
     told,
 )
 
-# A batch is one message: so many entries, or about so many bytes and one entry more, far below the edge's 16 MiB. Each
-# waits for a commit, of which a busy disk does four a second.
+# A batch is one message, and ends when it reaches either limit, far below the endpoint's 16 MiB. Batches should not be
+# much smaller, because each waits for a commit and a busy disk does only four commits per second.
 BATCH_EVENTS_MAX: Final = 1_024
 BATCH_SIZE_BYTES_MAX: Final = 512 * 1024
 
-# Entries read in one turn of the engine, which serves calls too: some milliseconds.
+# Entries read per tick. This takes a few milliseconds, during which the engine cannot serve calls.
 READS_PER_TICK_MAX: Final = 1_024
 
 INTERVAL_MS_MAX: Final = 60_000
@@ -45,13 +46,14 @@ INTERVAL_MS_MAX: Final = 60_000
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WatchOptions:
-    """Bounds of all subscriptions of a node.
+    """Limits on the watches of a node.
 
     Attributes:
-        watches_max: readers, with those that are away and may come back; each change is compared with each prefix.
-        keys_max: entries that one watch remembers, about 200 bytes each beside their values.
-        held_bytes_max: values and batches of all watches, as if none were shared.
-        parked_ns_max: how long a reader may be away and go on where it was.
+        watches_max: number of watches, including disconnected watches that may resume. Each change is compared with
+            every prefix watch of its system.
+        keys_max: number of entries that one watch tracks, at about 200 bytes each plus their values.
+        held_bytes_max: memory of the values and batches of all watches, counted as if none were shared.
+        parked_ns_max: how long a reader may be disconnected and still resume.
     """
 
     watches_max: int = 1_024
@@ -65,7 +67,7 @@ class WatchOptions:
 
 
 class WatchRefused(MeshError):
-    """A watch was not opened; nothing was changed. `is_limit`: for a bound of the node, else for its arguments."""
+    """A watch was not opened. `is_limit` is True if a node limit was reached, and False for invalid arguments."""
 
     def __init__(self, message: str, *, is_limit: bool) -> None:
         super().__init__(message)
@@ -73,35 +75,35 @@ class WatchRefused(MeshError):
 
 
 class WatchTicket(NamedTuple):
-    """Names a batch to the replica's barrier."""
+    """The commit ticket of a batch."""
 
     watch: int
     batch: int
 
 
 class Source(Protocol):
-    """The source of watched entries; a `Replica`."""
+    """The source of watched entries, implemented by `Replica`."""
 
     def read(self, key: EntryKey) -> EntryView | None:
-        """An entry, or None when it has no state."""
+        """Returns an entry, or None if it has no state."""
 
     def peek(self, key: EntryKey) -> EntryView | None:
-        """The same, to be looked at once."""
+        """Like `read`, but leaves a packed entry packed."""
 
     def types_of(self, system: str, key: str) -> list[str]:
-        """The types of all entries under a key."""
+        """Returns the type names of all entries under a key."""
 
     def keys_up_to(self, most: int, system: str, prefix: str = "", type_name: str = "") -> list[EntryKey] | None:
-        """The keys with a prefix of entries that may have state, in order; None if there are more than so many."""
+        """Returns the sorted keys with a prefix whose entries may have state, or None if there are more than `most`."""
 
 
 class Watches:
     """The subscriptions of one node.
 
     Args:
-        source: where entries are read.
-        options: bounds.
-        run: names this run of this node in tokens; letters and digits, no other run has it.
+        source: provides the entries.
+        options: the limits.
+        run: a unique alphanumeric id of this run of the node, used in resume tokens.
     """
 
     def __init__(self, source: Source, options: WatchOptions, *, run: str) -> None:
@@ -119,7 +121,7 @@ class Watches:
         self.held_bytes = 0
 
     def __len__(self) -> int:
-        """How many there are, those included whose reader is away."""
+        """Returns the number of watches, including those whose reader is disconnected."""
         return len(self._watches)
 
     # --- readers
@@ -127,13 +129,13 @@ class Watches:
     def open(
         self, selection: Selection, *, interval_ns: int, token: str = "", now_ns: int, is_early: bool = False
     ) -> Watch:
-        """Begins a watch with a snapshot, or goes on with one behind the last batch that its reader had.
+        """Starts a watch with a snapshot, or resumes a watch after the last batch that its reader received.
 
         Args:
             selection: the entries to watch.
-            interval_ns: between batches, at least; 0 for none.
-            token: of the last batch that the reader has; empty to begin.
-            is_early: of one key: show changes by peers before they are on this disk; they are on theirs.
+            interval_ns: minimum time between batches; may be 0.
+            token: the resume token of the last batch received; empty to start a new watch.
+            is_early: for a single key, deliver changes from peers before they are on the local disk.
 
         Raises:
             WatchRefused: nothing was changed.
@@ -158,11 +160,11 @@ class Watches:
         return watch
 
     def token(self, watch: Watch, batch: WatchBatch) -> str:
-        """The token with which a reader that has this batch goes on."""
+        """Returns the token with which a reader can resume after this batch."""
         return f"{self._run}.{watch.number}.{batch.seq}"
 
     def advance(self, watch: Watch) -> bool:
-        """The reader has the first batch of the queue; whether the next one may be taken."""
+        """Records that the reader took the first queued batch. Returns True if another batch is waiting to be built."""
         held = watch.held_bytes
         watch.advance()
         self.held_bytes += watch.held_bytes - held
@@ -170,23 +172,23 @@ class Watches:
         return watch.number in self._active
 
     def park(self, watch: Watch, *, now_ns: int) -> None:
-        """The reader is gone; it may come back."""
+        """Suspends a watch whose reader has disconnected, so that the reader can resume it."""
         if watch.number in self._watches and watch.parked_ns is None:
             watch.parked_ns = now_ns
             self._parked[watch.number] = watch
             self._active.pop(watch.number, None)
 
-    # --- the replica
+    # --- changes and commits
 
     def changed(
         self, key: EntryKey, *, now_ns: int, version: int = 0, is_expired: bool = False, is_local: bool = True
     ) -> None:
-        """An entry has changed, or has expired. Complexity: O(1), and O(watches of prefixes in its system).
+        """Marks an entry as changed in all watches that select it. Complexity: O(watches of its key or of prefixes).
 
         Args:
-            version: that it has by this change; 0 to have all watches look at it.
-            is_expired: whether it has expired.
-            is_local: it was made here, so that it may be on no disk yet.
+            version: the entry's version after the change; 0 makes every watch check the entry.
+            is_expired: whether the entry has expired.
+            is_local: whether the change was made on this node, in which case it may not be on any disk yet.
         """
         if not self._watches:
             return
@@ -206,7 +208,7 @@ class Watches:
                     self._activate(watch)
 
     def tick(self, *, now_ns: int) -> list[WatchTicket]:
-        """Takes the batches that are due; each may be shown when the barrier has passed its ticket."""
+        """Builds the batches that are due. Returns their tickets, which the caller passes to the commit barrier."""
         if not (self._active or self._parked):
             return []
         while self._parked:
@@ -235,7 +237,7 @@ class Watches:
         return tickets
 
     def next_deadline_ns(self) -> int | None:
-        """When `tick` is wanted again."""
+        """Returns when `tick` must be called next, or None if nothing is scheduled."""
         if not self._watches:
             return None
         times = [watch.due_ns for watch in self._active.values()]
@@ -245,26 +247,26 @@ class Watches:
         return min(times, default=None)
 
     def committed(self, ticket: WatchTicket) -> None:
-        """The states that a batch shows are on disk."""
+        """Releases a batch to its reader, now that the states in it are on disk."""
         watch = self._watches.get(ticket.watch)
         if watch is not None and watch.committing is not None:
             watch.committed()
             self._ready[watch.number] = watch
 
     def commit_failed(self, ticket: WatchTicket, reason: str) -> None:
-        """The states that a batch would show will never be on disk: its watch ends."""
+        """Ends a watch, because the states in its batch will never be on disk."""
         watch = self._watches.get(ticket.watch)
         if watch is not None:
             self._finish(watch, "storage_failed", reason)
 
     def take_ready(self) -> list[Watch]:
-        """The watches that have something for their readers: a batch in the queue, or an end."""
+        """Returns the watches that have queued a batch or ended since the last call."""
         if not self._ready:
             return []
         ready, self._ready = self._ready, {}
         return list(ready.values())
 
-    # --- inside
+    # --- internals
 
     def _resume(self, token: str, selection: Selection, interval_ns: int) -> Watch | SnapshotReason:
         run, _, rest = token.partition(".")
@@ -292,7 +294,7 @@ class Watches:
         return watch
 
     def _select(self, selection: Selection) -> list[EntryKey]:
-        """The entries of a selection that may have state now; they are read when their batch is taken."""
+        """Returns the selected keys that may have state now. Their values are read later, batch by batch."""
         if selection.key is not None:
             types = self._source.types_of(selection.system, selection.key)
             named = [EntryKey(selection.system, selection.key, name) for name in types]
@@ -307,7 +309,7 @@ class Watches:
         return f"more than {self._options.keys_max} entries are selected, the limit of a watch; name a longer prefix"
 
     def _index(self, watch: Watch) -> dict[int, Watch]:
-        """The watches that are told of the same changes."""
+        """Returns the table for this watch: the watches of its key, or all prefix watches of its system."""
         selection = watch.selection
         if selection.key is None:
             return self._by_prefix.setdefault(selection.system, {})
@@ -318,7 +320,7 @@ class Watches:
             self._active[watch.number] = watch
 
     def _take(self, watch: Watch, count: int, now_ns: int) -> int:
-        """Takes the next batch; how many entries were read for it."""
+        """Builds a watch's next batch. Returns the number of entries read, at least 1."""
         events: list[WatchEvent] = []
         size_bytes = reads = 0
         pending = watch.dirty if watch.is_complete else watch.snapshot
@@ -341,7 +343,7 @@ class Watches:
         return max(reads, 1)
 
     def _event(self, watch: Watch, key: EntryKey, *, is_lagged: bool) -> WatchEvent | None:
-        """The event of an entry for the reader; None if it has been shown the same state."""
+        """Returns the event for an entry, or None if the reader has already seen its current state."""
         is_latest = watch.selection.is_latest
         if is_latest and key.type_name != Y_DOCUMENT.name:
             view = self._source.peek(key)
@@ -375,7 +377,7 @@ class Watches:
         return event if is_long else told(event)
 
     def _latest(self, watch: Watch, key: EntryKey, view: EntryView, *, is_lagged: bool) -> WatchEvent | None:
-        """The event of an entry that is there, for a reader who wants no more than its current value."""
+        """Fast path of `_event` for a small existing entry, if the reader wants only current values."""
         old, version = watch.shown.get(key), view.version
         if old is not None and old.version == version:
             return None
@@ -386,8 +388,8 @@ class Watches:
         return WatchEvent(kind, key, view.value(), is_lagged=is_lagged)
 
     def _read(self, key: EntryKey) -> Shown | None:
-        """The value of an entry; one object for all watches that read the same version."""
-        # A document that is decoded anew is another edition of itself, and would be told as a change.
+        """Returns the current value of an entry. Watches that read the same version share one object."""
+        # Unpack documents permanently: each decoding has a new `edition`, which would be reported as a change.
         view = self._source.read(key) if key.type_name == Y_DOCUMENT.name else self._source.peek(key)
         if view is None:
             return None
@@ -397,7 +399,7 @@ class Watches:
         return shown
 
     def _make_room(self, watches_max: int) -> bool:
-        """Forgets readers that are away, the longest one first, while a bound is exceeded; whether that was enough."""
+        """Drops disconnected watches, oldest first, until the limits are met. Returns False if that is not enough."""
         options = self._options
         while len(self._watches) > watches_max or self.held_bytes > options.held_bytes_max:
             if not self._parked:
@@ -406,7 +408,7 @@ class Watches:
         return True
 
     def _finish(self, watch: Watch, end: WatchEnd, detail: str) -> None:
-        """Ends a watch, and has its reader told."""
+        """Ends a watch, and queues it so that its reader is notified."""
         watch.end, watch.detail = end, detail
         self._drop(watch)
         self._ready[watch.number] = watch
