@@ -1,7 +1,7 @@
-"""Times by action: how often each action ran at the hosts of this node, and how long it took there.
+"""Measures how often each action ran on this node's hosts, and how long it took.
 
-Measured while a client asks for them: noting each turn costs a call a few percent. The numbers only grow, so two looks
-give a rate, and so several readers don't disturb each other.
+Measuring costs a few percent of each call, so it runs only while a client is polling the totals. The totals only grow,
+so two readings give a rate, and several readers do not disturb each other.
 """
 
 from __future__ import annotations
@@ -12,24 +12,25 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 from crdtmesh.runtime.messages import TurnColumns
 
-# After the last look measuring goes on for so long.
+# How long measuring continues after the last reading.
 MEASURE_FOR_S: Final = 15.0
 
-# An instance counts as its template, so these are the actions of the user's code; beyond, further ones are left out.
+# Distinct actions that are measured; further actions are ignored. Instances are counted under their template, so this
+# limits only the actions in the user's code.
 ACTIONS_MAX: Final = 1_024
 
-# Turns whose answer is awaited; each takes some 200 bytes. A turn beyond is not measured.
+# Turns in flight that are tracked, at about 200 bytes each. Further turns are not measured.
 OPEN_MAX: Final = 16_384
 
 Answers: TypeAlias = Iterable[tuple[Any, ...]]
-"""Answers or failures of a host, each with the number of its turn in front."""
+"""A host's results or failures. The first item of each tuple is the turn number."""
 
 ActionKey: TypeAlias = tuple[str, str, str]
 """System, actor or template, and action."""
 
 
 class ActionTotals(NamedTuple):
-    """The turns of one action while it was measured: how many ended, how many of them failed, and all their seconds."""
+    """Totals of one action's measured turns: how many ended, how many of them failed, and their combined duration."""
 
     calls: int = 0
     failed: int = 0
@@ -37,7 +38,7 @@ class ActionTotals(NamedTuple):
 
 
 class ActionTimes:
-    """The times of one node."""
+    """Collects the totals of each action on one node."""
 
     def __init__(self, clock_s: Callable[[], float] = time.monotonic) -> None:
         self._clock_s = clock_s
@@ -46,12 +47,12 @@ class ActionTimes:
         self._spent: dict[ActionKey, ActionTotals] = {}
 
     def look(self) -> dict[ActionKey, ActionTotals]:
-        """The times so far; the measurement goes on."""
+        """Returns the totals so far, and keeps measuring for another `MEASURE_FOR_S`."""
         self._until_s = self._clock_s() + MEASURE_FOR_S
         return dict(self._spent)
 
     def handed_out(self, columns: TurnColumns) -> None:
-        """Turns go to a host."""
+        """Records the start time of turns that are being sent to a host, if measuring is on."""
         now_s = self._clock_s()
         if now_s > self._until_s:
             self._open.clear()
@@ -63,7 +64,7 @@ class ActionTimes:
     def noted(
         self, answers: Iterable[tuple[Any, ...]], failures: Iterable[tuple[Any, ...]]
     ) -> Iterable[tuple[Any, ...]]:
-        """The answers as they came, taken down as they are read."""
+        """Records the end of turns and returns `answers` unchanged. Each result is recorded when it is iterated."""
         if not self._open:
             return answers
         for failure in failures:

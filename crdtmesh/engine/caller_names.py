@@ -1,4 +1,4 @@
-"""Names of callers, to tell people which caller changed an entry: kept beside the calls, since few callers have one."""
+"""Names of callers, used to show who changed an entry. They are stored apart from calls, as few callers have a name."""
 
 from __future__ import annotations
 
@@ -8,24 +8,25 @@ from crdtmesh.common.call_metadata import CALLER_METADATA
 from crdtmesh.runtime.messages import LOCAL_CALLER, CallerId
 from crdtmesh.runtime.turns.results import Cause
 
-# The latest ones; each takes some 200 bytes. A client without a connection of its own has a name for each call.
+# Names that are kept, at about 200 bytes each; the oldest is dropped first. A client without its own connection uses
+# one entry for each call.
 NAMES_MAX: Final = 10_000
 
 
 class CallerNames:
-    """The names of callers that an endpoint knows, also of callers that are gone."""
+    """The caller names that the endpoints have recorded, including those of callers that have disconnected."""
 
     def __init__(self) -> None:
         self._names: dict[tuple[CallerId, int], str] = {}
 
     def note(self, caller: CallerId, name: str, *, call: int = 0) -> None:
-        """Takes the name of one call, or of all calls of a caller."""
+        """Records the name for one call, or for all calls of the caller if `call` is 0."""
         if len(self._names) >= NAMES_MAX:
             del self._names[next(iter(self._names))]
         self._names[caller, call] = name
 
     def of(self, cause: Cause) -> str:
-        """The caller of a call: an actor, the node that passed it on, or a client here; empty for the node itself."""
+        """Returns who made a call: an actor, a forwarding node, or a client. Empty if this node made the call."""
         if cause.extra is not None and cause.extra.caller is not None:
             return str(cause.extra.caller)
         caller = cause.caller

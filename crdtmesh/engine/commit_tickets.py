@@ -1,4 +1,4 @@
-"""Tickets of the tasks that wait for the replica: for a commit on disk, or for the answers of voters."""
+"""Commit tickets: let asyncio tasks wait for the replica to commit to disk or to get responses from voters."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from crdtmesh.replication.outputs import Committed, Explanation, LevelTimeout, P
 
 Ticket: TypeAlias = tuple[str, int]
 Answer: TypeAlias = ReadAt | Explanation | None
-"""The results of a wait."""
+"""The result of waiting for a ticket."""
 
 
 class CommitTickets:
-    """The tickets of an engine's own tasks. Its runtime and its watches have tickets of their own."""
+    """Maps the tickets of waiting asyncio tasks to futures. The runtime and the watches manage their own tickets."""
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
@@ -32,7 +32,7 @@ class CommitTickets:
 
     @contextmanager
     def asking(self) -> Iterator[Ticket]:
-        """One for a question; forgotten when that is refused, since no event follows then."""
+        """Yields a new ticket for a request, and discards it if the block raises, because no event will follow."""
         ticket = self.new()
         try:
             yield ticket
@@ -53,10 +53,10 @@ class CommitTickets:
             self._waiting.pop(ticket, None)
 
     async def wait_for_all(self, tickets: Sequence[Ticket]) -> None:
-        """Waits for the events of all of these.
+        """Waits for the events of all of these tickets.
 
         Raises:
-            CommitLost, LevelUnreached: as `wait`, for one of them; the others have ended too.
+            CommitLost, LevelUnreached: as in `wait`. The first error is raised after all tickets have finished.
         """
         answers = await asyncio.gather(*map(self.wait, tickets), return_exceptions=True)
         for answer in answers:
@@ -64,7 +64,7 @@ class CommitTickets:
                 raise answer
 
     def take(self, event: TicketEvent | PeerExplained) -> bool:
-        """Wakes the task that waits for an event; False if the event's ticket is not one of these."""
+        """Wakes the task that waits for an event. Returns False if the event's ticket is not registered here."""
         future = self._waiting.get(event.ticket)
         if future is None:
             return False

@@ -1,7 +1,7 @@
-"""Commits of an engine's store: from the store's thread to the loop of the engine.
+"""Passes commit completions from the store's thread to the engine's event loop.
 
-A commit that something waits for wakes the loop. Any other one is noted at the engine's next turn: no
-caller waits for the push of a peer, and to wake the loop for it costs a tenth of the push.
+A commit wakes the loop only if something waits for it. Other commits are picked up in the engine's next pass. This
+matters for pushes from peers: no caller waits for them, and waking the loop would add a tenth to their cost.
 """
 
 from __future__ import annotations
@@ -14,11 +14,11 @@ from crdtmesh.engine.ports import Counters
 
 
 class Commits:
-    """The groups that are on disk.
+    """Tracks which commit groups are on disk.
 
     Args:
-        take: `Engine.persisted`, called on the loop that this was made on.
-        counters: where they are counted.
+        take: `Engine.persisted`. It is called on the loop on which this object was created.
+        counters: counts the commits.
     """
 
     def __init__(self, take: Callable[[int, str | None], None], counters: Counters) -> None:
@@ -29,25 +29,26 @@ class Commits:
         self._on_disk = self._noted = 0
 
     def finished(self, seq: int, error: str | None) -> None:
-        """The completion of the store, on its thread. An error is told at once."""
+        """The store's completion callback, called on the store's thread. An error always wakes the loop."""
         if error is None:
             self._counters.commits += 1
-            # Before the look at the flag, as `await_them` sets the flag before its look: one of the two sees the other.
+            # Write `_on_disk`, then read the flag. `await_them` does the reverse, so at least one of the two threads
+            # sees the other's write.
             self._on_disk = seq
             if not self._is_awaited:
                 return
-        with contextlib.suppress(RuntimeError):  # the loop is gone: nobody waits any more
+        with contextlib.suppress(RuntimeError):  # the loop is closed, so nothing is waiting
             self._loop.call_soon_threadsafe(self._tell, seq, error)
 
     def _tell(self, seq: int, error: str | None) -> None:
-        """On the loop: a turn may have noted it meanwhile."""
+        """Reports a completion on the loop, unless a pass of the engine has already picked it up."""
         if error is not None:
             self._take(seq, error)
         elif news := self.news():
             self._take(news, None)
 
     def news(self) -> int:
-        """The last group that is on disk, if it was not noted before; else 0."""
+        """Returns the number of the latest commit group on disk, or 0 if that number was returned before."""
         on_disk = self._on_disk
         if on_disk <= self._noted:
             return 0
@@ -55,6 +56,6 @@ class Commits:
         return on_disk
 
     def await_them(self, *, is_awaited: bool) -> bool:
-        """Says whether something waits for groups that were written; whether one of them is on disk by now."""
+        """Sets whether commits must wake the loop. Returns True if they must and an unreported commit is on disk."""
         self._is_awaited = is_awaited
         return is_awaited and self._on_disk > self._noted

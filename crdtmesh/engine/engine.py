@@ -1,7 +1,7 @@
-"""Driver of the cores of one node under asyncio: glue between replication, actors, disk, links and edge.
+"""Drives the cores of one node under asyncio, connecting replication, actors, disk, links and edge.
 
-Every input wakes the engine. It runs once per loop turn, so all inputs of a turn share one commit, one write to each
-peer and one batch to each stream. The engine is the only caller of both cores, always on one event loop.
+Every input wakes the engine. It runs at most one *pass* per loop iteration, so all inputs of that iteration share one
+commit, one write to each peer, and one batch to each stream. The cores are always driven from the same event loop.
 """
 
 from __future__ import annotations
@@ -52,10 +52,12 @@ _LOG: Final = logging.getLogger(__name__)
 
 BATCHING_ABOVE: Final = 8
 BATCHING_DELAY_S: Final = 0.001
-"""With more unary calls than BATCHING_ABOVE in flight, inputs are worked off BATCHING_DELAY_S after the first of them,
-and not at the end of its loop turn. Unary calls take about 0.4 ms of the loop each, so a loop turn holds one, and each
-had a message to the host, one back and a commit of its own, which cost more than the call itself. Nine of them keep
-each other waiting for 3 ms anyway; a single one is never held up."""
+"""Delay of a pass while more than BATCHING_ABOVE unary calls are in flight, so that their work is batched.
+
+A unary call takes about 0.4 ms of loop time, so a loop iteration usually holds only one. Without the delay each call
+would need its own message to the host, response and commit, which cost more than the call itself. Nine concurrent calls
+delay each other by 3 ms anyway, and a single call is never delayed.
+"""
 
 
 def wall_clock_ms() -> int:
@@ -68,18 +70,18 @@ class Engine:
     """The driver of a `Replica` and a `Runtime`.
 
     Args:
-        replica: loaded, not yet used.
-        runtime: of the same node.
-        write: gives a group of records to the store, whose completion is `commits.finished`.
-        send: gives a message to a peer's link; False when it would not be taken.
+        replica: must be loaded and not yet used.
+        runtime: the same node's runtime.
+        write: gives a commit group to the store, which calls `commits.finished` when it is done.
+        send: gives a message to a peer's link; returns False if the link does not accept it.
         wall_ms: wall-clock time, for the hybrid clock.
 
     Attributes:
-        questions: to the replica and to peers, for tasks that wait for the answers.
-        single_calls: how many unary calls wait for their replies; the endpoints count them.
-        caller_names: of callers that proved one; the endpoints note them.
-        commits: of the store; told by its thread.
-        client_rejected: counts something from a client or host that broke the rules, and logs it at a bounded rate.
+        questions: awaitable requests to the replica and its peers.
+        single_calls: the number of unary calls in flight. The endpoints maintain it.
+        caller_names: the names of authenticated callers. The endpoints record them.
+        commits: receives completions from the store's thread.
+        client_rejected: counts a protocol violation by a client or host, and logs it at a bounded rate.
     """
 
     def __init__(
@@ -97,7 +99,7 @@ class Engine:
         self._clock_ns = clock_ns
         self._wall_ms = wall_ms
         self._tickets = CommitTickets()
-        # One thread, so that long messages of a peer are taken in their order.
+        # A single thread, so that a peer's large messages are processed in order.
         self._worker = ThreadPoolExecutor(1, thread_name_prefix="long")
         self.questions = ReplicaRequests(
             replica, self._tickets, wake=self.wake, apart=self._apart, clock_ns=clock_ns, wall_ms=wall_ms
@@ -129,11 +131,11 @@ class Engine:
         self.client_rejected = self._reports.client_rejected
 
     def woken(self) -> Runtime:
-        """The runtime, told the time, for commands that are worked off at the end of this loop turn.
+        """Schedules a pass and returns the runtime, updated with the current time and the replica's events.
 
             engine.woken().invoke(caller, calls)
 
-        Only reads go to `engine.runtime` itself.
+        Send commands through this method. Use `engine.runtime` directly only for reads.
         """
         self.wake()
         runtime = self.runtime.at(self._clock_ns(), self._wall_ms())
@@ -150,7 +152,7 @@ class Engine:
     # --- callers and hosts
 
     def open_caller(self, sink: CallerSink) -> CallerId:
-        """Introduces a caller; its replies go to the sink."""
+        """Registers a caller whose replies go to `sink`, and returns its id."""
         caller = CallerId(self._sinks.new_id())
         self._sinks.callers[caller] = sink
         return caller
@@ -161,10 +163,10 @@ class Engine:
             self.woken().caller_lost(caller)
 
     def open_subscriber(self, sink: SubscriberSink, topic: Topic) -> CallerId:
-        """Introduces a listener to a channel; the others can hear of it once `committed` has returned.
+        """Registers a subscriber to a topic. Peers can learn of it once `committed` has returned.
 
         Raises:
-            RuntimeRefusal: the topic can't be one, or there are too many listeners; it was not taken.
+            RuntimeRefusal: the topic is invalid, or there are too many subscribers. Nothing was registered.
         """
         subscriber = CallerId(self._sinks.new_id())
         self.runtime.subscribe(subscriber, topic)
@@ -173,7 +175,7 @@ class Engine:
         return subscriber
 
     def close_subscriber(self, subscriber: CallerId) -> None:
-        """A listener has gone."""
+        """Unregisters a subscriber."""
         if self._sinks.subscribers.pop(subscriber, None) is not None:
             self.woken().unsubscribe(subscriber)
 
@@ -185,10 +187,10 @@ class Engine:
         keeps_state: bool = True,
         is_reader: bool = False,
     ) -> HostId:
-        """Introduces a host; the arguments are those of `Runtime.host_connected`.
+        """Registers a host and returns its id. The arguments are those of `Runtime.host_connected`.
 
         Raises:
-            RegistrationRefused: a definition can't be used; the host was not taken.
+            RegistrationRefused: a definition was rejected. The host was not registered.
         """
         host = HostId(self._sinks.new_id())
         self.woken().host_connected(host, definitions, keeps_state=keeps_state, is_reader=is_reader)
@@ -196,22 +198,22 @@ class Engine:
         return host
 
     def host_answered(self, host: HostId, answers: Answers, failures: Answers) -> None:
-        """Takes a host's answers; see `Runtime.host_answered`."""
+        """Passes a host's results and failures to the runtime; see `Runtime.host_answered`."""
         self.woken().host_answered(host, self._sinks.times.noted(answers, failures), failures)
 
     async def take_long(self, host: HostId, answer: tuple[int, str, bytes, Operations]) -> None:
-        """Takes a host's answer, once its change to a state was worked out in a thread if that takes long."""
+        """Passes one result of a host to the runtime. A large state update is first computed in a worker thread."""
         if (update := self.runtime.long_update(answer)) is not None:
             await self.questions.work_out(update)
         self.host_answered(host, (answer,), ())
 
     def close_host(self, host: HostId) -> None:
-        """The host's stream has ended."""
+        """Unregisters a host whose stream has ended."""
         if self._sinks.hosts.pop(host, None) is not None:
             self.woken().host_lost(host)
 
     def relieve(self) -> int:
-        """Puts some idle actors out of memory, and expired entries; see `Runtime.relieve` and `Replica.relieve`."""
+        """Frees memory by evicting idle actors and expired entries; see `Runtime.relieve` and `Replica.relieve`."""
         self.replica.relieve()
         return self.woken().relieve()
 
@@ -223,28 +225,28 @@ class Engine:
     # --- peers and the disk
 
     def peer_up(self, peer: str) -> None:
-        """A link is up."""
+        """Notifies the cores that the link to a peer is up."""
         self.replica.peer_up(peer, now_ns=self._clock_ns())
         self.runtime.peer_up(peer)
         self.wake()
 
     def peer_down(self, peer: str) -> None:
-        """A link is down."""
+        """Notifies the cores that the link to a peer is down."""
         self.replica.peer_down(peer, now_ns=self._clock_ns())
         self.woken().peer_down(peer)
 
     def found(self) -> None:
-        """Makes this node the first one of a mesh; see `Bootstrap.found`."""
+        """Makes this node the first voter of a new mesh; see `Bootstrap.found`."""
         self.replica.founding.found(wall_ms=self._wall_ms())
         self.wake()
 
     def give_way(self) -> int:
-        """Has this node go on as a new one; see `Bootstrap.give_way`. Callers of actors are told `unknown`."""
+        """Dissolves this node's mesh; see `Bootstrap.give_way`. Actor calls in flight end with `unknown`."""
         self.woken().give_way()
         return self.replica.founding.give_way(wall_ms=self._wall_ms())
 
     def peer_message(self, peer: str, channel: Channel, payload: bytes) -> None:
-        """A message came over a link."""
+        """Passes a peer's message to the runtime or the replica, depending on its channel."""
         if channel is Channel.INVOKE:
             self.woken().peer_message(peer, payload)
         else:
@@ -252,12 +254,12 @@ class Engine:
             self.wake()
 
     def _worked_out(self, aside: OffloadedWork, done: asyncio.Future[None]) -> None:
-        """A thread is done with something long. If it raised, the loop logs that, as of any task."""
+        """Returns offloaded work to the replica. If the work raised an exception, asyncio logs it."""
         self.replica.worked(aside, now_ns=self._clock_ns(), wall_ms=self._wall_ms())
         self.wake()
 
     def persisted(self, seq: int, error: str | None) -> None:
-        """The store has finished a group, or failed."""
+        """Reports to the replica that commit group `seq` is on disk, or that it failed with `error`."""
         if error is None:
             if self.replica.persisted(seq, now_ns=self._clock_ns()):
                 self.wake()
@@ -266,24 +268,24 @@ class Engine:
             self.wake()
 
     def _apart(self, work: Callable[[], None]) -> asyncio.Future[None]:
-        """Has something done in a thread, while the loop goes on."""
+        """Runs `work` in the worker thread, so that it does not block the loop."""
         return self._loop.run_in_executor(self._worker, work)
 
     # --- waiting
 
     @property
     def is_settled(self) -> bool:
-        """Whether all that could have been seen so far is on disk."""
+        """Whether every change that a reader could have seen so far is on disk."""
         self._note_commits()
         return self.replica.is_settled
 
     async def committed(self) -> None:
-        """Waits until all that could have been seen so far is on disk.
+        """Waits until every change that a reader could have seen so far is on disk.
 
         Raises:
-            CommitLost: it never will be.
+            CommitLost: the disk failed.
 
-        Complexity: O(1), without a turn of the engine, when nothing is on its way to the disk.
+        Complexity: O(1), without a pass of the engine, if no commit is pending.
         """
         if self.is_settled:
             return
@@ -293,14 +295,14 @@ class Engine:
         await self._tickets.wait(ticket)
 
     async def flushed(self) -> None:
-        """Waits until the inputs given so far have been worked off."""
+        """Waits until a pass has processed all inputs given so far."""
         future = self._loop.create_future()
         self._flushed.append(future)
         self.wake()
         await future
 
     async def finish_jobs(self) -> None:
-        """Starts no new jobs, has hosts told of the shutdown, and waits until the running jobs have ended."""
+        """Stops starting jobs, announces the shutdown to hosts, and waits until the running jobs have ended."""
         self.woken().finish_jobs()
         self.shutdown_begun.set()
         while self.runtime.jobs.running_count:  # noqa: ASYNC110 - an event would cost a check in every loop iteration
@@ -309,7 +311,7 @@ class Engine:
     async def drain(self) -> None:
         """Refuses new calls, ends all watches, and waits until the calls in flight have their replies.
 
-        Then it ends all subscriptions; also when it is cancelled, since it took too long.
+        It then ends all subscriptions, even if it is cancelled because it took too long.
         """
         self.watches.close()
         self.runtime.drain()
@@ -321,10 +323,10 @@ class Engine:
             for subscriber in self._sinks.subscribers.values():
                 subscriber.end()
 
-    # --- the loop turn
+    # --- passes
 
     def wake(self) -> None:
-        """Works off inputs and outputs at the end of this loop turn, or a millisecond later: see BATCHING_ABOVE."""
+        """Schedules a pass for the next loop iteration, or a millisecond later under load (see BATCHING_DELAY_S)."""
         if self._is_awake:
             return
         self._is_awake = True
@@ -334,14 +336,14 @@ class Engine:
             self._loop.call_soon(self._turn)
 
     def settle(self) -> None:
-        """Before `close`: gives the store the updates that were to be written later."""
+        """Gives the store all updates whose write was deferred. Call it before `close`."""
         self.replica.settle()
         for output in self.replica.take_outgoing():
             if isinstance(output, Persist):
                 self._write(output.seq, output.records)
 
     def close(self) -> None:
-        """Stops the timers; the cores are not driven any more, also if a wake-up was asked for before."""
+        """Stops the timers and the worker thread. No further pass runs, even if one was already scheduled."""
         self._is_awake = self._is_closed = True
         self._worker.shutdown(wait=False, cancel_futures=True)
         self._timer.cancel()
@@ -357,7 +359,7 @@ class Engine:
             self._failed()
 
     def _failed(self) -> None:
-        """Cores that stopped in the middle of a step can't be driven on: they would acknowledge anything."""
+        """Stops the engine after an exception, because cores that were interrupted could acknowledge lost writes."""
         self.close()
         logs.event(_LOG, logging.CRITICAL, "engine.failed", exc_info=True)
         self.hooks.failed()
@@ -373,7 +375,8 @@ class Engine:
         now_ns, wall_ms = self._clock_ns(), self._wall_ms()
         replica, runtime = self.replica, self.runtime
         replica.tick(now_ns=now_ns, wall_ms=wall_ms)
-        # Before the runtime's own deadlines: a caller that waited for a level until then hears how far it got.
+        # This precedes the runtime's deadlines, so that a caller whose level timed out learns how many voters
+        # responded.
         self._replica_events()
         runtime.tick(now_ns=now_ns, wall_ms=wall_ms)
         runtime.seal()
@@ -400,9 +403,10 @@ class Engine:
                 if not future.done():
                     future.set_result(None)
         if self.commits.await_them(is_awaited=replica.awaits_disk) or replica.has_news:
-            self.wake()  # also if the runtime has asked for something since the replica's outputs were taken
+            self.wake()  # the runtime may have used the replica after its outputs were taken
         if persist is not None:
-            # The last thing: its thread can't begin before this one rests, and both would pay for its tries.
+            # Done last: the store's thread cannot run until this thread releases the GIL, and contending for it would
+            # slow both.
             self._write(persist.seq, persist.records)
 
     def _to_peer(self, message: ToPeer) -> None:
@@ -415,14 +419,14 @@ class Engine:
             self.replica.refused(output.peer, now_ns=self._clock_ns())
 
     def _replica_events(self) -> None:
-        """Tells the runtime of the replica's events, before anything else is asked of the runtime.
+        """Delivers the replica's pending events. This must happen before the runtime gets another command.
 
-        A peer's message brings a value of an agreed entry that was written under a higher ballot. A client's write
-        comes in the same loop turn. Were the runtime not told first, it would write over that value by its own
-        ballot, as if it had not been overtaken, and take its own earlier write for a part of the value.
+        Suppose that a peer's message brings a register value with a higher ballot, and a client's write arrives in the
+        same loop iteration. If the runtime did not learn of the value first, it would overwrite it under its own
+        preempted ballot, and wrongly assume that the value includes its own earlier write.
         """
         if self._is_telling or self._is_closed:
-            return  # a listener asks for something while it is told; or the engine is closed
+            return  # a callback re-entered during delivery, or the engine is closed
         self._is_telling = True
         try:
             self._tell()
@@ -449,7 +453,7 @@ class Engine:
                     self.wake()
 
     def _answered(self, event: TicketEvent) -> None:
-        """A ticket is a watch's, a task's of the engine, or the runtime's."""
+        """Routes a commit ticket's event to its owner: a watch, a waiting asyncio task, or the runtime."""
         ticket = event.ticket
         if not isinstance(ticket, WatchTicket):
             if not self._tickets.take(event):

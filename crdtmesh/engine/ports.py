@@ -1,4 +1,4 @@
-"""Ports of an engine: sinks of its outputs, hooks that tell its node, its counters, and errors of waiting."""
+"""The engine's interfaces to the rest of the node: output sinks, hooks, counters, and the errors of waiting tasks."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ from crdtmesh.runtime.messages import ChannelMessage, ReplyColumns, TurnColumns
 
 
 class CommitLost(Exception):
-    """An update that a read could have seen will not reach the disk; whether it survives is unknown."""
+    """The disk failed before an update that a read could have seen was committed. It may or may not survive."""
 
 
 class LevelUnreached(Exception):
-    """A read got no answer of as many voters as its level asks for, in its time.
+    """A read or write did not get responses from as many voters as its level requires.
 
     Attributes:
-        acks: voters that were counted.
-        needed: how many the level asks for.
-        is_overtaken: the time is not over, but others have promised a higher ballot.
+        acks: how many voters were counted.
+        needed: how many voters the level requires.
+        is_overtaken: whether the request was preempted, for example by a higher ballot, instead of timing out.
     """
 
     def __init__(self, acks: int, needed: int, *, is_overtaken: bool = False) -> None:
@@ -31,45 +31,45 @@ class LevelUnreached(Exception):
 
 
 class CallerSink(Protocol):
-    """Where the replies to one caller go."""
+    """Receives the replies for one caller."""
 
     def deliver_replies(self, columns: ReplyColumns) -> None:
         """Takes replies; must not block."""
 
 
 class SubscriberSink(Protocol):
-    """Where the messages of a channel go."""
+    """Receives a topic's messages for one subscriber."""
 
     def deliver_message(self, message: ChannelMessage) -> None:
         """Takes a message; must not block."""
 
     def end(self) -> None:
-        """No more messages come: the node is shutting down."""
+        """Ends the subscription, because the node is shutting down."""
 
 
 class HostSink(Protocol):
-    """Where the turns of one host go."""
+    """Receives the turns for one host."""
 
     def deliver_turns(self, columns: TurnColumns) -> None:
         """Takes turns; must not block."""
 
     def deliver_notice(self, message: str) -> None:
-        """Takes words for the people behind the host."""
+        """Takes a human-readable message for the host's developer or operator."""
 
 
 @dataclass(slots=True)
 class Hooks:
-    """The node's functions that the engine calls.
+    """Callbacks through which the engine notifies its node.
 
     Attributes:
         changed: an entry changed.
-        caught_up: all events of a system that a peer had are applied here.
-        reconciled: all events that a peer had when this node came are applied here, of every system.
-        offers_changed: this node offers other actors than before.
-        read_only: a commit failed; nothing more is acknowledged.
-        identity_needed: the replica needs a fresh id.
+        caught_up: this node has applied all events of a system that a peer had.
+        reconciled: this node has applied all events, of every system, that a peer had when this node connected.
+        offers_changed: the set of actors that this node offers has changed.
+        read_only: a commit failed, so no further update will be acknowledged.
+        identity_needed: the replica needs a new replica id.
         rights_wanted: an update of a bounded counter was refused for lack of rights.
-        failed: the cores broke one of their own rules; the engine has stopped, and so must the node.
+        failed: a core raised an unexpected exception. The engine has stopped, and the node must stop too.
     """
 
     changed: Callable[[EntryKey], None] = lambda key: None
@@ -84,18 +84,18 @@ class Hooks:
 
 @dataclass(slots=True)
 class Counters:
-    """Counts since the start.
+    """Totals since the node started.
 
     Attributes:
-        calls: calls taken.
+        calls: calls that were replied to, and one-way calls that failed.
         failures: calls that failed, by error code.
-        rejected: peers' payloads that were not understood, by reason.
-        clients_rejected: messages of local clients and hosts that were not understood, by reason.
-        alarms: by kind, zeros included: a rate sees no first alarm without a zero before it.
-        conflicts: opaque states that were written at two places at once and put aside.
-        definition_conflicts: actors that hosts declared as different things.
-        turns: of the engine; each works off all that came since the last.
-        commits: groups of changes that the disk has taken.
+        rejected: messages from peers that were rejected, by reason.
+        clients_rejected: messages from local clients and hosts that were rejected, by reason.
+        alarms: alarms by kind. Every kind starts at zero, because a rate would otherwise miss the first alarm.
+        conflicts: losing siblings that resulted from concurrent writes of opaque states.
+        definition_conflicts: cases in which hosts declared the same actor differently.
+        turns: passes of the engine. Each pass processes all inputs since the previous pass.
+        commits: commit groups that were written to disk.
     """
 
     calls: int = 0
@@ -109,7 +109,7 @@ class Counters:
     commits: int = 0
 
     def named(self) -> dict[str, int]:
-        """Under the names that status shows."""
+        """Returns the counters under the names that `status` shows."""
         return {
             **{f"call.failed.{code}": count for code, count in sorted(self.failures.items())},
             **{f"replication.rejected.{reason}": count for reason, count in sorted(self.rejected.items())},

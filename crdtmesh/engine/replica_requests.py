@@ -1,4 +1,4 @@
-"""Questions of tasks to the replica, each awaited: the state at voters and peers, and changes to it there."""
+"""Awaitable wrappers for the replica's requests: quorum reads and writes, ballots, explanations and session tokens."""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ from crdtmesh.replication.outputs import EntryKey, EventRun, Explanation, ReadAt
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.update import Update
 
-# Where other updates of the shard come in between every time, a long one is worked out in its turn after all.
+# Attempts to compute a large update in a thread. If other updates of the shard invalidate every attempt, the update is
+# computed on the loop when it is applied.
 _OFFLOAD_ATTEMPTS_MAX: Final = 4
 
 
 class ReplicaRequests:
-    """The questions that tasks ask the replica of an engine, and wait for; see `Engine.questions`.
+    """Lets asyncio tasks send requests to the replica and await the results; see `Engine.questions`.
 
     Args:
-        replica: is asked.
-        tickets: of the engine, which takes the answers.
-        wake: asks for a turn of the engine.
-        apart: has something done in a thread, while the loop goes on.
+        tickets: the engine's commit tickets, through which the results arrive.
+        wake: schedules a pass of the engine.
+        apart: runs a function in the worker thread.
     """
 
     def __init__(
@@ -46,9 +46,9 @@ class ReplicaRequests:
         self._long_updates = asyncio.Lock()
 
     async def work_out(self, update: Update) -> None:
-        """Has a long update worked out in a thread, if that can be, while the loop goes on.
+        """Precomputes a large update in the worker thread if possible, so that applying it does not block the loop.
 
-        One after the other: two that change one shard would have to begin anew.
+        Updates are computed one at a time, because two updates of the same shard would invalidate each other.
         """
         for _ in range(_OFFLOAD_ATTEMPTS_MAX):
             async with self._long_updates:
@@ -64,12 +64,12 @@ class ReplicaRequests:
                     return
 
     async def read_at(self, key: EntryKey, level: Level, *, timeout_ns: int) -> ReadAt:
-        """Reads an entry as so many voters have it, and repairs it at them first; see `Replica.read_at`.
+        """Reads an entry at a level, repairing stale voters before it returns; see `Replica.read_at`.
 
         Raises:
-            LimitExceeded: no entry can have this name.
+            LimitExceeded: the key is not a valid entry name.
             CommitLost: this node's disk failed.
-            LevelUnreached: too few voters answered in time; nothing was changed.
+            LevelUnreached: too few voters responded in time. The read changed no value.
         """
         with self._tickets.asking() as ticket:
             self._replica.read_at(key, level=level, ticket=ticket, timeout_ns=timeout_ns, now_ns=self._clock_ns())
@@ -78,10 +78,10 @@ class ReplicaRequests:
         return read
 
     async def confirm(self, key: EntryKey, ballot: Ballot, level: Level, *, timeout_ns: int) -> None:
-        """Waits until so many voters have this node's state of an entry, and have promised no higher ballot.
+        """Waits until enough voters have this node's state of an entry and have promised no ballot above `ballot`.
 
         Raises:
-            CommitLost, LevelUnreached: as `read_at`; or they have promised one.
+            CommitLost, LevelUnreached: as in `read_at`, or the ballot was preempted.
         """
         ticket, now_ns = self._tickets.new(), self._clock_ns()
         self._replica.acknowledge(
@@ -90,10 +90,10 @@ class ReplicaRequests:
         await self._ticket(ticket)
 
     async def prepare(self, key: EntryKey, *, timeout_ns: int) -> Ballot:
-        """Has a majority promise a ballot for an entry, and joins their states of it; see `Replica.prepare`.
+        """Gets a majority's promise for a new ballot, joins their states, and returns it; see `Replica.prepare`.
 
         Raises:
-            CommitLost, LevelUnreached: as `read_at`.
+            CommitLost, LevelUnreached: as in `read_at`.
         """
         ticket = self._tickets.new()
         self._replica.prepare(key, ticket=ticket, timeout_ns=timeout_ns, now_ns=self._clock_ns())
@@ -103,10 +103,10 @@ class ReplicaRequests:
         return read.ballot
 
     async def take_over(self, *, timeout_ns: int) -> None:
-        """Waits until this node holds all events of a majority; see `Replica.take_over`.
+        """Waits until this node has all events and promises of a majority; see `Replica.take_over`.
 
         Raises:
-            CommitLost, LevelUnreached: as `read_at`; or the voter list has changed meanwhile.
+            CommitLost, LevelUnreached: as in `read_at`, or the voter list changed meanwhile.
         """
         ticket = self._tickets.new()
         self._replica.take_over(ticket, timeout_ns=timeout_ns, now_ns=self._clock_ns())
@@ -116,7 +116,7 @@ class ReplicaRequests:
         """Waits until a majority has confirmed a write of this node under a ballot; see `Replica.acknowledge`.
 
         Raises:
-            CommitLost, LevelUnreached: as `read_at`; or they have promised a higher ballot.
+            CommitLost, LevelUnreached: as in `read_at`, or the ballot was preempted.
         """
         ticket, now_ns = self._tickets.new(), self._clock_ns()
         self._replica.acknowledge(
@@ -125,14 +125,14 @@ class ReplicaRequests:
         await self._ticket(ticket)
 
     async def read_range_at(self, system: str, prefix: str, level: Level, *, timeout_ns: int) -> None:
-        """Joins the entries below a prefix with the states of so many voters, as `read_at` does for one entry."""
+        """Joins the voters' states of all entries with a key prefix, as `read_at` does for one entry."""
         now_ns, new = self._clock_ns(), self._tickets.new
         tickets = self._replica.read_range_at(system, prefix, new, level=level, timeout_ns=timeout_ns, now_ns=now_ns)
         self._wake()
         await self._tickets.wait_for_all(tickets)
 
     async def explained(self, key: EntryKey) -> Explanation:
-        """All that is known here of an entry; a long one is worked out in a thread."""
+        """Returns this node's explanation of an entry. For a large entry it is computed in the worker thread."""
         noted = self._replica.noted(key)
         if self._replica.options.is_long(noted.length):
             await self._apart(noted.work)
@@ -141,10 +141,10 @@ class ReplicaRequests:
         return noted.found
 
     async def explain_at(self, peer: str, key: EntryKey, *, timeout_ns: int) -> Explanation | None:
-        """A peer's explanation of an entry; None when it has no link or does not answer in time.
+        """Returns a peer's explanation of an entry, or None if the peer has no link or does not respond in time.
 
         Raises:
-            LimitExceeded: no entry can have this name.
+            LimitExceeded: the key is not a valid entry name.
             CommitLost: this node's disk failed.
         """
         with self._tickets.asking() as ticket:
@@ -157,9 +157,9 @@ class ReplicaRequests:
         """Waits until this node has all updates that these session tokens name; see `Replica.await_token`.
 
         Raises:
-            TokenInvalid: one is none of this cluster's.
+            TokenInvalid: a token is not valid for this cluster.
             CommitLost: this node's disk failed.
-            LevelUnreached: some of the updates did not come in time.
+            LevelUnreached: some of the updates did not arrive in time.
         """
         tickets, now_ns = [], self._clock_ns()
         for token in tokens:
@@ -170,6 +170,6 @@ class ReplicaRequests:
         await self._tickets.wait_for_all(tickets)
 
     async def _ticket(self, ticket: Ticket) -> Answer:
-        """Waits for the event of a ticket of ours."""
+        """Wakes the engine and waits for the ticket's event."""
         self._wake()
         return await self._tickets.wait(ticket)

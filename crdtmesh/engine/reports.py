@@ -1,4 +1,4 @@
-"""Reports of the cores that no call waits for: counted, logged at a bounded rate, passed on to the node."""
+"""Handles core events that no call waits for: counts them, logs them at a bounded rate, and calls the node's hooks."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _LOG: Final = logging.getLogger("crdtmesh.engine")
 
 
 class Reports:
-    """The reports of one engine."""
+    """Turns the core events of one engine into counters, log events and hook calls."""
 
     def __init__(self, hooks: Hooks, counters: Counters) -> None:
         self._hooks = hooks
@@ -39,7 +39,7 @@ class Reports:
         self._limit = logs.RateLimit(5.0)
 
     def client_rejected(self, reason: str, detail: str) -> None:
-        """A client or a host of this node broke the rules; the arguments are as of `Engine.client_rejected`."""
+        """Counts and logs a protocol violation by a client or host. `reason` becomes part of the counter's name."""
         self._counters.clients_rejected[reason] = self._counters.clients_rejected.get(reason, 0) + 1
         if self._limit():
             logs.event(_LOG, logging.WARNING, "client.rejected", reason=reason, detail=detail)
@@ -47,7 +47,7 @@ class Reports:
     def replica_event(
         self, event: Alarm | Rejected | ReadOnly | ReplicaIdNeeded | RightsWanted | CaughtUp | ShardTaken | Reconciled
     ) -> None:
-        """Something happened in the replica that no call waits for."""
+        """Handles an event of the replica that no call waits for."""
         if isinstance(event, ReadOnly):
             logs.event(_LOG, logging.ERROR, "storage.failed", reason=event.reason)
             self._hooks.read_only(event.reason)
@@ -78,7 +78,7 @@ class Reports:
                 logs.event(_LOG, logging.WARNING, f"replication.{event.kind}", detail=event.detail)
 
     def runtime_event(self, event: Event) -> None:
-        """Something happened in the runtime that no call waits for."""
+        """Handles an event of the runtime that no call waits for."""
         if isinstance(event, OffersChanged):
             self._hooks.offers_changed()
         elif isinstance(event, DefinitionsConflict):

@@ -1,4 +1,4 @@
-"""Sinks of an engine: callers, hosts and subscribers, each under a number of its own."""
+"""Routes the runtime's outputs to the connected callers, hosts and subscribers."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from crdtmesh.runtime.messages import CallerId, HostId, Outgoing, ReplyColumns
 
 
 class Sinks:
-    """The receivers of the runtime's outputs, by their ids.
+    """The receivers of the runtime's outputs, by id.
 
     Args:
-        counters: where calls and their failures are counted.
+        counters: counts calls and their failures.
 
     Attributes:
-        callers: take replies.
-        hosts: take turns.
-        subscribers: take the messages of channels.
+        callers: receive replies.
+        hosts: receive turns.
+        subscribers: receive the messages of topics.
     """
 
     def __init__(self, counters: Counters) -> None:
@@ -30,12 +30,12 @@ class Sinks:
         self._ids = 0
 
     def new_id(self) -> int:
-        """A number that none of them had before."""
+        """Returns an id that no caller, host or subscriber has had before."""
         self._ids += 1
         return self._ids
 
     def deliver(self, outgoing: Outgoing) -> None:
-        """Hands out replies, turns and messages of channels; those for receivers that are gone are dropped."""
+        """Delivers turns, replies and topic messages. Outputs for receivers that have disconnected are dropped."""
         for host, turns in outgoing.hosts:
             self.times.handed_out(turns)
             if (sink := self.hosts.get(host)) is not None:
@@ -49,7 +49,7 @@ class Sinks:
                 listener.deliver_message(published)
 
     def notice(self, hosts: Iterable[HostId], message: str) -> None:
-        """Tells the people behind these hosts."""
+        """Sends a human-readable message to each of these hosts that is still connected."""
         for host in hosts:
             if (sink := self.hosts.get(host)) is not None:
                 sink.deliver_notice(message)

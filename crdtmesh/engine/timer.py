@@ -8,7 +8,7 @@ from typing import Final
 
 
 class DeadlineTimer:
-    """A timer of a loop that is left alone as long as its deadline stays where it was, as it does in most turns."""
+    """An asyncio timer that is rescheduled only if its deadline changes, which it does not in most engine passes."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, action: Callable[[], None]) -> None:
         self._loop: Final = loop
@@ -17,7 +17,7 @@ class DeadlineTimer:
         self._handle: asyncio.TimerHandle | None = None
 
     def arm(self, due_ns: int | None, *, now_ns: int) -> None:
-        """Has the action run at a deadline, at once if it has passed; None for never."""
+        """Schedules the action for `due_ns`, or immediately if that time has passed. None cancels the timer."""
         if due_ns == self._due_ns:
             return
         self.cancel()
@@ -26,13 +26,13 @@ class DeadlineTimer:
             self._handle = self._loop.call_later(max(0, due_ns - now_ns) / 1e9, self._fire)
 
     def cancel(self) -> None:
-        """Has nothing run."""
+        """Cancels the scheduled action, if any."""
         self._due_ns = None
         if self._handle is not None:
             self._handle.cancel()
             self._handle = None
 
     def _fire(self) -> None:
-        # Forgotten first: the same deadline, when it was met too early, is armed again.
+        # Cleared before the action, so that the same deadline can be armed again if the timer fired early.
         self._due_ns = self._handle = None
         self._action()

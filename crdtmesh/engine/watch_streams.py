@@ -1,4 +1,4 @@
-"""Streams of the subscriptions of a node under asyncio: glue between `Watches`, the engine and the edge."""
+"""Asyncio streams for a node's watches. They connect the `Watches` core to the engine and the edge."""
 
 from __future__ import annotations
 
@@ -12,10 +12,11 @@ from crdtmesh.replication.watch.watches import Watches, WatchTicket
 
 
 class WatchEnded(Exception):
-    """A watch does not go on; its reader keeps the events that it has.
+    """A watch has ended for this reader. The events that it has already received remain valid.
 
     Attributes:
-        code: "superseded": another reader goes on with it; "draining": the node is shutting down.
+        code: "superseded" if another reader resumed the watch, "draining" if the node is shutting down, or the reason
+            for which the core ended the watch.
     """
 
     def __init__(self, code: WatchEnd | Literal["superseded", "draining"], detail: str) -> None:
@@ -33,10 +34,10 @@ class WatchStream:
         self._ended: WatchEnded | None = None
 
     async def next(self) -> tuple[WatchBatch, str]:
-        """The next batch and its token; the same again until `done`.
+        """Waits for the next batch and returns it with its resume token. The same batch is returned until `done`.
 
         Raises:
-            WatchEnded: there is none, and will be none.
+            WatchEnded: no more batches will come.
         """
         watch = self._watch
         while True:
@@ -48,38 +49,39 @@ class WatchStream:
             token = self._streams.watches.token(watch, batch)
             if batch.is_told:
                 return batch, token
-            # To compare a long entry takes long, so the loop goes on meanwhile.
+            # Computing the changes of a large entry is slow, so it runs in a thread.
             batch = await asyncio.to_thread(batch.told)
             if not batch.says_nothing:
                 return batch, token
             self.done()
 
     def done(self) -> None:
-        """The batch is with the reader.
+        """Acknowledges the current batch, so that `next` returns the following batch.
 
         Raises:
-            WatchEnded: the watch goes on elsewhere, or not at all.
+            WatchEnded: the watch has ended, or another reader has resumed it.
         """
         self._check()
         self._streams.advance(self._watch)
 
     def skip(self, version: int) -> None:
-        """The reader has just made this version of its only entry, of which it was told before, and knows it.
+        """Suppresses the event for a version that the reader wrote itself.
 
-        The reader's next event of a Yjs document brings that change once more.
+        The watch must cover a single entry that the reader has already received. For a Yjs document, the reader's next
+        event includes the skipped change.
         """
         self._watch.own.add(version)
 
     def close(self) -> None:
-        """The reader is gone; it may come back with the token of the last batch that it has."""
+        """Detaches the reader. It can resume later with the token of the last batch that it received."""
         self._streams.closed(self, self._watch)
 
     def wake(self) -> None:
-        """There is a batch, or an end."""
+        """Wakes the reader, because a batch is ready or the watch has ended."""
         self._woken.set()
 
     def end(self, ended: WatchEnded) -> None:
-        """The reader gets nothing more."""
+        """Ends the stream: `next` and `done` raise `ended` from now on."""
         self._ended = self._ended or ended
         self._woken.set()
 
@@ -91,12 +93,12 @@ class WatchStream:
 
 
 class WatchStreams:
-    """All watches of a node; driven by the engine, once per loop turn.
+    """The watch streams of a node. The engine drives them once in each pass.
 
     Args:
-        watches: the core.
-        barrier: has `committed` called when all that could have been seen so far is on disk.
-        wake: asks for a loop turn of the engine.
+        watches: the core that holds the watches.
+        barrier: arranges a call of `Watches.committed` once all changes visible so far are on disk.
+        wake: schedules a pass of the engine.
     """
 
     def __init__(
@@ -115,7 +117,7 @@ class WatchStreams:
         self._is_closed = False
 
     def open(self, selection: Selection, *, interval_ns: int, token: str, is_early: bool = False) -> WatchStream:
-        """A reader of a watch that begins, or of one that goes on; see `Watches.open`.
+        """Starts a watch, or resumes one from a token, and returns its stream; see `Watches.open`.
 
         Raises:
             WatchRefused, WatchEnded: nothing was opened.
@@ -138,7 +140,7 @@ class WatchStreams:
         return len(self._streams)
 
     def sizes(self) -> dict[str, int]:
-        """How much there is now, under the names that status shows."""
+        """Returns the current numbers of readers, watches and held bytes, under the names that `status` shows."""
         return {
             "watches.readers": self.readers,
             "watches.kept": len(self.watches),
@@ -146,12 +148,12 @@ class WatchStreams:
         }
 
     def advance(self, watch: Watch) -> None:
-        """The reader has the first batch."""
+        """Drops the first batch in a watch's queue, because the reader has received it."""
         if self.watches.advance(watch):
             self._wake()
 
     def closed(self, stream: WatchStream, watch: Watch) -> None:
-        """A reader is gone."""
+        """Parks a watch whose reader has gone, unless another reader has already resumed it."""
         if self._streams.get(watch.number) is stream:
             del self._streams[watch.number]
             self.watches.park(watch, now_ns=self._clock_ns())
@@ -164,7 +166,7 @@ class WatchStreams:
             self.watches.changed(key, now_ns=now_ns, version=version, is_expired=is_expired, is_local=is_local)
 
     def work(self, now_ns: int) -> None:
-        """Takes the changes that are due; readers see them behind the barrier."""
+        """Collects the changes that are due. Readers see them once they have passed the commit barrier."""
         for ticket in self.watches.tick(now_ns=now_ns):
             self._barrier(ticket)
 

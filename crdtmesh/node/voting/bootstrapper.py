@@ -1,16 +1,16 @@
-"""Founder: decides when a new node founds a mesh, and when one that was alone gives way to another.
+"""Decides when a new node bootstraps a mesh, and when a single-node mesh yields to another mesh.
 
-A new node looks for others first. It founds a mesh when it has found no node of another mesh, nor a new node before it
-by name. That saves the calls of machines that are started together; safety does not rest on it, since a look can miss
-others. It rests on the rule by which one of two meshes gives way (`crdtmesh.replication.quorum.bootstrap_status`).
+A new node first searches for peers. It bootstraps if it finds neither a member of a mesh nor a new node with a lower
+name. The search keeps calls from failing on machines that start together. Safety does not depend on it, because it can
+miss peers. Safety comes from the rule for yielding (`crdtmesh.replication.quorum.bootstrap_status`).
 
-Both sides of a new link know by the hellos which one that is. It ends the link before any state has passed, and all its
-other links; then it gives way, and dials again.
+The hellos of a new link show both sides which of them must yield. That node rejects the link before any state is
+exchanged, yields, closes its other links, and dials again.
 
-A node that was invited founds no mesh, and joins no single node but the one that invited it:
+An invited node never bootstraps, and the only single-node mesh that it joins is its inviter's. Without this rule:
 
-    n0 gave the seat to anna, invites n1 and n2, and is off. They find each other, and would be a mesh of several, to
-    which n0 gives way.
+    n0 sold a ticket to anna, invites n1 and n2, and is switched off. They find each other and form a multi-node
+    mesh, to which n0 would have to yield.
 """
 
 from __future__ import annotations
@@ -29,16 +29,17 @@ from crdtmesh.replication.quorum.bootstrap_status import INVITED, SEVERAL, Boots
 
 _LOG: Final = logging.getLogger(__name__)
 
-# Discovery asks at once and after a second; other nodes answer within some 100 ms.
+# Search time with discovery, which queries at once and again after a second. Peers respond within a few 100 ms.
 DISCOVERY_WAIT_S: Final = 1.25
 
-# A node with a join list is more patient: the others may be far away, or busy.
+# Search time with a join list. It is longer because the listed nodes may be distant or busy.
 CONTACT_S: Final = 3.0
 
-# A node without a join list that has found no others by then is ready without their state.
+# A node without a join list that has found no peers after this time becomes ready without their state.
 REACH_S: Final = 0.5
 
-# A member that is known and gets no link may be behind a closed port, or just gone: others take it for dead by then.
+# How long to wait for a known member without a link. Its port may be blocked, or it may have just stopped, in which
+# case it has been declared dead by then.
 UNLINKED_S: Final = 10.0
 
 _AGAIN_S: Final = 0.05
@@ -46,23 +47,23 @@ _SELDOM_S: Final = 1.0
 
 
 def look_s(config: NodeConfig) -> float:
-    """For how long a node of these settings looks for others before it founds a mesh."""
+    """Returns how many seconds a node with these settings searches for peers before it bootstraps a mesh."""
     if config.join:
         return CONTACT_S
     return 0.0 if config.discovery in ("none", "static") else DISCOVERY_WAIT_S
 
 
 class Bootstrapper:
-    """Founds a mesh for this node, or has it join another one.
+    """Bootstraps a mesh for this node, or makes the node join another mesh.
 
     Args:
-        relink: ends all links, and dials again.
-        invitation: by which this node came.
-        look_s: for how long to look for others; 0 when there is no way to find them.
-        is_empty: this node has started without state.
+        relink: closes all links and dials again.
+        invitation: the invitation with which this node joined, if any.
+        look_s: how long to search for peers; 0 if there is no way to find any.
+        is_empty: whether this node started without state.
 
     Attributes:
-        values_given: how many values this node had agreed on alone when it gave way.
+        values_given: how many values lost their ballot when this node yielded.
     """
 
     def __init__(
@@ -91,12 +92,12 @@ class Bootstrapper:
 
     @property
     def standing(self) -> BootstrapStatus:
-        """The mesh that this node is of."""
+        """This node's bootstrap status."""
         found = self._founding.standing()
         return INVITED if found.is_new and self._invitation.by else found
 
     def begin(self, peers: Callable[[], Collection[str]]) -> None:
-        """Membership looks for others from here on; `peers` gives the members that it knows."""
+        """Starts the search, once membership is running. `peers` returns the members that are currently known."""
         self._peers = peers
         self._begin()
 
@@ -108,12 +109,12 @@ class Bootstrapper:
             self._look()
 
     def close(self) -> None:
-        """Ends the look for others."""
+        """Stops the search for peers."""
         if self._timer is not None:
             self._timer.cancel()
 
     def go_on_without(self, name: str) -> None:
-        """An operator says that a node is gone for good."""
+        """Stops waiting for the inviter if it is the node that an operator has declared permanently gone."""
         if name == self._invitation.by:
             self._invitation.forget()
             self._look()
@@ -122,21 +123,21 @@ class Bootstrapper:
 
     @property
     def awaited(self) -> list[str]:
-        """The peers without which this node, which is new, founds no mesh; sorted."""
+        """The sorted names of the peers that this new node is waiting for instead of bootstrapping a mesh."""
         if not self.standing.is_new or self._looked_s < self._look_s:
             return []
         return [self._invitation.by] if self._invitation.by else sorted(self._unlinked)
 
     @property
     def awaits_state(self) -> bool:
-        """Whether this node, which started without state, still lacks that of the others that it has reached."""
+        """Whether this node started empty and still expects to receive its first state from a peer."""
         if self._awaits_state and self._began_s is not None:
             self._awaits_state = not self._founding.has_first_state and self._may_get_state()
         return self._awaits_state
 
     async def stated(self, *, is_stopping: Callable[[], bool]) -> None:
-        """Returns when there is no state to wait for, or the node is to stop."""
-        while self.awaits_state and not is_stopping():  # noqa: ASYNC110 - state that comes tells nobody
+        """Waits until `awaits_state` is false or the node is stopping."""
+        while self.awaits_state and not is_stopping():  # noqa: ASYNC110 - no event signals arriving state
             await asyncio.sleep(_AGAIN_S)
 
     def _may_get_state(self) -> bool:
@@ -153,7 +154,7 @@ class Bootstrapper:
         return self.standing.capabilities()
 
     def meets(self, peer: str, capabilities: Sequence[str]) -> str:
-        """Takes the capabilities in a peer's hello; why there can be no link yet, or an empty text."""
+        """Handles the capabilities in a peer's hello. Returns the reason to reject the link, or "" to accept it."""
         theirs, own = standing_in(capabilities), self.standing
         if own.yields_to(theirs):
             if self._founding.is_founder:
@@ -161,7 +162,8 @@ class Bootstrapper:
                     self._gives_way = True
                     asyncio.get_running_loop().call_soon(self._give_way, peer)
                 return "this node joins the mesh of the other one first"
-            # It has the state of a single node, which decides for both. That one's mesh may have grown meanwhile.
+            # This node only replicates a single-node mesh, whose voter decides for both. That mesh may have gained
+            # voters meanwhile.
             if theirs.step < SEVERAL or any(own.founder == each.founder for each in self._linked.values()):
                 return f"{own.founder!r} joins the mesh of the other one first"
         if own == INVITED != theirs and theirs.step < SEVERAL and peer != self._invitation.by:
@@ -170,10 +172,10 @@ class Bootstrapper:
         return ""
 
     def parted(self, peer: str) -> None:
-        """A link is down."""
+        """Forgets the bootstrap status of a peer whose link is down."""
         self._linked.pop(peer, None)
 
-    # --- inside
+    # --- helpers
 
     @property
     def _looked_s(self) -> float:
@@ -213,7 +215,7 @@ class Bootstrapper:
         self._timer = asyncio.get_running_loop().call_later(again_s, self._look)
 
     def _is_first(self) -> bool:
-        """Whether no other node is known that has a mesh, or is to found one."""
+        """Returns whether this node should bootstrap: the search found no mesh, and no node that should go first."""
         looked_s = self._looked_s
         if self._invitation.by or looked_s < self._look_s:
             return False

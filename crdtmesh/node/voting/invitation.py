@@ -1,6 +1,6 @@
-"""Invitation: the node that let this machine in, as `crdtmesh join` has noted it beside the certificate.
+"""Remembers which node invited this machine. `crdtmesh join` stores the name next to the certificate.
 
-It counts until this node has a mesh together with others. An operator ends it, too, when that node is gone for good.
+The invitation applies until this node is in a mesh with other nodes, or an operator declares the inviter gone.
 """
 
 from __future__ import annotations
@@ -21,10 +21,10 @@ class Invitation:
     """The invitation of one node.
 
     Args:
-        path: of the file; None for none.
+        path: the file with the inviter's name, if any.
 
     Attributes:
-        by: name of the node that let this one in; empty for none.
+        by: the inviter's name; empty if there is no invitation.
     """
 
     def __init__(self, path: Path | None = None) -> None:
@@ -35,7 +35,7 @@ class Invitation:
                 self.by = file.read(_NAME_BYTES_MAX).strip()
 
     def forget(self) -> None:
-        """Ends the invitation."""
+        """Ends the invitation and deletes its file."""
         if not self.by:
             return
         self.by = ""

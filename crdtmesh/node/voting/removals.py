@@ -1,17 +1,17 @@
-"""Removals from the voter lists: one after the other, each confirmed by a majority of the list that gets shorter.
+"""Removes voters one at a time. A majority of the current voter list confirms each removal.
 
-The list itself is joined like all state, so two nodes could take off two others at the same moment:
+The list is replicated like any other state, so without coordination two nodes could be removed concurrently:
 
-    n0 to n3 vote. n0 hears that n2 is taken off, n1 and n3 that n0 is. n1 and n3 are a majority of the three that they
-    know, n0 and n2 could be one of theirs: each pair confirms writes that the other never hears of.
+    n0 to n3 vote. n0 learns that n2 was removed, while n1 and n3 learn that n0 was. n1 and n3 are a majority of the
+    three voters that they know, and n0 and n2 could be one of theirs. Each pair confirms writes that the other misses.
 
-So a removal is written down first, in one register for the whole mesh, under a ballot that a majority has promised. A
-node that finds one there which was not carried out does that before its own. The register names the seat too: a node
-that came back with another disk is not meant.
+A removal is therefore first recorded in one mesh-wide register, under a ballot that a majority has promised. A node
+that finds an unfinished removal there completes it before its own. The record includes the voter's registration, so it
+does not apply to a node that has returned with another disk.
 
-Nodes of commit a01a7e5 take each other off without asking, and confirm every removal. So no node is taken off while one
-of them votes, but that one itself, and one of two that leaves. `tests/property/voter_removal_model.py` shows the
-failure without each rule.
+Nodes of commit a01a7e5 remove voters without coordination, and confirm every removal. While such a node votes, no other
+voter can be removed, unless it is one of two voters and leaves by itself. `tests/property/voter_removal_model.py` shows
+what fails without each rule.
 """
 
 from __future__ import annotations
@@ -37,16 +37,17 @@ from crdtmesh.replication.update import Update
 
 _LOG: Final = logging.getLogger(__name__)
 
-# A majority that is there answers within some round trips; lost messages come by the next repair, within a second.
+# Timeout of each quorum request. A reachable majority responds within a few round trips, and anti-entropy makes up for
+# lost messages within a second.
 QUESTION_TIMEOUT_NS: Final = 3_000_000_000
 
-# Others take nodes off as well, or the list grows: it is tried again after a random part of the time that the try took,
-# then of twice that time, and so on. So one of several gets through, on slow machines too.
+# A removal is retried if it competes with another removal or the list grows. The backoff is a random fraction of the
+# failed attempt's duration, and doubles with each attempt, so one competitor succeeds even on slow machines.
 _TRIES: Final = 20
 _DOUBLINGS_MAX: Final = 4
 _PAUSE_S_MIN: Final = 0.01
 
-# A node that is to abstain tries again after so long, when no majority was there.
+# Retry interval for a node that wants to become a non-voter but could not reach a majority.
 _WITHDRAWAL_PAUSE_S: Final = 5.0
 
 _REMOVAL_URL: Final = "crdtmesh/removal"
@@ -54,13 +55,10 @@ _FIRST_WRITE: Final = bytes(8)
 
 
 class Removals:
-    """Takes nodes off the voter lists.
+    """Removes nodes from the voter lists.
 
     Args:
-        older: voters that are not known to compare ballots.
-
-    Attributes:
-        engine, voters: these.
+        older: returns the voters that are not known to support ballots.
     """
 
     def __init__(
@@ -74,24 +72,25 @@ class Removals:
         voters.withdraw = self.withdraw
 
     async def take_off(self, node: str) -> list[str]:
-        """Takes a node off all lists, unless they would be empty; the systems whose lists it was on.
+        """Removes a node from all voter lists, unless it is the last voter. Returns the systems that listed it.
 
         Raises:
-            LevelUnreached: no majority of the voters has answered; the node is on the lists.
+            LevelUnreached: no majority confirmed the removal, or a voter must be upgraded first. The node is still
+                listed.
             CommitLost: this node's disk failed.
         """
         clock, systems = asyncio.get_running_loop().time, self.voters.systems_of(node)
         for tries in range(_TRIES):
             began_s, voters = clock(), self.engine.replica.voter_list()
             if not self.voters.systems_of(node):
-                return systems  # perhaps by another node, which found it written down
+                return systems  # another node may have completed the recorded removal
             if voters.voters == (node,):
                 return []
             if node not in voters.seats:
                 return self.voters.remove(node)
             if self.awaited_for(node):
                 if len(voters.voters) == 2 and node == self.voters.node:
-                    return self.voters.remove(node)  # the other one has all that both have confirmed
+                    return self.voters.remove(node)  # the other voter has every confirmed write
                 raise LevelUnreached(0, voters.majority)
             ballot, target = await self._write_down(node, voters)
             if target:
@@ -106,13 +105,13 @@ class Removals:
         raise LevelUnreached(0, voters.majority, is_overtaken=True)
 
     def awaited_for(self, node: str) -> list[str]:
-        """Voters that have to be upgraded, or removed, before a node can be taken off; sorted."""
+        """Returns the sorted names of the voters that must be upgraded or removed before `node` can be removed."""
         return sorted({*self._older()} & self.engine.replica.voter_list().seats.keys() - {node})
 
     async def take_off_lost(self, node: str) -> list[str]:
-        """Takes off a node that is gone, on behalf of an operator; see `take_off`.
+        """Removes a node that an operator has declared gone; see `take_off`.
 
-        Of two voters one is no majority. There the operator confirms in place of the node that is gone.
+        If there are only two voters, the survivor is not a majority, so the operator's word replaces the lost vote.
         """
         voters = self.engine.replica.voter_list().voters
         if len(voters) == 2 and {node, self.voters.node} == {*voters}:
@@ -120,12 +119,12 @@ class Removals:
         return await self.take_off(node)
 
     def withdraw(self) -> None:
-        """Takes this node off the lists as soon as a majority agrees: it is to abstain, and others vote."""
+        """Starts to remove this node in the background, so that it becomes a non-voter. Retries until that succeeds."""
         if self._withdrawal is None or self._withdrawal.done():
             self._withdrawal = asyncio.get_running_loop().create_task(self._withdraw())
 
     def close(self) -> None:
-        """Gives a withdrawal up."""
+        """Cancels a withdrawal that is in progress."""
         if self._withdrawal is not None:
             self._withdrawal.cancel()
 
@@ -138,14 +137,17 @@ class Removals:
             await asyncio.sleep(_WITHDRAWAL_PAUSE_S)
 
     async def told(self) -> None:
-        """Waits until a majority knows the list as it is here, if there is one."""
+        """Waits until a majority has this node's version of the voter list. Returns without an error on a timeout."""
         try:
             await self.engine.questions.read_at(voters_key(MESH_SYSTEM), MAJORITY, timeout_ns=QUESTION_TIMEOUT_NS)
         except LevelUnreached:
             return
 
     async def _write_down(self, node: str, voters: VoterList) -> tuple[Ballot | None, str]:
-        """Has a majority of this list write down a removal; its ballot, and the node to take off, or an empty name."""
+        """Records a removal at a majority of `voters`. Returns the ballot and the node to remove, or "" to retry.
+
+        If the register holds an unfinished removal, that removal is recorded and returned instead of `node`.
+        """
         engine = self.engine
         ballot = None
         try:
@@ -167,11 +169,11 @@ class Removals:
         return ballot, target if self._is_list(voters) else ""
 
     def _is_list(self, voters: VoterList) -> bool:
-        """Whether the list is still this one: answers under two lists make no majority."""
+        """Returns whether the voter list is unchanged. Responses under two different lists do not form a majority."""
         return self.engine.replica.voter_list().label == voters.label
 
     def _unfinished(self, voters: VoterList) -> str:
-        """The node whose removal is written down and was not carried out; empty for none."""
+        """Returns the node whose removal is recorded but was not completed, or "" if there is none."""
         entry = self.engine.replica.read(REMOVAL_KEY)
         match None if entry is None else current(entry.store):
             case [str(url), bytes(data), *_] if url == _REMOVAL_URL:
@@ -181,6 +183,6 @@ class Removals:
 
 
 def _part(ballot: Ballot | None) -> float:
-    """A number from 0 to 1, hardly ever the same on two nodes."""
+    """Returns a fraction from 0 to 1 for the backoff. It is a hash of the ballot, so it differs between nodes."""
     data = b"" if ballot is None else ballot.encode()
     return int.from_bytes(blake2b(data, digest_size=2).digest(), "big") / 0xFFFF

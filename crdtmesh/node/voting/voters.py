@@ -1,14 +1,15 @@
-"""Voter lists: a node adds itself to them once it has caught up; `removals` takes it off when it leaves.
+"""Adds this node to the voter lists once it has caught up, and edits the lists for `removals`.
 
-The first name is that of the node that founds the mesh (`bootstrapper`). A node that knows of no voters adds itself to
-no list: the nodes that it has caught up with are as new as it is.
+The first voter is the node that bootstraps the mesh (`bootstrapper`). A node that knows no voters does not add itself,
+because the nodes that it has caught up with are new too. The exception is when `expected_nodes` requires a majority of
+several nodes.
 
-The list is replicated state (`crdtmesh.replication.levels.voters_key`). An operator may have a node taken off it that
-will not come back; if it does, it counts again. The list never changes because a member is believed dead. A plain stop
-is no leave: the node comes back with its data and still counts.
+The lists are replicated state (`crdtmesh.replication.levels.voters_key`). An operator may remove a node that will not
+return. If it returns anyway, it catches up and votes again. A list never changes because a member is believed dead.
+Stopping a node does not remove it either: it restarts with its data and is still a voter.
 
-A node may be told to abstain, such as a laptop. It is on another list then, so that the others don't take it for one
-that is about to count.
+A node, such as a laptop, may be configured as a non-voter. It then appears on a separate list, so that other nodes do
+not mistake it for a node that is about to become a voter.
 """
 
 from __future__ import annotations
@@ -28,15 +29,15 @@ _LOG: Final = logging.getLogger(__name__)
 
 
 class Voters:
-    """This node's part in the voter lists.
+    """Maintains this node's membership of the voter lists.
 
     Args:
-        replica: where the lists are kept.
+        replica: stores the lists.
         wall_ms: wall-clock time, for the hybrid clock.
-        votes: this node is to count in majorities. One that is not stays on the lists while it is the only voter.
+        votes: whether this node should be a voter. If not, it still stays on the lists while it is the only voter.
 
     Attributes:
-        withdraw: takes this node off the lists; called when it is to abstain, and others vote.
+        withdraw: removes this node from the lists. Called if it should be a non-voter and other voters exist.
     """
 
     def __init__(
@@ -53,8 +54,8 @@ class Voters:
         self._replica = replica
         self._wall_ms = wall_ms
         self._seen: set[str] = set()
-        # The versions of the mesh's own list and of the abstaining nodes at the last look, and whether this node was on
-        # the list.
+        # As of the last check: the versions of the mesh's voter list and of the non-voter list, and whether this node
+        # was a voter.
         self._versions = (0, 0)
         self._is_listed = False
         self._has_left = False
@@ -66,7 +67,7 @@ class Voters:
         return sorted(str(name) for name in value) if isinstance(value, list | tuple) else []
 
     def unheard(self, peers: Iterable[str]) -> set[str]:
-        """The peers that have not told this node yet whether they vote."""
+        """Returns the peers that are on neither the mesh's voter list nor the non-voter list yet."""
         return {*peers} - {*self.of(MESH_SYSTEM)} - self._abstaining()
 
     def _abstaining(self) -> set[str]:
@@ -74,7 +75,7 @@ class Voters:
         return set() if view is None else {*view.value()}  # type: ignore[misc]
 
     def _abstain(self) -> None:
-        """Says whether this node is ever to vote, and takes it off the lists if it is not and others vote."""
+        """Updates the non-voter list to match `votes`, and withdraws a non-voter if other voters exist."""
         is_told = self.node in self._abstaining()
         if is_told == self._votes:
             self._update(ABSTAINING_KEY, "remove" if self._votes else "add", self.node)
@@ -82,13 +83,13 @@ class Voters:
             self.withdraw()
 
     def everyone(self) -> set[str]:
-        """The nodes on any of the lists, and those that may be on a list which is not known here."""
+        """Returns the nodes on any voter list, and the peers that may be voters on a list that is unknown here."""
         return {name for system in self._systems() for name in self.of(system)} | self._replica.voter_list().awaited
 
     def changed(self, system: str) -> None:
-        """An entry of this system changed: a node that is alone counts from its first one.
+        """Handles a change of an entry. A sole voter adds itself to a system's list at the system's first change.
 
-        A node that was away and finds that it was taken off the list catches up first, as one that starts does.
+        A node that finds that it was removed in its absence catches up again, as it does after a start.
         """
         if system not in self._seen and (voters := self.of(MESH_SYSTEM)):
             self._seen.add(system)
@@ -98,7 +99,7 @@ class Voters:
             self._follow()
 
     def caught_up(self, system: str) -> None:
-        """This node has the state of the others: from here on it counts."""
+        """Adds this node to a system's voter list after it has caught up, unless it is a non-voter or is leaving."""
         mesh = self._replica.voter_list()
         if not mesh.voters and mesh.majority == 1:
             return
@@ -111,23 +112,24 @@ class Voters:
             self._follow()
 
     def leave(self) -> None:
-        """This node departs for good: it does not put itself on a list any more."""
+        """Stops this node from adding itself to voter lists, because it is leaving permanently."""
         self._has_left = True
 
     def without_disk(self) -> list[str]:
-        """The voters for whose lost disks majorities wait, as far as this node knows."""
+        """Returns the voters whose lost disks prevent a majority, as far as this node knows."""
         return sorted(self._replica.voter_list().lost)
 
     def systems_of(self, node: str) -> list[str]:
-        """The systems whose lists have a node; that of the mesh also for a node that this one waits for."""
+        """Returns the systems that list a node as a voter, or `_mesh` for an unlisted node that recovery waits for."""
         listed = [system for system in self._systems() if node in self.of(system)]
         return listed or [MESH_SYSTEM] * (node in self._replica.voter_list().awaited)
 
     def remove(self, node: str) -> list[str]:
-        """Takes a node off all lists, for good or until it has caught up again; the systems whose lists it was on.
+        """Removes a node from all voter lists without coordination. Returns the systems that listed it.
 
-        The order of removals is kept by `removals`. The list of the mesh goes last: its nodes count everywhere. A node
-        that is only waited for is noted as abstaining, which is true until it says otherwise.
+        `removals` is responsible for ordering removals. The mesh's list is changed last, because its voters vote in
+        every system. A node that recovery is merely waiting for is recorded as a non-voter, until it corrects that
+        itself.
         """
         listed = self.systems_of(node)
         if node in self._replica.voter_list().awaited:
@@ -137,7 +139,7 @@ class Voters:
         return listed
 
     def replace(self, node: str) -> list[str]:
-        """Takes a node off on an operator's word alone; where it was the last this one counts, or nobody ever would."""
+        """Removes a node by force. This node replaces it where it was the last voter, so that no list becomes empty."""
         for system in self.systems_of(node):
             if self.of(system) == [node]:
                 self._update(voters_key(system), "add", self.node)

@@ -1,11 +1,11 @@
-"""Ballots: they order the activations that write one entry, whatever the clocks say.
+"""Paxos ballots: they order the activations that write one entry, regardless of the clocks.
 
-An activation asks a majority of the voters to promise its ballot before its first write. From then on a voter of that
-majority confirms no write of a lower ballot. So of two activations that both take themselves for the only one, the one
-with the lower ballot finds no majority:
+Before its first write, an activation asks a majority of the voters to promise its ballot. These voters then confirm no
+write under a lower ballot. If two activations both believe that they are the only one, the activation with the lower
+ballot cannot get a majority:
 
-    A writes at n0, promised by n0 and n1. B is promised a higher ballot by n1 and n2.
-    A's next write reaches n1, which refuses it. Without the promise n0 and n1 would confirm it, and B never knew.
+    A writes at n0, with promises from n0 and n1. n1 and n2 then promise a higher ballot to B.
+    A's next write reaches n1, which refuses it. Without the promise n0 and n1 would confirm it, unknown to B.
 """
 
 from typing import Final, NamedTuple
@@ -20,32 +20,32 @@ COUNTER_MAX: Final = (1 << 63) - 1
 
 
 class Ballot(NamedTuple):
-    """A place in the order of activations; compared as a tuple.
+    """A position in the order of activations. Ballots are compared as tuples.
 
     Attributes:
-        counter: greater than any that its node had seen or used.
-        replica_id: of its node's run, so that no two nodes have the same ballot.
+        counter: greater than any counter that the proposing node had seen or used.
+        replica_id: identifies the proposing node's run, so that no two nodes have the same ballot.
     """
 
     counter: int
     replica_id: bytes
 
     def outbids(self, other: "Ballot") -> bool:
-        """Whether a voter that has promised the other ballot may promise this one: their counters must differ.
+        """Returns whether a voter that has promised `other` may promise this ballot.
 
-        Versions are made of the counter, and tokens of locks are versions.
+        The counter must be strictly greater, because versions, and thus the fencing tokens of locks, derive from it.
         """
         return self.counter > other.counter
 
     def encode(self) -> bytes:
-        """The ballot in `BALLOT_BYTES` bytes, whose order is that of the ballots."""
+        """Returns the ballot as `BALLOT_BYTES` bytes that sort in ballot order."""
         return self.counter.to_bytes(_COUNTER_BYTES, "big") + self.replica_id
 
 
 NO_BALLOT: Final = Ballot(0, bytes(REPLICA_ID_BYTES))
-"""Below every other ballot: of writes that asked no voter."""
+"""Lower than every other ballot. Used for writes that had no prepare phase."""
 
 
 def ballot_of(data: bytes) -> Ballot:
-    """The ballot in `BALLOT_BYTES` bytes."""
+    """Decodes a ballot from the first `BALLOT_BYTES` bytes."""
     return Ballot(int.from_bytes(data[:_COUNTER_BYTES], "big"), data[_COUNTER_BYTES:BALLOT_BYTES])

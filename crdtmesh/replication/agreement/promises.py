@@ -1,18 +1,18 @@
-"""Promises of a voter: the highest ballot that it has promised for each key, in memory and on disk.
+"""A voter's promises: the highest ballot that it has promised for each key, in memory and on disk.
 
-A promise is on disk before it is answered. A voter that forgot it in a crash would confirm an overtaken activation:
+A promise is on disk before the response is sent. A voter that lost it in a crash would confirm a preempted write:
 
-    A writes at n0. B is promised a higher ballot by n1 and n2, and writes. n1 crashes and forgets.
-    A's write reaches n1, which confirms it: A's caller is told `ok`, and B's value hides that of A.
+    A writes at n0. n1 and n2 promise a higher ballot to B, which writes. n1 crashes and loses the promise.
+    A's write reaches n1, which confirms it. A's caller gets `ok`, but B's value hides A's value.
 
-A promise outlives its entry, so ballots grow past a removal: a lock that is taken again has a greater token.
+A promise outlives its entry, so ballots keep growing after a removal, and a reacquired lock gets a greater token.
 
-The only voter keeps its promises in memory, since all activations end with its run. They were below its clock's bound,
-which is on disk. So the next run promises nothing as low as that; and when another node begins to count, it gets all,
-and they get their rows.
+A sole voter keeps its promises only in memory, because all activations end with its process. These ballots are below
+the bound of its hybrid clock, which is on disk, and the next run promises only ballots above that bound. When another
+node catches up, it receives all promises, and they are written to disk at that point.
 
-The number of promises is bounded. The oldest ones give way to one promise for all keys, the *floor*. It refuses
-activations that have gone on for very long; these take a higher ballot and go on.
+The number of promises is bounded. The oldest promises are merged into the *floor*, a single promise that applies to all
+keys without their own. The floor may refuse a very old activation, which then continues with a higher ballot.
 """
 
 from collections.abc import Callable, Iterable
@@ -25,31 +25,31 @@ from crdtmesh.replication.agreement.ballots import BALLOT_BYTES, NO_BALLOT, Ball
 from crdtmesh.replication.outputs import EntryKey
 
 PROMISE_KIND: Final = b"b"
-"""First byte of the keys of rows that hold a promise; the hash of the entry's key follows, or nothing for the floor."""
+"""First byte of a promise's row key. The hash of the entry's key follows, or nothing for the floor."""
 
-# As many as there may be actors in memory at one node. About 200 bytes each: 50 MB.
+# Equal to the number of actors that a node may have in memory. At about 200 bytes each, this is 50 MB.
 PROMISES_MAX: Final = 262_144
 
-# So many give way together, so that the row of the floor is written seldom.
+# One part in this many of the promises is evicted at a time, so that the floor's row is rarely written.
 _PARTS: Final = 16
 
 HASH_BYTES: Final = 16
-"""Of the hash that names an entry."""
+"""Size of the hash that identifies an entry."""
 
 _STEPS: Final = 64
-"""Lengths of steps between ballots. Counters are milliseconds, so a step is far below what clocks differ by."""
+"""Number of different increments between ballots. Counters are milliseconds, so an increment is small next to skew."""
 
 _ANY: Final = bytes(HASH_BYTES)
-"""In the place of a hash: no new ballot of any entry may be as low as this one."""
+"""Reserved hash under which a lower bound for the new ballots of all entries is stored."""
 
 
 class Promises:
     """The promises of one voter.
 
     Args:
-        keep: has a row written to the disk, before any later answer leaves.
-        time: the hybrid clock's packed time; ballots follow it, so that a new one is seldom refused.
-        most: how many keys have a promise of their own.
+        keep: writes a row to disk before any later response is sent.
+        time: returns the hybrid clock's packed time. Ballots follow it, so that a new ballot is rarely refused.
+        most: the maximum number of keys with their own promise.
     """
 
     def __init__(self, keep: Callable[[Record], None], time: Callable[[], int], *, most: int = PROMISES_MAX) -> None:
@@ -57,16 +57,16 @@ class Promises:
         self._time = time
         self._most = most
         self._by_key: dict[bytes, Ballot] = {}
-        # Promises that have no row.
+        # Promises that are only in memory.
         self._unkept: dict[bytes, None] = {}
         self._floor = NO_BALLOT
         self._last = 0
 
     def load(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
-        """Takes up the rows of the disk: keys without their first byte, and ballots.
+        """Loads the stored rows, each a row key without `PROMISE_KIND` and an encoded ballot.
 
         Raises:
-            CodecError: one holds no ballot.
+            CodecError: a row does not hold a ballot.
         """
         for key, data in rows:
             if len(data) != BALLOT_BYTES:
@@ -77,18 +77,18 @@ class Promises:
                 self._floor = ballot_of(data)
 
     def begin_above(self, bound_ms: int) -> None:
-        """Promises no ballot as low as the clock's bound of the run before this one, which was the only voter."""
+        """Refuses new ballots up to the previous run's clock bound, as that run's promises may not have been stored."""
         self._set(_ANY, max(self._least, Ballot(bound_ms, NO_BALLOT.replica_id)), is_kept=False)
 
     def of(self, key: EntryKey) -> Ballot:
-        """The ballot below which no write of an entry is confirmed here."""
+        """Returns the ballot promised for an entry. This voter confirms no write under a lower ballot."""
         return self._by_key.get(_hash(key), self._floor)
 
     def next(self, replica_id: bytes, above: Ballot) -> Ballot:
-        """A ballot of this node that was never used, above another one.
+        """Returns an unused ballot of this node that is higher than `above`.
 
-        Nodes that ask at the same moment leave steps of different lengths. With equal counters none of them would
-        outbid the others, and all would ask again, at the same moment again.
+        The increment depends on the replica id, so that nodes that propose at the same moment usually get different
+        counters. With equal counters none of them would win, and all would retry at the same moment again.
         """
         highest = max(self._last, above.counter, self._least.counter, self._time() >> 16)
         step = blake2b(replica_id + highest.to_bytes(8, "big"), digest_size=1).digest()[0] % _STEPS
@@ -96,11 +96,10 @@ class Promises:
         return Ballot(self._last, replica_id)
 
     def promise(self, key: EntryKey, ballot: Ballot, *, is_kept: bool = True) -> Ballot:
-        """Promises a ballot, unless it does not outbid an earlier promise; returns the ballot that is promised now.
+        """Promises a ballot if it is higher than the current promise. Returns it, or the ballot that prevents this.
 
         Args:
-            ballot: to be promised.
-            is_kept: whether the promise is written to disk too.
+            is_kept: whether the promise is also written to disk.
         """
         name = _hash(key)
         standing = self._by_key.get(name, self._floor)
@@ -117,24 +116,27 @@ class Promises:
         return self._by_key.get(_ANY, NO_BALLOT)
 
     def all(self) -> list[tuple[bytes, Ballot]]:
-        """Every promise with the hash of its key, the floor first without one: for a voter that begins to count."""
+        """Returns all promises by key hash for a node that is catching up, and stores any that were only in memory.
+
+        The first item is the floor, with an empty hash.
+        """
         for name in list(self._unkept):
             self._set(name, self._by_key[name], is_kept=True)
         return [(b"", self._floor), *self._by_key.items()]
 
     def inherit(self, promises: Iterable[tuple[bytes, Ballot]]) -> None:
-        """Takes over the promises of another voter: some may have been needed for a majority."""
+        """Adopts another voter's promises, because a proposer's majority may depend on them."""
         for name, ballot in promises:
             if not name:
                 if ballot > self._floor:
                     self._raise_floor(ballot)
                     for lower in [name for name, own in self._by_key.items() if own < ballot]:
-                        self._drop(lower)  # the other voter's floor may stand for a higher promise of this key
+                        self._drop(lower)  # the other voter may have merged a higher promise into its floor
             elif ballot > self._by_key.get(name, self._floor):
                 self._set(name, ballot, is_kept=True)
 
     def _set(self, name: bytes, ballot: Ballot, *, is_kept: bool) -> None:
-        # Put behind the others again: the first ones are the oldest.
+        # Reinsert at the end, so that the dict stays ordered from oldest to newest.
         self._by_key.pop(name, None)
         self._by_key[name] = ballot
         if is_kept:
@@ -162,5 +164,5 @@ class Promises:
 
 
 def _hash(key: EntryKey) -> bytes:
-    """Names an entry in few bytes: two of them never have the same, but for a chance of one in 2**64."""
+    """Returns a short identifier of an entry. A collision becomes likely only with about 2**64 entries."""
     return blake2b("\0".join(key).encode(), digest_size=HASH_BYTES).digest()

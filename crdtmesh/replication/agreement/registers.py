@@ -1,11 +1,12 @@
-"""Registers whose writes have one order: how their values are read; `runtime` writes them.
+"""Reads the values of registers that are written under ballots: linearizable registers and opaque states.
 
-Such a value is a list whose third item, its tags, has the *stamp* of the write: the ballot and the number of the write.
-Of values that were written concurrently the one with the greatest stamp stands, whatever the clocks say. The expiry
-stands inside the value, too: kept beside it, it would outlive the value.
+`runtime` writes these values. Each is a list of a type URL, bytes and tags. The tags include the write's *stamp*: its
+ballot and its write number. Among concurrent values the greatest stamp wins, regardless of the clocks.
 
-    A sets a value that expires at ten, and is overtaken. B's value never expires. Both events reach all nodes, and at
-    ten they would hide B's value.
+The expiry time is a tag too. In a companion entry it would outlive the value that it belongs to:
+
+    A sets a value that expires at 10:00, and is preempted. B's value never expires. Both events reach all nodes,
+    and at 10:00 they would hide B's value.
 """
 
 from collections.abc import Mapping
@@ -21,11 +22,11 @@ from crdtmesh.replication.agreement.ballots import BALLOT_BYTES
 REGISTER_TYPE: Final = "LWWRegister"
 
 AGREED_URL: Final = "crdtmesh/value"
-"""In the place of a type URL: a version of so many bytes follows, and the canonical bytes of a plain value."""
+"""Type URL of a linearizable register. Its bytes are a version (`VERSION_BYTES`) and a canonically encoded value."""
 
 VERSION_BYTES: Final = 8
 
-# Beside the tags of an actor, which never sees these. Nodes that don't know them pass them on.
+# Internal tags. They are stored among an actor's own tags but hidden from it. Older nodes preserve unknown tags.
 STAMPS_TAG: Final = "crdtmesh.stamps"
 UNTIL_TAG: Final = "crdtmesh.until"
 OPERATIONS_TAG: Final = "crdtmesh.operations"
@@ -43,18 +44,19 @@ STAMP_BYTES: Final = BALLOT_BYTES + 8
 _LONG_BYTES_MIN: Final = 1_024
 
 GONE_MS: Final = -1
-"""In the place of a time: the value was deleted, whatever the clocks say."""
+"""Special expiry time that marks a value as deleted, regardless of the clocks."""
 
 
 def value_of(data_type: DataType[Any], store: Any) -> PlainValue:
-    """The value of an entry as readers see it: in reads, watches, explanations and lists of changes alike."""
+    """Returns an entry's value as users see it in reads, watches, explanations and change lists."""
     return plain(current(store)) if data_type.name == REGISTER_TYPE else data_type.value(store)
 
 
 def plain(kept: Any) -> PlainValue:
-    """The value of a register for users, without the tags that the mesh keeps in it for itself.
+    """Converts a register's stored value to the value that users see, without the internal tags.
 
-    An agreed value is plain, None for nothing; an opaque state is its type URL, bytes and tags.
+    A linearizable register gives its plain value, or None if it is empty. An opaque state gives its type URL, bytes and
+    tags.
     """
     match kept:
         case [str(type_url), bytes(data), Mapping()] if type_url == AGREED_URL:
@@ -68,14 +70,14 @@ def plain(kept: Any) -> PlainValue:
 
 
 def current(store: RegisterStore) -> Any:
-    """The winning value of a register as it is kept; None when there is none."""
+    """Returns a register's winning value as it is stored, or None if the register is empty."""
     if not store:
         return None
     return decoded(max(store.values()) if len(store) == 1 else by_rank(store)[0])
 
 
 def current_state(store: RegisterStore) -> Any:
-    """The winning value, if it may be one with a stamp; None for others: to read a long one takes long."""
+    """Like `current`, but returns None instead of decoding a large value that cannot have a stamp."""
     if len(store) == 1:
         [(_, _, canonical)] = store.values()
         if len(canonical) > _LONG_BYTES_MIN and [*map(type, values.first_items_of(canonical, 2))] != [str, bytes]:
@@ -84,12 +86,15 @@ def current_state(store: RegisterStore) -> Any:
 
 
 def by_rank(store: RegisterStore) -> list[Cell]:
-    """The writes in a register, the winning one first."""
+    """Returns a register's concurrent writes, the winner first."""
     return sorted(store.values(), key=lambda cell: (_stamp(decoded(cell)), cell), reverse=True)
 
 
 def unheard(store: RegisterStore) -> Cell | None:
-    """The latest plain write beside an agreed value: its node had not heard yet that the value is agreed."""
+    """Returns the latest write without a ballot that is concurrent with a linearizable value, or None.
+
+    The writing node did not know yet that the register is linearizable, so the write needs a reproposal.
+    """
     if len(store) < 2:
         return None
     standing, *others = by_rank(store)
@@ -107,7 +112,7 @@ def _is_state(kept: Any) -> bool:
 
 
 def until_in(store: RegisterStore) -> int | None:
-    """When the winning value of a register expires, in milliseconds since 1970; None when it does not say."""
+    """Returns when a register's winning value expires, in Unix milliseconds, or None if it has no expiry tag."""
     match current(store):
         case [str(), bytes(), Mapping() as tags] if isinstance(until_ms := tags.get(UNTIL_TAG), int):
             return until_ms
@@ -115,7 +120,7 @@ def until_in(store: RegisterStore) -> int | None:
 
 
 def decoded(cell: Cell) -> Any:
-    """The value of one write; None for one that can't be read."""
+    """Returns the value of one write, or None if it cannot be decoded."""
     try:
         return values.decode(cell[2])
     except CodecError:

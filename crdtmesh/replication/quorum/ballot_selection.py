@@ -1,4 +1,4 @@
-"""Outbidding: the next ballot that a question asks for, and the promises of this node as a voter."""
+"""Chooses the ballots that this node proposes, and applies this node's own promises to its requests."""
 
 from random import Random
 from typing import Final
@@ -10,17 +10,17 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.quorum.requests import Batch, QuorumRead
 from crdtmesh.replication.quorum.voter_lists import VoterLists
 
-# An activation that was refused twice waits for up to 4 ms, some round trips of a LAN; after each further refusal for
-# up to twice as long, and half a second at most.
+# Backoff under ballot contention. After the second refusal a proposer waits for up to 4 ms, a few LAN round trips. The
+# limit doubles with each further refusal, up to half a second.
 _PAUSE_NS: Final = 1_000_000
 _PAUSE_DOUBLINGS: Final = 9
 
 
 class BallotSelection:
-    """The ballots of one node's questions.
+    """Chooses the ballots of one node's requests.
 
     Args:
-        rng: for the time after which an activation outbids another.
+        rng: for the backoff under ballot contention.
     """
 
     def __init__(self, kernel: Kernel, voters: VoterLists, promises: Promises, *, rng: Random) -> None:
@@ -30,7 +30,7 @@ class BallotSelection:
         self._rng = rng
 
     def first(self, key: EntryKey, ballot: Ballot, above: Ballot) -> Ballot:
-        """The ballot that was promised before if it still stands, else a new one; promised here."""
+        """Returns `ballot` if no known ballot has preempted it, otherwise a new ballot, and promises it locally."""
         highest = max(above, self._promises.of(key))
         if ballot == NO_BALLOT or not (ballot == highest or ballot.outbids(highest)):
             ballot = self._next(key, above)
@@ -42,18 +42,18 @@ class BallotSelection:
         return self._promises.of(key) > NO_BALLOT
 
     def above(self, key: EntryKey, ballot: Ballot, *, is_asked: bool = True) -> Ballot:
-        """A new ballot above this one; promised here, if it is asked for at once."""
+        """Returns a new ballot above `ballot`. With `is_asked` it is about to be proposed, and is promised locally."""
         higher = self._next(key, ballot)
         if is_asked:
             self._promise(key, higher)
         return higher
 
     def pause_ns(self, gathering: QuorumRead) -> int:
-        """How long a question rests after a further refusal."""
+        """Returns the random backoff for a request that was refused repeatedly."""
         return self._rng.randrange(1, _PAUSE_NS << min(gathering.refusals, _PAUSE_DOUBLINGS))
 
     def weigh(self, batch: Batch) -> None:
-        """Has this node refuse the claims of its own questions by the rule for voters."""
+        """Records this node's own refusal of each claim in the batch for which it has promised a higher ballot."""
         for claim in batch.claims:
             if self._promises.of(EntryKey(batch.shard.system, *claim.name)) > claim.ballot:
                 batch.refused.setdefault(claim, {})[self._kernel.node] = None

@@ -1,16 +1,17 @@
-"""Founding: a new node makes a mesh of its own, and gives that up again when it meets another one (`standing`).
+"""Bootstrap: a new node forms a single-node mesh, and dissolves it if it must yield to another (`bootstrap_status`).
 
-How long it has run alone stands in the replicated state beside the voter list, so those that are joining it know it as
-well. To *give way* is one step in memory, and one commit:
+The time that the node has run alone is replicated next to the voter list, so joining nodes know it too. *Yielding* is
+one step in memory and one commit:
 
-1. Values that it agreed on alone are written again without a ballot. So they stand where the others have nothing, and
-   lose against any agreed value; an actor's next turn is shown the state that lost (`resolve`).
-2. All names go off the voter lists that it has. It goes on as on an empty disk, and counts once it has caught up.
-3. Writes under way under a ballot end. Their callers are told `unknown`: voters of the mesh could confirm a write that
-   began before they were met.
+1. Values that the node wrote under a ballot are rewritten without a ballot. They survive where the other mesh has no
+   value, and lose against any value with a ballot. An actor's next turn receives the losing state (`resolve`).
+2. All names are removed from the node's voter lists. It continues like a new node, and counts toward quorum once it has
+   caught up.
+3. In-flight writes under a ballot end with the outcome `unknown`. Otherwise the voters of the other mesh could confirm
+   a write that began before the two meshes met.
 
-No message tells of it before it is on disk, so after a crash it begins again. `node.voting.bootstrapper` decides when.
-`tests/property/founding_model.py` shows the failure without each rule.
+No message reveals these changes before they are on disk, so after a crash the node simply yields again.
+`node.voting.bootstrapper` decides when to yield. `tests/property/founding_model.py` shows what fails without each rule.
 """
 
 from collections.abc import Iterator, Mapping
@@ -45,7 +46,7 @@ _STAMPS: Final = STAMPS_TAG.encode()
 
 
 class _Note(NamedTuple):
-    """The founder of the mesh, for how long it was alone, and a mark of its disk; empty, if that is not known."""
+    """The bootstrap record: the first voter, its age (`BootstrapStatus.step`) and its disk tag. Empty if unknown."""
 
     founder: str = ""
     step: int = 0
@@ -53,12 +54,12 @@ class _Note(NamedTuple):
 
 
 class Bootstrap:
-    """Founds a mesh, and gives it up.
+    """Bootstraps a mesh, and dissolves it when this node yields.
 
     Args:
-        updates: write the founder's note.
-        recovery: knows whether this node counts.
-        coordinator: has the writes that are under way.
+        updates: used to write the bootstrap record and the voter lists.
+        recovery: decides whether this node counts toward quorum.
+        coordinator: holds the in-flight writes.
     """
 
     def __init__(
@@ -71,30 +72,30 @@ class Bootstrap:
         self._coordinator = coordinator
 
     def standing(self) -> BootstrapStatus:
-        """Which mesh this node is of. Complexity: O(1) while the voter list is the same."""
+        """Returns this node's bootstrap status. Complexity: O(1) while the voter list is unchanged."""
         voters = self._voters.of(MESH_SYSTEM)
         if not voters or self._recovery.is_no_majority:
             return NEW
         noted = self._noted()
-        # Without a note one name may be what has come until now of a longer list.
+        # Without a bootstrap record, a single name may be just the part of a longer list that has arrived so far.
         is_single = voters == {noted.founder} and noted.step < SEVERAL
         return founded_by(*noted) if is_single else BootstrapStatus()
 
     @property
     def is_founder(self) -> bool:
-        """Whether this node is the only voter: it decides whether its mesh gives way."""
+        """Whether this node is the only voter, and therefore decides whether its mesh yields."""
         return self._voters.of(MESH_SYSTEM) == {self._kernel.node}
 
     @property
     def has_first_state(self) -> bool:
-        """Whether this node has all events that another one had when they met, or has counted."""
+        """Whether this node has received all events of at least one other node, or has counted toward quorum before."""
         return self._recovery.has_first_state
 
     def found(self, *, wall_ms: int) -> None:
-        """Makes this node, which knows of no voters, the first one of a mesh.
+        """Makes this node the first voter of a new mesh. The node must not know any voters.
 
         Raises:
-            ReplicationError: nothing was changed.
+            ReplicationError: the write was refused, and nothing was changed.
         """
         self._kernel.wall_ms = wall_ms
         self._note(0)
@@ -102,22 +103,22 @@ class Bootstrap:
         self.loaded()
 
     def loaded(self) -> None:
-        """Goes on to count how long this node is alone."""
+        """Arms the timer for the next age step if this node is the only voter."""
         noted = self._noted()
         if noted.founder and noted.step < LONG_STEP and self.is_founder:
             self._kernel.timers.arm((Timer.AGE, None), self._kernel.now_ns + (_SECOND_NS << noted.step))
 
     def grow_older(self) -> None:
-        """Notes that this node has run alone for twice as long; not on a disk that has failed."""
+        """Records that the time this node has run alone has doubled, unless its disk has failed."""
         noted = self._noted()
         if self._kernel.read_only_reason is None and self.is_founder and noted.step < LONG_STEP:
             self._note(noted.step + 1, noted.seal)
             self.loaded()
 
     def follow(self) -> None:
-        """Notes that there are several voters, so that the last one of them gives way no more.
+        """Records that the mesh has had several voters, so that it never yields even if only one voter remains.
 
-        Of a mesh that an older release has founded nothing is noted: a voter that counts makes up for it.
+        A mesh that an older release bootstrapped has no bootstrap record, so one of its voters writes the record here.
         """
         if self._kernel.read_only_reason is not None:
             return
@@ -129,15 +130,15 @@ class Bootstrap:
         elif not noted.founder and self.is_founder and not self._recovery.is_no_majority:
             self._note(LONG_STEP)
 
-    # --- giving way
+    # --- yielding
 
     def give_way(self, *, wall_ms: int) -> int:
-        """Has this node leave the mesh that it has founded, to join another one like a new node.
+        """Dissolves this node's single-node mesh, so that it can join another mesh as a new node.
 
-        To be called before there is a link to the other mesh. Calls that wait under a ballot end by `LevelTimeout`.
+        Must be called before a link to the other mesh is up. Calls that wait under a ballot end with `LevelTimeout`.
 
         Returns:
-            How many values it had agreed on; they stand where the others have nothing.
+            The number of values that were rewritten without their ballot. They survive where the other mesh has none.
 
         Raises:
             ReplicationError: the disk refuses writes.
@@ -162,7 +163,7 @@ class Bootstrap:
             self._write(Update(FOUNDED_KEY, [Operation("clear")]))
 
     def _agreed(self) -> Iterator[tuple[EntryKey, Entry]]:
-        """Registers that hold a value with a ballot, or that a turn has open, which may write one."""
+        """Yields the registers that may hold a value with a ballot, or that a running turn has open and may write."""
         for name in self._kernel.systems.names:
             for shard in self._kernel.systems.get(name) or ():
                 entries = shard.entries
@@ -173,13 +174,13 @@ class Bootstrap:
                     entry = entries.numbered(number)
                     if entry is None:
                         continue
-                    # To look for the words takes a tenth of reading the value.
+                    # Searching the bytes for the tag takes a tenth of the time of decoding the value.
                     if entry.open_snapshot is not None or any(_STAMPS in cell[2] for cell in entry.store.values()):
                         yield EntryKey(name, data.decode(), REGISTER_TYPE), entry
 
     def _lower(self, key: EntryKey, entry: Entry) -> bool:
-        """Writes an agreed value again as a plain one; whether it was agreed on, and is still there."""
-        entry.detach()  # a turn that saw it can't go on from it
+        """Rewrites a register's value without its ballot. Returns True if it had a ballot and is still live."""
+        entry.detach()  # a running turn must not build on the old value
         match current(entry.store):
             case [str(url), bytes(data), Mapping() as tags] if STAMPS_TAG in tags:
                 until_ms = tags.get(UNTIL_TAG, 0)
@@ -192,7 +193,7 @@ class Bootstrap:
         return False
 
     def _write(self, update: Update, entry: Entry | None = None) -> None:
-        """Applies an update as if a peer had made it: turns that have the entry open don't hinder it."""
+        """Applies an update even if a turn has the entry open, as happens with a peer's update."""
         snapshot = None if entry is None else entry.open_snapshot
         if entry is not None:
             entry.open_snapshot = None
@@ -202,7 +203,7 @@ class Bootstrap:
             if entry is not None:
                 entry.open_snapshot = snapshot
 
-    # --- what is noted
+    # --- the bootstrap record
 
     def _noted(self) -> _Note:
         entry = self._kernel.systems.entry(FOUNDED_KEY)

@@ -1,43 +1,44 @@
-"""Standing of a node: the mesh that it is of, as two nodes tell each other in the hello of a link, before all else.
+"""Bootstrap status: says which mesh a node belongs to. Nodes exchange it in a link's hello, before any state.
 
-Until its first link is up a node can't know whether there is a mesh. Alone it may found one, and is its majority:
+Until its first link is up, a node cannot know whether a mesh exists. It may bootstrap its own mesh and be the majority
+there, which would endanger the values of an existing mesh:
 
-    n0 to n2 gave a seat to anna. n3 is added, and finds nobody yet. It gives the seat to bert, under a later ballot.
-    The links come up, and bert's ballot replaces the value that the three had agreed on.
+    n0 to n2 sold a ticket to anna. n3 is added, and finds no peers yet. It sells it to bert, under a later ballot.
+    The links come up, and bert's ballot replaces the value that the three nodes had confirmed.
 
-So of two meshes that meet one *gives way* before any state passes, if it is *single*: its voter list has never had
-another name. It gives way to a mesh of several, or to a single one that has run for longer (`bootstrap`). Two meshes of
-several are joined as they are: the later ballot stands.
+Therefore, when two meshes meet, a *single-node* mesh may have to *yield* before any state is exchanged (`bootstrap`). A
+mesh is single-node if its voter list has never had a second name. It yields to a multi-node mesh, and to a single-node
+mesh that has run for longer. Two multi-node meshes are merged as they are, and the later ballot wins.
 
-Nodes of earlier releases say nothing of it, and count as a mesh of several: nothing of theirs is lost.
+Nodes of earlier releases send no status. They are treated as a multi-node mesh, so they lose nothing.
 """
 
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 SEVERAL: Final = 64
-"""The step of a mesh that has had several voters."""
+"""The `step` of a mesh that has had several voters."""
 
 LONG_STEP: Final = 25
-"""The step of a single node whose founding was not noted, as by older releases: as if it had run for a year."""
+"""The `step` of a single node without a bootstrap record, such as an older release: 2**25 s is about a year."""
 
 _CAPABILITY: Final = "mesh="
 _NEW: Final = "new"
 _INVITED: Final = "invited"
 
-# With step and signs this makes a capability of 32 bytes.
+# With the prefix, the step and the separator, the capability is then at most 32 bytes long.
 _FOUNDER_BYTES_MAX: Final = 24
 
 SEAL_CHARS: Final = 8
 
 
 class BootstrapStatus(NamedTuple):
-    """The mesh that a node is of.
+    """Identifies the mesh that a node belongs to.
 
     Attributes:
-        step: of a single node, which has run for 2**step seconds: times that a board without a clock can count, too;
-            below 0 for one that has founded no mesh, and joined none.
-        founder: the name of that node and, behind a dot, a mark of its disk; empty for a mesh of several, and for none.
+        step: the age of a single-node mesh, which has run for about 2**step seconds. Running time is used because a
+            machine without a real-time clock can measure it too. Negative if the node belongs to no mesh.
+        founder: for a single-node mesh, the node's name, a dot, and a tag of its disk; otherwise empty.
     """
 
     step: int = SEVERAL
@@ -45,17 +46,17 @@ class BootstrapStatus(NamedTuple):
 
     @property
     def is_new(self) -> bool:
-        """The node is of no mesh."""
+        """Whether the node belongs to no mesh."""
         return self.step < 0
 
     def yields_to(self, other: "BootstrapStatus") -> bool:
-        """Whether this mesh gives way when the two meet; of equal steps the lower name stands."""
+        """Returns whether this mesh must yield to the other mesh. If their steps are equal, the lower name wins."""
         if self.is_new or other.is_new or self.step == SEVERAL or self.founder == other.founder:
             return False
         return self.step < other.step or (self.step == other.step and self.founder > other.founder)
 
     def capabilities(self) -> tuple[str, ...]:
-        """The words for it in the hello of a link."""
+        """Encodes this status as capabilities for a link's hello."""
         if self.step == SEVERAL:
             return ()
         words = {NEW: _NEW, INVITED: _INVITED}
@@ -63,25 +64,25 @@ class BootstrapStatus(NamedTuple):
 
 
 NEW: Final = BootstrapStatus(-1)
-"""The standing of a node that may found a mesh."""
+"""The status of a node that belongs to no mesh and may bootstrap one."""
 
 INVITED: Final = BootstrapStatus(-2)
-"""The standing of a node that waits for the node that invited it."""
+"""The status of a node that waits for the node that invited it."""
 
 
 def founded_by(name: str, step: int, seal: str) -> BootstrapStatus:
-    """The standing of a single node, and of those that have its state and are on no voter list.
+    """Returns the status of a single-node mesh. Nodes that have its state but are not voters report the same status.
 
     Args:
-        step: for how long it has run.
-        seal: `SEAL_CHARS` that another disk of that name does not have.
+        step: the mesh has run for about 2**step seconds.
+        seal: `SEAL_CHARS` characters that distinguish the node's disk from other disks with the same node name.
     """
     begin = name.encode()[: _FOUNDER_BYTES_MAX - SEAL_CHARS - 1].decode(errors="ignore")
     return BootstrapStatus(step, f"{begin}.{seal}")
 
 
 def standing_in(capabilities: Iterable[str]) -> BootstrapStatus:
-    """The standing in a hello; a mesh of several, if it has none that is understood here."""
+    """Parses the bootstrap status in a hello. A missing or unknown status is treated as a multi-node mesh."""
     said = next((each.removeprefix(_CAPABILITY) for each in capabilities if each.startswith(_CAPABILITY)), "")
     if said in (_NEW, _INVITED):
         return NEW if said == _NEW else INVITED

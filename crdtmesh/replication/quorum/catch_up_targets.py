@@ -1,4 +1,4 @@
-"""Marks: the events and promises that a peer had when it was asked, and whether this node has all of them."""
+"""Catch-up targets: the events and promises that a peer had when it was asked, which this node must obtain."""
 
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.replication.quorum.messages import VoterStatus
@@ -6,7 +6,7 @@ from crdtmesh.replication.state.shard import Shard
 
 
 class CatchUpTargets:
-    """The marks of one peer, and its standing as a voter."""
+    """One peer's response to a TELL: its applied sets, the INHERIT parts received, and its voter status."""
 
     __slots__ = ("by_system", "is_complete", "parts", "standing")
 
@@ -17,11 +17,11 @@ class CatchUpTargets:
         self.standing = VoterStatus.COUNTED
 
     def end(self, count: int) -> None:
-        """The peer has sent so many messages of marks and of promises."""
+        """Marks the response complete if all `count` MARK and INHERIT messages that the peer sent have arrived."""
         self.is_complete = count <= len(self.by_system) + len(self.parts)
 
     @property
     def are_reached(self) -> bool:
-        """Whether this node has all events and promises of the marks."""
+        """Whether the response is complete and this node has applied all events in it."""
         marks = (mark for found in self.by_system.values() for mark in found)
         return self.is_complete and all(applied.issubset(shard.applied) for shard, applied in marks)

@@ -1,21 +1,25 @@
-"""Coordinator of quorum writes and reads: asks voters, counts their answers, and reports timeouts.
+"""Coordinates quorum writes and reads: sends requests to voters, counts their responses, and reports timeouts.
 
-Writes that end in one flush share a *batch*: one question about all of their events to each voter. A read *gathers*
-first: it asks voters for their events of the entry beyond this node's E, and joins them. Then it sends each voter the
-events that this one lacked, and waits in a batch until they are confirmed. So all voters that were counted have the
-state that the read shows.
+Writes. The writes to a shard in one flush share a *batch*, which sends each voter one request for all of their events.
 
-It asks as many voters with a link as the level needs, those first that were not slow of late. After a fifth of the
-time, or two seconds, it asks all others too, and those that did not answer repeatedly, urgently: a voter that lacks the
-events says so and is sent the entries. A question for their state is repeated until it is over, ever more rarely.
+Reads. A quorum read asks voters for the entry's events that this node has not applied, and joins them. It then sends
+each voter the events that the voter lacked (write-back) and waits in a batch for confirmation. Every voter that was
+counted therefore has the state that the read returns.
 
-A write under a ballot counts where no higher one was promised. `prepare` asks a majority to promise a ballot; after a
-refusal it goes on with a higher one, at once at first, then after a random time, so that two nodes do not outbid each
-other for ever. It counts voters by the replicated list at that moment, each once, by the name that its link proves; and
-this node, if it counts and the events are on its disk. When the list has changed, all voters are asked anew: answers
-under two lists make no majority.
+Widening. A request first goes to as many linked voters as the level needs, preferring voters that were not slow
+recently. After a fifth of the timeout, or two seconds at most, it is *widened*: it goes to all voters, and is repeated
+until they respond. A widened write is marked urgent, so a voter that lacks the events reports that and is sent the
+entries. A read is repeated at doubling intervals.
 
-The module is long because a read ends as a write does, in a batch: the rules of both are about the same questions.
+Ballots. A voter confirms a write under a ballot unless it has promised a higher ballot. `prepare` asks a majority to
+promise a ballot. After the first refusal it retries at once with a higher ballot. After later refusals it backs off for
+a random time, so that two nodes do not preempt each other forever.
+
+Counting. Responses are counted against the current voter list, once for each voter, by the name that its link
+authenticates. This node is included if it counts toward quorum and has the events on disk. If the list changes, all
+requests are sent again, because responses under two different lists do not form a majority.
+
+Reads and writes share this module because a read ends in a batch, exactly as a write does.
 """
 
 from collections.abc import Hashable
@@ -44,32 +48,32 @@ from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.systems import shard_number
 from crdtmesh.replication.task_kinds import FlushStep, Timer
 
-# Further voters are asked after this part of the time.
+# A request is widened to all voters after its timeout divided by this number.
 WIDEN_PART: Final = 5
 
-# At the latest after this time: a call may have an hour, and a voter that lacks its events says so only when it is
-# asked again. Far above a round trip between continents.
+# Upper bound of the delay before widening. A call may have a timeout of an hour, and a voter reports missing events
+# only when the request is repeated. The value is far above an intercontinental round trip.
 WIDEN_NS_MAX: Final = 2_000_000_000
 
-# A change of the voter list is at all voters within some 30 ms. One that does not know it yet drops a question about a
-# system that it does not know either, so it is asked again.
+# Delay before a read is repeated after the voter list has changed. The change reaches all voters in about 30 ms. Until
+# then a voter drops requests about systems that it does not know.
 LIST_TOLD_NS: Final = 100_000_000
 
-# Half of the range stays for counting up from it.
+# Size of the random first request number. It leaves half of the range for incrementing.
 _RANDOM_BITS: Final = 58
 
 
 class Coordinator:
-    """Carries out the quorum writes and reads of this node.
+    """Runs the quorum writes and reads of this node.
 
     Args:
-        recovery: knows whether this node counts.
-        seats: the label of the voter list.
+        recovery: decides whether this node counts toward quorum.
+        seats: provides the configuration id of the voter list.
         promises: the ballots that this node has promised as a voter.
-        rng: for the time after which an activation outbids another, and for the first number of a question.
+        rng: for the backoff under ballot contention, and for the first request number.
 
     Attributes:
-        behind_ms: by voter, how far its wall clock was behind this node's when it last answered a read of many entries.
+        behind_ms: for each voter, how far its wall clock was behind this node's at its last response to a range read.
     """
 
     def __init__(
@@ -89,14 +93,16 @@ class Coordinator:
         self._recovery = recovery
         self._outbidding = BallotSelection(kernel, voters, promises, rng=rng)
         self._next = rng.getrandbits(_RANDOM_BITS)
-        # Batches of the flush that is coming, by shard; those with claims are questions of their own.
+        # Batches that the next flush will send, by shard, by whether they have claims, and by whether these have no
+        # ballot.
         self._open: dict[tuple[Shard, bool, bool], Batch] = {}
         self._batches: dict[int, Batch] = {}
         self._gatherings: dict[int, QuorumRead] = {}
         self.behind_ms: dict[str, int] = {}
         self._choice = VoterSelection(kernel, voters, recovery)
         self._questions = RequestSender(kernel)
-        # By system of a call: its voters, and whether this node counts, at the last look.
+        # For each system that has had a request: its voters, and whether this node counted toward quorum, as of the
+        # last check.
         self._standings: dict[str, tuple[frozenset[str], bool]] = {}
 
     # --- commands
@@ -112,7 +118,7 @@ class Coordinator:
         now_ns: int,
         claims: tuple[quorum_wire.Claim, ...] = (),
     ) -> None:
-        """Waits until a level has these events on disk; with claims, until it has confirmed all of these, too."""
+        """Waits until enough voters for the level have the events on disk and have accepted all of the claims."""
         self._watch(shard.system)
         widen_ns = now_ns + min(timeout_ns // WIDEN_PART, WIDEN_NS_MAX)
         has_no_ballot = bool(claims) and claims[0].ballot == NO_BALLOT
@@ -129,7 +135,7 @@ class Coordinator:
     def prepare(
         self, ticket: Hashable, key: EntryKey, ballot: Ballot | None, *, above: Ballot, timeout_ns: int, now_ns: int
     ) -> None:
-        """Has a majority promise a ballot, and joins their states of the entry; see `Replica.prepare`."""
+        """Asks a majority to promise a ballot, and joins their states of the entry; see `Replica.prepare`."""
         if ballot is not None or self._outbidding.has_promised(key):
             ballot = self._outbidding.first(key, ballot or NO_BALLOT, above)
         ballot = ballot or NO_BALLOT
@@ -147,10 +153,10 @@ class Coordinator:
         shard: int | None = None,
         ballot: Ballot | None = None,
     ) -> None:
-        """Joins the states that the voters of a level have of an entry, and brings each of them up to the result.
+        """Joins the states of an entry from enough voters for the level, and writes the result back to them.
 
-        With an empty type the key is a prefix, and all entries of the shard below it are read. With `NO_BALLOT` a
-        ballot is taken only if a voter has promised one.
+        If the key's type is empty, the key is a prefix, and all entries of the shard with that prefix are read. With
+        `ballot=NO_BALLOT` the read takes a ballot only if a voter has already promised a ballot for the entry.
         """
         has_no_ballot = ballot == NO_BALLOT
         self._watch(key.system)
@@ -173,10 +179,10 @@ class Coordinator:
         """Returns an unused request number under the present voter list."""
         return self._number()
 
-    # --- what voters answer
+    # --- responses from voters
 
     def on_confirmed(self, peer: str, number: int) -> None:
-        """A voter has the events of a batch."""
+        """Handles CONFIRMED: a voter has the events of a batch on disk."""
         self._choice.answered(peer)
         batch = self._batches.get(number)
         if batch is not None and peer in batch.asked:
@@ -184,7 +190,7 @@ class Coordinator:
             self._judge(batch)
 
     def on_accepted(self, peer: str, accepted: quorum_wire.Accepted) -> None:
-        """A voter has the events of a batch, and confirms its claims, but for those that it names."""
+        """Handles ACCEPTED: a voter has the events of a batch, and accepts all claims except those that it lists."""
         self._choice.answered(peer)
         batch = self._batches.get(accepted.number)
         if batch is None or peer not in batch.asked or not batch.claims:
@@ -195,12 +201,16 @@ class Coordinator:
             if place < len(claims):
                 batch.refused.setdefault(claims[place], {})[peer] = None
         if accepted.refused:
-            batch.widen_ns = None  # the others decide
+            batch.widen_ns = None  # the remaining voters may still form a quorum
             self._ask(batch)
         self._judge(batch)
 
     def on_refused(self, peer: str, refused: quorum_wire.Refused) -> None:
-        """A voter has promised a higher ballot: asks again with one above that."""
+        """Handles REFUSED: a voter has promised a higher ballot. A refused read is retried above that ballot.
+
+        A refused batch without a ballot is sent again as ACCEPT, to learn which claims the voter refuses. For a range
+        read the message is not a refusal, but carries the voter's wall clock.
+        """
         self._choice.answered(peer)
         batch, gathering = self._batches.get(refused.number), self._gatherings.get(refused.number)
         if batch is not None and peer in batch.asked and batch.has_no_ballot:
@@ -212,7 +222,7 @@ class Coordinator:
             return
         if gathering.ballot.outbids(refused.ballot) if gathering.ballot else not gathering.has_no_ballot:
             return
-        # Answers to the refused ballot promise nothing for the next one: that is another question.
+        # Promises of the refused ballot do not apply to the next ballot, so the retry is a new request.
         del self._gatherings[gathering.number]
         gathering.begin_again(self._number())
         gathering.refusals += 1
@@ -226,7 +236,7 @@ class Coordinator:
             self._at(0, gathering.number)
 
     def on_lacks(self, peer: str, shard: Shard, lacks: quorum_wire.Lacks) -> None:
-        """A voter lacks events of a batch: it is sent their entries."""
+        """Handles LACKS: sends a voter the entries of the batch's events that it has not applied."""
         self._choice.answered(peer)
         batch = self._batches.get(lacks.number)
         if batch is not None and batch.shard is shard and peer in batch.asked and peer not in batch.acks:
@@ -234,7 +244,7 @@ class Coordinator:
             self._questions.send_entries(peer, shard, lacks.applied, owners_of(shard, missing))
 
     def on_has(self, peer: str, shard: Shard, has: quorum_wire.Has) -> None:
-        """A voter says which events it has; those of the entry that this node lacked came before."""
+        """Handles HAS: records a voter's applied set, provided that the entry's events sent before it were applied."""
         self._choice.answered(peer)
         gathering = self._gatherings.get(has.number)
         if gathering is None or peer not in gathering.asked or not has.events.issubset(shard.applied):
@@ -245,7 +255,7 @@ class Coordinator:
     # --- the disk and the peers
 
     def own_committed(self, number: int) -> None:
-        """The events of a batch are on this node's disk."""
+        """Records that the events of a batch are on this node's disk."""
         batch = self._batches.get(number)
         if batch is not None:
             batch.is_own_done = True
@@ -253,20 +263,20 @@ class Coordinator:
             self._judge(batch)
 
     def own_failed(self, number: int, reason: str) -> None:
-        """The events of a batch will never be on this node's disk."""
+        """Fails all calls of a batch, because its events could not be written to this node's disk."""
         batch = self._batches.pop(number, None)
         for waiter in batch.waiters if batch is not None else ():
             self._kernel.answer(CommitFailed(waiter.ticket, reason))
 
     def peer_up(self, peer: str) -> None:
-        """Asks a peer again the questions of before its link went down, and those that too few have answered."""
+        """Sends the open requests that still need more voters, now that another peer is linked."""
         for batch in self._batches.values():
             self._ask(batch)
         for gathering in self._gatherings.values():
             self._ask_for_entry(gathering)
 
     def peer_down(self, peer: str) -> None:
-        """Asks other voters the questions that a peer has not answered; its earlier answers still count."""
+        """Sends a lost peer's open requests to other voters. Responses that the peer has already sent still count."""
         self._choice.answered(peer)
         for batch in self._batches.values():
             batch.asked.pop(peer, None)
@@ -278,7 +288,7 @@ class Coordinator:
     # --- verbs
 
     def end_claims(self) -> None:
-        """Gives up all writes under a ballot: this node leaves the mesh in which the ballot was promised."""
+        """Ends all writes under a ballot with `LevelTimeout`, because this node is leaving its mesh."""
         batches = (*self._open.values(), *self._batches.values())
         self._open = {kind: batch for kind, batch in self._open.items() if not batch.claims}
         self._batches = {number: batch for number, batch in self._batches.items() if not batch.claims}
@@ -286,7 +296,7 @@ class Coordinator:
             self._kernel.answer(LevelTimeout(waiter.ticket, 0, 1))
 
     def follow(self) -> None:
-        """Asks all open questions anew when the voter list has changed. Complexity: O(1) while it is the same."""
+        """Restarts all open requests if the voter list has changed. Complexity: O(1) if it has not."""
         if self._label == self._seats.label:
             return
         self._label = self._seats.label
@@ -305,7 +315,7 @@ class Coordinator:
             self._ask_for_entry(gathering)
 
     def flush(self) -> None:
-        """Asks about the writes since the last flush, and counts answers again if the voters have changed."""
+        """Sends the batches created since the last flush, and recounts responses if the voters have changed."""
         if self._open:
             fresh, self._open = self._open, {}
             for batch in fresh.values():
@@ -314,7 +324,7 @@ class Coordinator:
             self._follow_voters()
 
     def on_due(self, number: int, *, now_ns: int) -> None:
-        """Widens a question, and ends the calls whose time is over."""
+        """Handles a request's timer: widens or repeats the request, and times out calls past their deadline."""
         batch, gathering = self._batches.get(number), self._gatherings.get(number)
         if batch is not None:
             self._tick_batch(batch, now_ns)
@@ -335,24 +345,27 @@ class Coordinator:
 
     def _begin(self, batch: Batch) -> None:
         self._batches[batch.number] = batch
-        for waiter in batch.waiters:  # a tick before this may have passed them by
+        for waiter in batch.waiters:  # the timer may have fired before the batch was registered
             self._at(waiter.deadline_ns, batch.number)
         self._ask(batch)
         if batch.is_own_done or self._kernel.is_settled:
-            # Also when all are asked anew: this node may have promised a higher ballot.
+            # Repeated when a batch restarts, because this node may have promised a higher ballot since.
             self.own_committed(batch.number)
         else:
             self._kernel.wait(OwnCopy(batch.number))
 
     def _ask(self, batch: Batch) -> None:
-        """Asks as many further voters as are needed; all of them once the batch was widened."""
+        """Sends a batch to as many more voters as its level needs, or to all voters once it has been widened."""
         is_wide = batch.widen_ns is None
         peers = self._choice.peers(batch.shard.system, batch.waiters, batch.asked, batch.acks, is_wide=is_wide)
         for peer in peers:
             self._questions.confirm(peer, batch)
 
     def _judge(self, batch: Batch) -> None:
-        """Ends the calls whose level is reached. All of them wait for this node's disk too, which they have seen."""
+        """Completes the calls that have reached their level or have been preempted.
+
+        No call completes before the events are on this node's disk, because the calls have seen this node's state.
+        """
         if not batch.is_own_done:
             return
         voters = self._voters.of(batch.shard.system)
@@ -390,11 +403,11 @@ class Coordinator:
         if not batch.waiters:
             self._batches.pop(batch.number, None)
 
-    # --- gatherings
+    # --- quorum reads
 
     def _register(self, gathering: QuorumRead) -> None:
         self._gatherings[gathering.number] = gathering
-        self._kernel.due.add(FlushStep.COORDINATOR)  # `_standings` may be old: no call may have waited for long
+        self._kernel.due.add(FlushStep.COORDINATOR)  # `_standings` is not updated while no request is open
         self._at(gathering.due_ns, gathering.number)
 
     def _ask_for_entry(self, gathering: QuorumRead) -> None:
@@ -408,7 +421,7 @@ class Coordinator:
             self._questions.read(peer, gathering)
 
     def _look(self, gathering: QuorumRead) -> None:
-        """Goes on to the answer when enough voters have sent their states."""
+        """Starts the write-back, or completes a prepare, once enough voters have sent their states."""
         if gathering.resume_ns is not None:
             return
         voters = self._voters.of(gathering.key.system)
@@ -419,11 +432,12 @@ class Coordinator:
             if gathering.ballot is None:
                 self._write_back(gathering)
                 return
-            # The activation writes the value again, under its ballot. This node's promise is on disk first.
+            # A prepare needs no write-back, because the activation writes the value again under its ballot. The result
+            # waits until this node's own promise is on disk.
             self._kernel.answer_settled(ReadAt(gathering.ticket, False, None, 0, gathering.ballot))
 
     def _write_back(self, gathering: QuorumRead) -> None:
-        """Answers with the entry as it is now, once the voters that lacked some of it have it too."""
+        """Captures the entry's current value, and returns it to the caller once the stale voters have been repaired."""
         key = gathering.key
         shard = self._kernel.systems.find(key.system, gathering.shard)
         event: Committed | ReadAt = Committed(gathering.ticket)
@@ -454,7 +468,7 @@ class Coordinator:
         self._begin(batch)
 
     def _resume(self, gathering: QuorumRead, now_ns: int) -> None:
-        """Waits for a random time after a second refusal, then asks with the higher ballot."""
+        """Backs off for a random time after a repeated refusal, then retries with a higher ballot."""
         if gathering.resume_ns == 0:
             gathering.resume_ns = now_ns + self._outbidding.pause_ns(gathering)
             self._at(gathering.resume_ns, gathering.number)
@@ -480,10 +494,10 @@ class Coordinator:
             needs = needed_of(gathering.level, voters, self._kernel)
             self._kernel.answer(LevelTimeout(gathering.ticket, acks, needs))
 
-    # --- inside
+    # --- helpers
 
     def _follow_voters(self) -> None:
-        """Counts again and asks again when a voter list, or this node's own standing, has changed."""
+        """Recounts and resends open requests if a voter list or this node's own voter status has changed."""
         has_changed = False
         for system, before in self._standings.items():
             now = self._voters.of(system), self._recovery.counts(system)

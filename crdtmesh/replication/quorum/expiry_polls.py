@@ -1,18 +1,20 @@
-"""Polls before the removal of expired entries: every member sends the events that it has after the entries' end.
+"""Polls all members before expired entries are removed, in case one of them has extended an entry's lifetime.
 
-A client may have prolonged an entry's life at a node that is cut off. A node that removed the entry by its own cell
-alone would remove the content of a living entry:
+A client may have extended the lifetime at a partitioned node. A node that relied only on its own copy of the expiry
+time would remove the content of a live entry:
 
-    a, b: milk, until 10:00      cut      a: touched until 11:00
-                                          b: removes milk at 10:00
-    after the cut, everywhere: an expiry at 11:00, and no milk
+    a, b: milk, until 10:00    partition    a: touched until 11:00
+                                            b: removes milk at 10:00
+    after the partition, everywhere: an expiry at 11:00, and no milk
 
-So expired entries are held, hidden from readers, until a poll of their shard that began after their end has reached all
-members: the voters of the system, and peers that are about to be. A poll is a read at all voters, which brings every
-touch that one of them has applied. A voter by whose clock an entry still lives says no, so one clock that is ahead
-removes nothing. A voter that can't be asked, or says no, holds the removal back for `expiry_wait_ms_max`, or until
-memory is short; then the clocks of most voters decide. By these a node also shows an entry again that it has hidden too
-early: else a write there would take it for gone. Driven by `ExpiryRemoval`.
+Expired entries are therefore held, hidden from readers, until all members have responded to a poll of their shard that
+began after the expiry. The members are the system's voters and the peers that are about to become voters. A poll is a
+range read at all voters, so it fetches every touch that any of them has applied.
+
+Each response includes the voter's wall clock. An entry that is still live by any voter's clock stays held, so a single
+fast clock removes nothing. An unreachable voter or a slow clock delays the removal for `expiry_wait_ms_max`, after
+which the median clock decides, or until memory is short. A node also unhides an entry that is still live by the median
+clock, because a local write would otherwise treat the entry as gone. Driven by `ExpiryRemoval`.
 """
 
 from typing import Final, NamedTuple
@@ -24,32 +26,32 @@ from crdtmesh.replication.quorum.quorum import Quorum
 from crdtmesh.replication.state.expiry import GRACE_MS, NEVER_DUE_MS, TAKEOVER_MS, Expiry
 
 POLL_INTERVAL_MS: Final = 2_000
-"""Between two polls of a shard: a poll takes some 20 bytes for each start of a node that ever wrote there."""
+"""Minimum interval between polls of a shard. A poll costs about 20 bytes for each node run that ever wrote to it."""
 
 POLL_AGAIN_MS: Final = 10_000
-"""After a poll that did not reach all: time for anti-entropy to bring most events that members lack of each other."""
+"""Delay after a poll that did not reach all members. It lets anti-entropy deliver most of the missing events first."""
 
 FIRST_POLL_MS: Final = 10_000
-"""After a start: a node that lost its disk, or was away, hears meanwhile of members that are on no voter list here."""
+"""Delay from the start to the first poll, in which a node that was away or lost its disk learns of other members."""
 
 HURRY_MS: Final = 15_000
-"""For so long no member is waited for when memory is short."""
+"""How long entries are removed without a poll after memory was reported short."""
 
 _MS_NS: Final = 1_000_000
 
 _TIMEOUT_NS: Final = 5_000_000_000
-"""Of a poll; a poll that fails is repeated."""
+"""Timeout of a poll. A poll that fails is repeated."""
 
 ShardName = tuple[str, int]
 
 
 class Poll(NamedTuple):
-    """The ticket of a poll.
+    """The commit ticket of a poll.
 
     Attributes:
-        system, shard: that are polled.
-        began_ms: by the wall clock.
-        voters: at that time.
+        system, shard: the polled shard.
+        began_ms: when the poll began, by the wall clock.
+        voters: the system's voters at that time.
     """
 
     system: str
@@ -59,29 +61,30 @@ class Poll(NamedTuple):
 
 
 class _Held:
-    """The expired entries of one shard that wait."""
+    """The expired entries of one shard that wait for a poll."""
 
     __slots__ = ("entries", "is_polled", "next_ms", "told_ms", "waits_ns")
 
     def __init__(self) -> None:
-        # By entry when its members may be asked; in the order in which they came.
+        # For each entry, the time after which its poll must begin; in insertion order.
         self.entries: dict[EntryKey, int] = {}
-        # Up to when all members have agreed, by the clock of this node, and when the next poll may begin.
+        # The time up to which all members have confirmed expiry, and the earliest start of the next poll. Both are by
+        # this node's wall clock.
         self.told_ms = self.next_ms = 0
         self.is_polled = False
-        # Since when a member holds an entry back; None while none does.
+        # Since when a member has been delaying a removal; None if no member is.
         self.waits_ns: int | None = None
 
 
 class Polls:
-    """Holds expired entries until all members have answered a poll.
+    """Holds expired entries until all members have responded to a poll.
 
     Args:
-        quorum: knows the members, and asks them.
-        expiry: has an entry come up again that may be removed.
+        quorum: knows the members, and runs the polls.
+        expiry: the queue to which an entry returns when it may be removed.
 
     Attributes:
-        due_ms: `tick` is not wanted before, by the wall clock; NEVER_DUE_MS while no member is to be asked.
+        due_ms: wall-clock time at which `tick` is next needed; NEVER_DUE_MS if no poll is pending.
     """
 
     def __init__(self, kernel: Kernel, quorum: Quorum, expiry: Expiry) -> None:
@@ -98,10 +101,10 @@ class Polls:
         return sum(len(held.entries) for held in self._held.values())
 
     def allow(self, key: EntryKey, shard: int, since_ms: int, *, wall_ms: int) -> bool:
-        """Whether an entry may be removed now; if not, it is held, and released later.
+        """Returns whether an expired entry may be removed now. If not, it is held and later returned to the queue.
 
         Args:
-            since_ms: members have to be asked after this time.
+            since_ms: only a poll that began at or after this time allows the removal.
         """
         if wall_ms < self._hurried_ms or self._is_alone(key.system):
             return True
@@ -131,10 +134,10 @@ class Polls:
             self._want_tick(held)
 
     def on_told(self, poll: Poll, error: str | None) -> None:
-        """All members have answered a poll; or, with an error, not all of them."""
+        """Handles the end of a poll. `error` is None if as many voters responded as the system had when it began."""
         held = self._held[poll.system, poll.shard]
         held.is_polled = False
-        # The read counts answers: a voter that came meanwhile may have answered in place of one that is away.
+        # The read only counts responses, so a voter that joined meanwhile may have replaced an unreachable voter.
         is_whole = error is None and self._quorum.voters.of(poll.system) <= poll.voters
         if is_whole:
             held.told_ms = self._agreed_ms(poll.system, poll.began_ms, by_all=True)
@@ -150,20 +153,20 @@ class Polls:
         self._want_tick(held)
 
     def hurry(self) -> None:
-        """Memory is short: has expired entries removed without waiting for members that are away."""
+        """Releases all held entries without waiting for unreachable members, because memory is short."""
         self._hurried_ms = self._expiry.wall_ms + HURRY_MS
         for held in self._held.values():
             held.waits_ns = None
             self._let_go(held, list(held.entries))
 
-    # --- inside
+    # --- helpers
 
     def _others(self, system: str) -> frozenset[str]:
-        """The members of a system beside this node."""
+        """Returns the system's voters and the unlisted peers, without this node."""
         return (self._quorum.voters.of(system) | self._quorum.recovery.unlisted) - {self._kernel.node}
 
     def _is_alone(self, system: str) -> bool:
-        """Whether this node is the only member. One without voters, not even itself, may be about to join some."""
+        """Returns whether this node is the only member. False without voters, as it may be about to join a mesh."""
         return self._quorum.voters.of(system) == {self._kernel.node} and not self._others(system)
 
     def _want_tick(self, held: _Held) -> None:
@@ -178,7 +181,7 @@ class Polls:
             return
         held.next_ms = wall_ms + POLL_INTERVAL_MS
         held.is_polled = True
-        # Brings everything here that any voter has applied of the shard.
+        # The read fetches every event of the shard that any voter has applied.
         everyone = Level(LevelKind.TO, count=len(voters))
         self._quorum.read_range(
             Poll(*name, wall_ms, voters),
@@ -190,17 +193,20 @@ class Polls:
         )
 
     def _wait(self, held: _Held, wall_ms: int) -> None:
-        """Polls again later: a member can't be asked, or has said no."""
+        """Schedules another poll, because a member is unreachable or its clock has not reached the expiry."""
         held.waits_ns = self._kernel.now_ns if held.waits_ns is None else held.waits_ns
         held.next_ms = wall_ms + min(POLL_AGAIN_MS, self._kernel.options.expiry_wait_ms_max)
 
     def _agreed_ms(self, system: str, wall_ms: int, *, by_all: bool = False) -> int:
-        """A time by this node's clock that has passed by the clocks of most voters, or of all, within the grace."""
+        """Returns `wall_ms` minus the lag of the median voter clock, or of the slowest clock if `by_all`.
+
+        Only the part of the lag that exceeds `GRACE_MS` is subtracted.
+        """
         distances = sorted([0, *self._quorum.clocks_behind(system)])
         return wall_ms - max(0, distances[-1 if by_all else len(distances) // 2] - GRACE_MS)
 
     def _overdue_ms(self, system: str, held: _Held, wall_ms: int) -> int:
-        """Entries held since before this time have waited long enough, by the clocks of most voters; -1 for none."""
+        """Returns the time up to which held entries have waited long enough by the median clock; -1 if none have."""
         wait_ms = self._kernel.options.expiry_wait_ms_max
         if held.waits_ns is None or self._kernel.now_ns < held.waits_ns + wait_ms * _MS_NS:
             return -1
@@ -211,7 +217,7 @@ class Polls:
         self._let_go(held, [key for key, since_ms in held.entries.items() if since_ms <= overdue_ms])
 
     def _let_go(self, held: _Held, keys: list[EntryKey]) -> None:
-        """Has entries come up for removal; if a member was waited for, all nodes try it, one after the other."""
+        """Returns entries to the expiry queue. After a delay all nodes do so at once, so they are staggered by rank."""
         expiry, voters = self._expiry, self._quorum.voters
         for key in keys:
             del held.entries[key]

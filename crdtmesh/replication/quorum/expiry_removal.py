@@ -1,6 +1,7 @@
-"""Removal of expired entries: by one node, the first by a hash over the voters; others take over when it does not.
+"""Removes expired entries.
 
-Two removals do no harm. Driven by `Replica`, which has the clock.
+The voters are ranked for each entry by a hash. The first voter removes the entry, and each further voter steps in after
+a delay if the entry still exists. A duplicate removal is harmless. Driven by `Replica`, which supplies the time.
 """
 
 from typing import Final
@@ -13,17 +14,17 @@ from crdtmesh.replication.state.expiry import GRACE_MS, TAKEOVER_MS, Expiry
 from crdtmesh.replication.state.systems import shard_number
 from crdtmesh.replication.updates import Updates
 
-# Entries that one tick takes: about 20 µs each when they are removed.
+# Entries that one tick handles. A removal takes about 20 µs.
 _PER_TICK_MAX: Final = 256
 
 
 class ExpiryRemoval:
-    """Hides expired entries, and removes those that are this node's to remove.
+    """Hides expired entries, and removes them when this node's rank is due.
 
     Args:
         expiry: knows when entries expire.
-        polls: ask the voters before a removal.
-        updates: make the event that removes an entry with its cell.
+        polls: checks with the voters before a removal.
+        updates: creates the event that removes an entry and its companion entry.
 
     Attributes:
         count: how many entries this node has removed.
@@ -61,7 +62,7 @@ class ExpiryRemoval:
         if wall_ms < removal_ms:
             expiry.enqueue(key, removal_ms)
         elif not self._polls.allow(key, shard_number(key.key, self._shards), expires_ms + GRACE_MS, wall_ms=wall_ms):
-            return  # the polls go on with it
+            return  # `Polls` holds the entry and queues it again later
         elif expiry.is_whole(key) and self._updates.remove_expired(key):
             self.count += 1
         else:

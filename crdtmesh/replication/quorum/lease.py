@@ -53,9 +53,9 @@ class LeaseState(enum.Enum):
     """Which durable work a node may start."""
 
     WAITING = enum.auto()
-    """None: the node is catching up, or its grace period is running."""
+    """No work: the node is catching up, or its grace period is running."""
     CURRENT = enum.auto()
-    """The work that it owns."""
+    """The work that this node owns."""
     ISOLATED = enum.auto()
     """Only work that was submitted at this node, because it has had no majority for the grace period."""
     SURVIVOR = enum.auto()
@@ -144,7 +144,7 @@ class Lease:
     # --- inputs
 
     def loaded(self) -> None:
-        """Waits until the next evaluation, which reads the voter list that the disk had."""
+        """Sets the state to WAITING until the next evaluation, which reads the voter list that was loaded from disk."""
         self.state, self.until_ns = LeaseState.WAITING, 0
 
     def on_answer(self, peer: str, answer: quorum_wire.Refused) -> None:
@@ -163,7 +163,7 @@ class Lease:
             targets.by_system[system.name] = [(system.shard(shard), applied) for shard, applied in mark.applied]
 
     def on_told(self, peer: str, told: quorum_wire.Told) -> None:
-        """Records that a peer has sent all of its marks."""
+        """Records that a peer has sent all of its catch-up targets."""
         if (targets := self._targets(peer, told.number)) is not None:
             targets.end(told.marks)
 
@@ -279,7 +279,7 @@ class Lease:
             self._kernel.due.add(FlushStep.LEASE)
 
     def _may_be_asked(self, peer: str) -> bool:
-        """A voter is asked only while it answers renewals, because a voter on an empty disk has nothing to tell."""
+        """Returns False for a voter that does not answer renewals, because it may have an empty disk."""
         asked_ns = self._answered.get(peer)
         return peer not in self.voters or (asked_ns is not None and self._kernel.now_ns < asked_ns + FRESH_NS)
 

@@ -1,29 +1,31 @@
-"""Messages between a coordinator and its voters, and their bytes.
+"""Messages of the quorum protocol and their encoding. E is the sender's applied set.
 
-    asker                                  voter
-    CONFIRM  number, events, is_urgent ──►              say when these are applied, and on disk
-             ◄── CONFIRMED  number                      once they are
-             ◄── LACKS  number, E                       to an urgent one, when they are not; the question stays noted
+    requester                              voter
+    CONFIRM  number, events, is_urgent ──►              respond when these events are applied and on disk
+             ◄── CONFIRMED  number
+             ◄── LACKS  number, E                       if urgent and events are missing; the request stays queued
     READ     number, entry, E          ──►
-             ◄── HAS  number, E, events                 behind a REPAIR of the entry, if the asker lacked these events
-    TELL     number                    ──►
-             ◄── MARK  number, E of its shards          for each system
-             ◄── TOLD  number, marks
-    PREPARE  READ, ballot              ──►              promise it, unless a higher one was promised
-             ◄── HAS  as to a READ                      the ballot is promised
-             ◄── REFUSED  number, ballot                the higher one
-    ACCEPT   CONFIRM, claims           ──►              as CONFIRM, for writes under ballots
+             ◄── HAS  number, E, events                 follows a REPAIR of the entry if the requester lacked events
+    TELL     number                    ──►              request catch-up targets
+             ◄── MARK  number, E of its shards          one for each system
+             ◄── TOLD  number, message count
+    PREPARE  READ, ballot              ──►              promise the ballot, unless a higher ballot was promised
+             ◄── HAS  as for READ                       the ballot is promised
+             ◄── REFUSED  number, ballot                the higher ballot
+    ACCEPT   CONFIRM, claims           ──►              like CONFIRM, for writes under ballots
              ◄── ACCEPTED  number, refused claims
-    READ of many entries               ──►              as to one, and before that its wall clock
-             ◄── REFUSED  number, time                  in the place of a ballot; older askers ignore it
-    CONFIRM, READ without a ballot     ──►              the same, unless a ballot was promised
-             ◄── REFUSED  number, ballot                it was; to a CONFIRM the asker sends an ACCEPT then
+    READ of a range                    ──►              like READ, but the voter first sends its wall clock
+             ◄── REFUSED  number, time                  time in the ballot field; older requesters ignore it
+    CONFIRM, READ marked "no ballot"   ──►              as usual, unless a ballot was promised for the entry
+             ◄── REFUSED  number, ballot                if so; the requester then follows a CONFIRM with an ACCEPT
 
-Numbers are the asker's own. They begin at a random one in each run, so that an answer to an earlier run of a node under
-the same name counts for nothing. A number also holds the label of the asker's voter list
-(`quorum.voter_registrations`): a voter that has another list answers later. Nodes of commit a01a7e5 set no label, and
-read none. To a TELL with a label answer voters with their promises too (INHERIT), and TOLD says whether they count;
-those that are as new as the asker send TOLD alone.
+The requester chooses the request numbers. They start at a random value in each run, so that a response to an earlier
+run of the same node is ignored. A number also contains the configuration id of the requester's voter list
+(`quorum.voter_registrations`), and a voter with a different list defers its response. Nodes of commit a01a7e5 neither
+set nor read the configuration id.
+
+If a TELL has a configuration id, a voter also sends its promises (INHERIT), and TOLD says whether it counts toward
+quorum. A new node that has never counted sends only TOLD.
 """
 
 import enum
@@ -43,42 +45,43 @@ from crdtmesh.replication.state.events import EntryName
 
 NUMBER_MAX: Final = (1 << 60) - 1
 
-# Numbers without a label are below this bit.
+# Flags a request number that contains a configuration id. Numbers without an id are below this bit.
 _LABELLED: Final = 1 << 59
 _COUNTER_BITS: Final = 27
 _WITHOUT_BALLOT: Final = 1 << _COUNTER_BITS - 1
 _COUNTER_MAX: Final = _WITHOUT_BALLOT - 1
 
-# Promises of one message: 44 bytes each, so it stays near a megabyte.
+# Promises in one INHERIT message. Each takes 44 bytes, so a message is about a megabyte at most.
 PROMISES_PER_MESSAGE_MAX: Final = 24_576
 
-# One MARK for each system, and an INHERIT for each part of the promises.
+# Messages in the response to a TELL: one MARK for each system, and one INHERIT for each part of the promises.
 _ANSWERS_MAX: Final = SYSTEMS_MAX + PROMISES_MAX // PROMISES_PER_MESSAGE_MAX + 1
 
-# Claims of one question: one for each actor that wrote in one flush, which a runtime bounds at as many calls.
+# Claims in one request. Each actor that wrote in a flush adds one, and the runtime has the same limit for its calls.
 CLAIMS_MAX: Final = 65_536
 
 
 def labelled(label: int, counter: int, *, has_no_ballot: bool = False) -> int:
-    """The number of a question that is asked under a voter list; the lowest bits of a counter tell questions apart.
+    """Returns a request number made of a configuration id and the low bits of a counter.
 
-    A question without a ballot, where others may have one, is marked here: older voters answer it all the same.
+    `has_no_ballot` marks a request without a ballot for an entry that others may write under a ballot. The flag is part
+    of the number so that older voters, which do not know it, still respond.
     """
     return _LABELLED | label << _COUNTER_BITS | has_no_ballot * _WITHOUT_BALLOT | counter & _COUNTER_MAX
 
 
 def has_no_ballot(number: int) -> bool:
-    """Whether a question is to be refused by voters that have promised a ballot for its entry."""
+    """Returns whether a voter must refuse this request if it has promised any ballot for the entry."""
     return bool(number & _LABELLED and number & _WITHOUT_BALLOT)
 
 
 def unlabelled(counter: int) -> int:
-    """The number of a question that any list will do for."""
+    """Returns a request number without a configuration id, for a request that is valid under any voter list."""
     return counter & _LABELLED - 1
 
 
 def label_of(number: int) -> int | None:
-    """The label of the voter list under which a question is asked; None when it has none."""
+    """Returns the configuration id in a request number, or None if it has none."""
     return (number & _LABELLED - 1) >> _COUNTER_BITS if number & _LABELLED else None
 
 
@@ -90,9 +93,9 @@ class Claim(NamedTuple):
 
 
 class Confirm(NamedTuple):
-    """Asks a voter to say when it has applied these events of a shard and has them on disk.
+    """Asks a voter to respond once it has applied these events of a shard and has them on disk.
 
-    With claims it is an ACCEPT: the voter says too for which of them it has promised a higher ballot.
+    With claims it is sent as ACCEPT, and the voter also reports the claims for which it has promised a higher ballot.
     """
 
     shard: int
@@ -103,7 +106,7 @@ class Confirm(NamedTuple):
 
 
 class Lacks(NamedTuple):
-    """A voter lacks events that it was asked to confirm; `applied` are those that it has."""
+    """Reports that a voter lacks events that it was asked to confirm. `applied` is the voter's applied set."""
 
     shard: int
     number: int
@@ -111,9 +114,9 @@ class Lacks(NamedTuple):
 
 
 class Read(NamedTuple):
-    """Asks a voter for its events of an entry beyond `applied`; with an empty type, of all entries below a prefix.
+    """Asks a voter for the events of an entry that are not in `applied`. A name with an empty type is a key prefix.
 
-    With a ballot it is a PREPARE: the voter answers only if it can promise the ballot for the entry.
+    With a ballot it is sent as PREPARE, and the voter sends its state only if it can promise the ballot for the entry.
     """
 
     shard: int
@@ -124,7 +127,7 @@ class Read(NamedTuple):
 
 
 class Has(NamedTuple):
-    """A voter has `applied`; `events` are those of the entry that the asker lacked."""
+    """Ends a voter's response to a read: its applied set, and the entry's events that the requester lacked."""
 
     shard: int
     number: int
@@ -133,25 +136,25 @@ class Has(NamedTuple):
 
 
 class Mark(NamedTuple):
-    """The applied events of one system at a node, by shard."""
+    """A node's applied sets for one system, by shard. The receiver uses them as catch-up targets."""
 
     number: int
     applied: tuple[tuple[int, CausalContext], ...]
 
 
 class VoterStatus(enum.IntEnum):
-    """Whether a voter counts when it tells its events."""
+    """Whether a voter counted toward quorum when it sent its catch-up targets."""
 
     COUNTED = 0
-    """It counts in majorities."""
+    """The voter counts toward quorum."""
     UNCOUNTED = 1
-    """It does not count yet."""
+    """The voter is still catching up."""
     WHOLE = 2
-    """It counts, and has the events of all voters, of a time when none of them counted."""
+    """The voter counts toward quorum, and fetched the events of all voters at a time when none of them counted."""
 
 
 class Told(NamedTuple):
-    """Ends the answer to a TELL, with the number of its messages."""
+    """Ends the response to a TELL. `marks` is the number of MARK and INHERIT messages that were sent before it."""
 
     number: int
     marks: int
@@ -159,21 +162,21 @@ class Told(NamedTuple):
 
 
 class Refused(NamedTuple):
-    """A voter has promised this higher ballot."""
+    """Reports the higher ballot that a voter has promised. For a range read, the counter is the voter's wall clock."""
 
     number: int
     ballot: Ballot
 
 
 class Accepted(NamedTuple):
-    """A voter has the events of an ACCEPT; for the claims at these places it has promised a higher ballot."""
+    """Confirms the events of an ACCEPT. `refused` indexes the claims for which the voter promised a higher ballot."""
 
     number: int
     refused: tuple[int, ...]
 
 
 class PromiseTransfer(NamedTuple):
-    """Promises of a voter, by hashes of keys, for one that begins to count; parts are numbered from 0."""
+    """One part of a voter's promises, by key hash, for a node that is catching up. Parts are numbered from 0."""
 
     number: int
     part: int
@@ -229,7 +232,7 @@ INHERIT: Final = Fields(PromiseTransfer, NUMBER, integer(PROMISES_MAX), many(PRO
 
 
 def write_accept(writer: Writer, confirm: Confirm) -> None:
-    """Writes the body of an ACCEPT: that of a CONFIRM behind its claims."""
+    """Writes the body of an ACCEPT: the claims, followed by the body of a CONFIRM."""
     _CLAIMS.write(writer, confirm.claims)
     CONFIRM.write(writer, confirm)
 
@@ -242,7 +245,7 @@ def _read_accept(reader: Reader) -> Confirm:
 
 
 def write_prepare(writer: Writer, read: Read) -> None:
-    """Writes the body of a PREPARE: that of a READ behind its ballot."""
+    """Writes the body of a PREPARE: the ballot, followed by the body of a READ."""
     _BALLOT.write(writer, read.ballot)
     READ.write(writer, read)
 
@@ -256,7 +259,7 @@ def _read_prepare(reader: Reader) -> Read:
 
 
 def write_told(writer: Writer, told: Told) -> None:
-    """Writes the body of a TOLD: the standing is added to the number of messages, which older askers read alone."""
+    """Writes the body of a TOLD. The voter status is packed into the message count, so older nodes can parse it."""
     writer.integer(told.number)
     writer.integer(told.marks + told.standing * (_ANSWERS_MAX + 1))
 
@@ -286,9 +289,9 @@ FORMS: Final[Mapping[Kind, Form]] = {
     Kind.ACCEPTED: Form(ACCEPTED.read),
     Kind.INHERIT: Form(INHERIT.read),
 }
-"""By kind."""
+"""The format of each kind of quorum message."""
 
 
 def names_dots(message: AboutShard) -> bool:
-    """Whether a message tells of events, so that its shard exists somewhere."""
+    """Returns whether a message mentions any events, which proves that its shard exists on some node."""
     return bool(message.events if isinstance(message, Confirm) else message.applied)

@@ -1,8 +1,8 @@
-"""Consistency levels of a replica: the coordinator, the voter and the recovery behind one face.
+"""Facade for the quorum protocol of a replica: creates its parts and routes inputs to them.
 
-The levels define "acknowledged" above this node's own disk: `coordinator` asks, `voter` answers, `recovery` says
-which nodes may count, and `voter_handoff` comes before a removal from the voter list. Driven by `Replica`, which gives
-it time and peers, and `Receiver`, which gives it messages.
+A consistency level says how many voters must have an update on disk before it is acknowledged. `coordinator` sends
+requests, `voter` responds, `recovery` decides whether this node counts toward quorum, and `voter_handoff` runs before a
+voter is removed. `Replica` supplies the time and link changes, and `Receiver` supplies the messages.
 """
 
 import random
@@ -34,10 +34,10 @@ from crdtmesh.replication.state.systems import System
 from crdtmesh.replication.task_kinds import FlushStep
 from crdtmesh.replication.updates import Updates
 
-# Half of the range stays for counting up from it.
+# Size of the random first request number. It leaves half of the range for incrementing.
 _RANDOM_BITS = 58
 
-# Far from the questions of the recovery, which are counted on from the same number.
+# Recovery, handoff and lease derive their request numbers from one random number. These bits keep the ranges apart.
 _HANDOVER_BIT = 1 << 25
 _LEASE_BIT = 1 << 56
 
@@ -46,12 +46,12 @@ class Quorum:
     """The quorum writes and reads of one replica, as coordinator and as voter.
 
     Attributes:
-        seats: the list of the mesh, by disks.
-        coordinator: asks voters, and takes their answers.
-        recovery: decides whether this node counts.
+        seats: the mesh's voter list, with the disk that registered each name.
+        coordinator: sends requests to voters and counts their responses.
+        recovery: decides whether this node counts toward quorum.
         lease: says whether this node may start durable work.
-        founding: knows which mesh this node is of.
-        on_flush: the method of each part to call before the group is closed.
+        founding: bootstraps a mesh, and knows which mesh this node belongs to.
+        on_flush: for each flush step, the method to call before the commit group is closed.
     """
 
     def __init__(self, kernel: Kernel, updates: Updates, rng: random.Random) -> None:
@@ -77,7 +77,7 @@ class Quorum:
         }
 
     def follow(self) -> None:
-        """Has answers under an earlier voter list count no more."""
+        """Checks for a change of the voter list, and discards the responses that were given under the previous list."""
         self.recovery.follow()
         self.coordinator.follow()
 
@@ -102,10 +102,10 @@ class Quorum:
             return
         assert shard is not None
         if run is None:
-            # The update saw its entries with all their events.
+            # The update changed nothing, but its result depends on all events of its entries.
             numbers = [number for key in keys for number in asked_for(shard, key[1:], shard.applied)]
             events = events_of(shard, shard.applied, numbers)
-            # The index no longer says whose events lie below L; normally every voter has all of them.
+            # The entries of trimmed events are unknown, so all are included. Normally every voter has them.
             events.update(shard.low)
         else:
             replica = shard.table.intern(run.replica_id)
@@ -117,7 +117,7 @@ class Quorum:
     def prepare(
         self, ticket: Hashable, key: EntryKey, ballot: Ballot | None, *, above: Ballot, timeout_ns: int, now_ns: int
     ) -> None:
-        """Has a majority promise a ballot for an entry; see `Replica.prepare`."""
+        """Asks a majority to promise a ballot for an entry; see `Replica.prepare`."""
         self.follow()
         self.coordinator.prepare(ticket, key, ballot, above=above, timeout_ns=timeout_ns, now_ns=now_ns)
 
@@ -141,11 +141,11 @@ class Quorum:
         )
 
     def clocks_behind(self, system: str) -> list[int]:
-        """How far the wall clocks of a system's voters are behind this one's, in milliseconds, as they said."""
+        """Returns how many milliseconds each voter's last reported wall clock was behind this node's."""
         return [behind_ms for peer, behind_ms in self.coordinator.behind_ms.items() if peer in self.voters.of(system)]
 
     def voter_list(self) -> VoterList:
-        """The voter list of the mesh itself."""
+        """Returns a snapshot of the mesh's voter list."""
         self.follow()
         voters = self.voters.of(MESH_SYSTEM)
         majority = needed_of(MAJORITY, voters, self._kernel)
@@ -153,12 +153,12 @@ class Quorum:
         return VoterList(self.seats.label, tuple(sorted(voters)), majority, self.seats.by_name(), lost, awaited)
 
     def take_over(self, ticket: Hashable, *, timeout_ns: int, now_ns: int) -> None:
-        """Brings all events and promises of a majority here; see `Replica.take_over`."""
+        """Fetches all events and promises of a majority; see `Replica.take_over`."""
         self.follow()
         self._handover.take_over(ticket, timeout_ns=timeout_ns, now_ns=now_ns)
 
     def loaded(self, peers: PeersRow) -> None:
-        """Takes up the peers that the disk names."""
+        """Initializes recovery, bootstrap and lease from the state that was loaded from disk."""
         self.recovery.loaded(peers)
         self.founding.loaded()
         self.lease.loaded()
@@ -166,7 +166,7 @@ class Quorum:
     # --- the disk
 
     def own_copy(self, ticket: OwnCopy, error: str | None) -> None:
-        """The events that a ticket of ours waited for are on disk; or, with an error, they never will be."""
+        """Handles the end of a wait for this node's disk. `error` is None if the events were committed."""
         self.follow()
         if ticket.read is not None:
             read = ticket.read
@@ -179,7 +179,7 @@ class Quorum:
     # --- peers
 
     def peer_up(self, peer: str) -> None:
-        """A link is up."""
+        """Notifies all parts that the link to a peer is up."""
         self._kernel.due.add(FlushStep.COORDINATOR)
         self.recovery.peer_up(peer)
         self._handover.peer_up(peer)
@@ -187,7 +187,7 @@ class Quorum:
         self.lease.peer_up()
 
     def peer_down(self, peer: str) -> None:
-        """A link is down."""
+        """Notifies all parts that the link to a peer is down."""
         self._kernel.due.add(FlushStep.COORDINATOR)
         self.recovery.peer_down(peer)
         self._handover.peer_down(peer)
@@ -195,47 +195,47 @@ class Quorum:
         self.coordinator.peer_down(peer)
         self.lease.peer_down(peer, now_ns=self._kernel.now_ns)
 
-    # --- messages of peers, by kind, after `follow`; `coordinator` and `recovery` take the others
+    # --- peer messages; `follow` is called first. Other kinds go directly to `coordinator` and `recovery`.
 
     def on_question(self, source: str, question: quorum_wire.Question, system: System, _: wire.Frame) -> None:
-        """A peer asks this voter to confirm events, or for its state of an entry."""
+        """Handles a peer's request to confirm events or to read an entry."""
         shard = self._shard_of(question, system)
         if not self._voter.ask(source, shard, question, is_known=system.name in self._kernel.systems):
             self._kernel.reject(source, "too_many_questions", "it did not wait for earlier answers")
 
     def on_lacks(self, source: str, lacks: quorum_wire.Lacks, system: System, _: wire.Frame) -> None:
-        """A voter lacks some of the events that it was asked to confirm."""
+        """Handles LACKS: a voter lacks some of the events that it was asked to confirm."""
         self.coordinator.on_lacks(source, self._shard_of(lacks, system), lacks)
 
     def on_has(self, source: str, has: quorum_wire.Has, system: System, _: wire.Frame) -> None:
-        """A voter has sent its state of an entry."""
+        """Handles HAS: a voter has sent its state of an entry."""
         self.coordinator.on_has(source, self._shard_of(has, system), has)
 
     def on_mark(self, source: str, mark: quorum_wire.Mark, system: System, _: wire.Frame) -> None:
-        """The events that a peer has of one system."""
+        """Handles MARK: a peer's applied sets for one system."""
         self._kernel.systems.keep(system)
         self.recovery.on_mark(source, system, mark)
         self._handover.on_mark(source, system, mark)
         self.lease.on_mark(source, system, mark)
 
     def on_inherit(self, source: str, inherit: quorum_wire.PromiseTransfer) -> None:
-        """The ballots that a peer has promised."""
+        """Handles INHERIT: ballots that a peer has promised."""
         self.recovery.on_inherit(source, inherit)
         self._handover.on_inherit(source, inherit)
 
     def on_told(self, source: str, told: quorum_wire.Told) -> None:
-        """A peer has sent all of its marks and promises."""
+        """Handles TOLD: a peer has sent all of its MARK and INHERIT messages."""
         self.recovery.on_told(source, told)
         self._handover.on_told(source, told)
         self.lease.on_told(source, told)
 
     def on_refused(self, source: str, refused: quorum_wire.Refused) -> None:
-        """A voter has refused a ballot, or has sent its wall clock."""
+        """Handles REFUSED: a voter has refused a ballot, or has sent its wall clock."""
         self.coordinator.on_refused(source, refused)
         self.lease.on_answer(source, refused)
 
     def _shard_of(self, message: quorum_wire.AboutShard, system: System) -> Shard:
-        # A question about a system of which no node has an event does not bring it into being.
+        # A message that names no events must not create its system here.
         if quorum_wire.names_dots(message):
             self._kernel.systems.keep(system)
         return system.shard(message.shard)
@@ -257,11 +257,11 @@ class Quorum:
         self.coordinator.follow()
 
     def on_due(self, number: int) -> None:
-        """The time of a question has come: more voters are asked, or its call ends."""
+        """Handles a request's timer: widens the request or times it out."""
         self.coordinator.on_due(number, now_ns=self._kernel.now_ns)
         self._handover.on_due(number)
 
     def ask_again(self) -> None:
-        """Asks peers again for their marks, where they were not told in full."""
+        """Repeats the catch-up requests whose responses are incomplete."""
         self.recovery.ask_again()
         self._handover.ask_again()

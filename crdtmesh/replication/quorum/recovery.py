@@ -1,27 +1,30 @@
-"""Recovery of a voter: after a start, on a new seat or a new disk, it counts once it has the events of the others.
+"""Voter recovery: decides when a node that has started, joined or lost its disk may count toward quorum.
 
-A start may bring an empty disk under a name that is on the voter list. The writes that such a node had confirmed are
-gone, so until it has caught up it neither confirms nor is counted. The steps:
+A node may start with an empty disk under a name that is on the voter list. The writes that it had confirmed are gone,
+so it must neither confirm nor be counted until it has caught up. With N voters, the steps are:
 
-1. *Meet*: it needs the events of *one* other node. A node that still has the disk on which it counted counts again.
-2. Any other node takes a seat on the list (`quorum.voter_registrations`), in place of the one that its lost disk had.
-3. *Catch up*: it needs the events and promises that `N - N // 2` others had once they knew the new list. These meet
-   every majority of a list without its seat, and after their answer they answer no more questions under such a list.
+1. *Meet*: fetch the events of *one* other node. A node that still has the disk on which it counted is then done.
+2. *Register*: any other node registers on the list (`quorum.voter_registrations`), replacing the registration of its
+   lost disk, if any.
+3. *Catch up*: fetch the events and promises that `N - N // 2` other voters had after they learned the new list. These
+   voters intersect every majority of a list without the new registration, and they no longer respond to requests under
+   such a list.
 
-For it each peer is asked for its E of every shard (TELL); these are the marks to reach. The data itself comes by
-anti-entropy. `tests/property/voter_list_model.py` shows the failure without each rule.
+To fetch a peer's events, the node asks for the peer's applied set of every shard (TELL), and waits until anti-entropy
+has delivered these *catch-up targets*. `tests/property/voter_list_model.py` shows what fails without each rule.
 
-When *none* of the voters counts, as after a restore of all nodes, it needs the events of all others: there is nothing
-else. It is *whole* then, and the events of one whole node are enough for those that come after it under this list.
+If *no* voter counts, for example after all nodes were restored from backups, a node needs the events of all other
+voters, because no better source exists. It is then *whole*. Under the same list, other nodes need only the events of
+one whole node.
 
-A node that is alone on the list counts at once. When it sees others there, it catches up with them like a new node:
-they may have been a mesh of their own. Nodes that are as new as this one are left out of N: they have never counted.
-With `expected_nodes` a node that is alone has never counted either: it was no majority.
+A node that is alone on the list counts immediately. When other voters appear, it catches up with them like a new node,
+because they may have been a separate mesh. Voters that are new themselves are left out of N, because they have never
+counted. If `expected_nodes` requires a larger majority, a node that is alone has never counted either.
 
-A peer may have entries of this node before its place on the voter list is known here. It is remembered as *unlisted*
-until then, on the disk too. New nodes found a mesh where no node can have counted. None of them does that without a
-peer that may be of another mesh (`quorum.unknown_voters`): n4 and n5, which were cut off from n1 to n3 before they had
-the voter list, wait for these.
+A peer may hold this node's entries before its registration is known here. Until then it is remembered as *unlisted*,
+also on disk. New nodes bootstrap a mesh only if no node can have counted before, so they wait for any peer that may
+belong to another mesh (`quorum.unknown_voters`). For example, if n4 and n5 are partitioned from n1 to n3 before they
+have received the voter list, they wait for these nodes.
 """
 
 from typing import Final
@@ -43,25 +46,26 @@ from crdtmesh.replication.state.systems import System
 from crdtmesh.replication.task_kinds import FlushStep
 from crdtmesh.replication.updates import Updates
 
-# Seats that one run takes in place of another disk's. Once is enough; two running nodes of one name, which is a
-# mistake, would replace each other's for ever.
+# How often one run may replace another disk's registration. Once is normally enough. The limit stops two running nodes
+# that were given the same name by mistake from replacing each other's registration forever.
 SEATS_MAX: Final = 64
 
-# Far from the questions that are counted on from the same number.
+# Separates the request number of `UnknownVoters` from those of `Recovery`, which derive from the same random number.
 _STRANGERS_BIT: Final = 1 << 26
 
 
 class Recovery:
-    """Decides whether this node counts.
+    """Decides whether this node counts toward quorum, and responds to the catch-up requests of peers.
 
     Args:
-        updates: put this node's name on the voter list.
-        seats: the list of the mesh, by disks.
-        number: random; names the question, and the next ones are counted on from it.
+        updates: used to add this node's name to the voter list.
+        seats: the mesh's voter list, with the disk that registered each name.
+        number: the random first request number.
 
     Attributes:
-        unlisted: peers that had a link, and were on no voter list since.
-        heir_of: label of a voter list without this node, which has the events of a majority of that list; 0 for none.
+        unlisted: peers that have had a link and have not yet appeared as voters or non-voters.
+        heir_of: configuration id of the voter list from whose majority this node has completed a handoff; 0 if none.
+            Under that list it responds like a counted voter, even if it is not on the list.
     """
 
     def __init__(
@@ -83,42 +87,42 @@ class Recovery:
         self.unlisted: frozenset[str] = frozenset()
         self.heir_of = 0
         self._strangers = UnknownVoters(kernel, seats, number=number ^ _STRANGERS_BIT)
-        # This disk has all that it ever confirmed. Data alone does not say so: a node that crashes while it catches up
-        # on an empty disk comes back with a part.
+        # Whether this disk has every write that this node ever confirmed. Having data does not prove that, because a
+        # node that crashes while catching up on an empty disk restarts with only part of the data.
         self._has_history = False
-        # Its seat has never counted, and stands in no other one's place.
+        # Whether this node's registration has never counted and does not replace that of another disk.
         self._is_new = False
         self._is_reconciled = False
-        # It has counted, but only while it was alone on the list.
+        # Whether this node has counted only while it was alone on the list.
         self._was_alone = False
         self._has_met = False
         self._seats_taken = 0
-        # Of the open question: the marks that peers have told; the peers whose marks are reached, and of these those
-        # that don't count; and the peers that are new.
+        # Responses to the current request: the catch-up targets still being fetched; the peers whose targets are
+        # reached, split into those that count toward quorum and those that do not; and the peers that are new.
         self._marks: dict[str, CatchUpTargets] = {}
         self._reached: set[str] = set()
         self._uncounted: set[str] = set()
         self._new: set[str] = set()
         self._has_met_whole = False
-        # Label of the list under which this node is whole; 0 for none.
+        # Configuration id of the list under which this node is whole; 0 if none.
         self._whole = 0
-        # Peers whose question waits until both have one list, and this node can answer.
+        # Deferred TELL requests by peer. They wait until both nodes have the same list and this node can respond.
         self._waiting: dict[str, int] = {}
 
     def loaded(self, row: PeersRow) -> None:
-        """Takes up the peers that an earlier run on this disk knew."""
-        # A copy of another node's disk has not reconciled for this one.
+        """Restores the recovery state that an earlier run stored on this disk."""
+        # The name is compared because a copy of another node's disk lacks the writes that this node confirmed.
         self._has_history = row.reconciled_node == self._kernel.node
         self._is_new = self._kernel.node in row.unlisted
         self.unlisted = row.unlisted - {self._kernel.node}
         self._seats.loaded(is_own=self._has_history or self._is_new or not self._others())
         self._was_alone = not self._others()
         if self._is_catching_up:
-            self._ask_all()  # under this list, from the first peer on
+            self._ask_all()  # sets the configuration id before the first peer is asked
 
     @property
     def is_reconciled(self) -> bool:
-        """Whether this node's copy may be counted."""
+        """Whether this node has caught up far enough to count toward quorum."""
         self.follow()
         if not self._is_reconciled and self._has_enough():
             self._settle()
@@ -127,25 +131,26 @@ class Recovery:
         return self._is_reconciled or self._has_met or self._is_alone()
 
     def counts(self, system: str) -> bool:
-        """Whether this node is a voter of a system, and may be counted."""
+        """Returns whether this node is a voter of the system and has caught up."""
         return self._kernel.node in self._voters.of(system) and self.is_reconciled
 
     @property
     def has_first_state(self) -> bool:
-        """Whether this disk has the events of one other node, or has counted."""
+        """Whether this disk has received all events of at least one other node, or has counted toward quorum before."""
         return self._has_history or self._has_met or bool(self._reached or self._uncounted)
 
     @property
     def is_no_majority(self) -> bool:
-        """Whether this node has never counted, and can't by itself, since more nodes are expected."""
+        """Whether this node has never counted and cannot form a majority alone, because more nodes are expected."""
         return self._is_new and self._floor > 1
 
     @property
     def lost(self) -> frozenset[str]:
-        """The voters that lost their disks, this node among them, where these are too many to catch up with the others.
+        """The voters that lost their disks, including this node, if too many did for catch-up to finish; else empty.
 
-        All others have told their events, and that is not enough: the lost disks alone may have acknowledged writes.
-        The disks may be found again, as a volume that was not mounted, so no node goes on without them by itself.
+        All other voters have responded, but too few of them count, so some acknowledged writes may exist only on the
+        lost disks. The disks may reappear, for example if a volume was not mounted, so no node continues without an
+        operator's decision.
         """
         others = self._others()
         if self.is_reconciled or not self._is_catching_up or not others <= self._reached | self._uncounted | self._new:
@@ -154,9 +159,10 @@ class Recovery:
 
     @property
     def awaited(self) -> frozenset[str]:
-        """Peers that may count on a list that is not known here; a new node founds no mesh without them.
+        """Peers that may be voters on a list that is unknown here. A new node does not bootstrap without them.
 
-        Peers that have not told their events are among them while they have a link, or could be a majority.
+        Peers that have not responded are included if any of them is linked, if another peer is known to be such a
+        voter, or if they could form a majority.
         """
         if not self._is_new or self._floor == 1:
             return frozenset()
@@ -167,16 +173,16 @@ class Recovery:
         return found - self._voters.abstaining()
 
     def begin_again(self) -> None:
-        """This node was taken off the list while it was away: the others may have confirmed writes that it lacks."""
-        self.follow()  # a question under the list that it was taken off would never be answered
-        if not self._seats.is_listed:  # its next seat stands in no other one's place
+        """Restarts catch-up after this node was removed in its absence, because it may lack confirmed writes."""
+        self.follow()  # peers would never respond to a request under the old list
+        if not self._seats.is_listed:  # its next registration does not replace another disk's
             self._has_history, self._seats_taken = False, 0
         self._is_reconciled = self._has_met = False
         self._kernel.due.update((FlushStep.RECOVERY, FlushStep.COORDINATOR))
         self._ask_all()
 
     def begin_anew(self) -> None:
-        """Begins anew in the mesh that this node has given way to: it has never counted there, on any disk."""
+        """Resets recovery after this node has yielded to another mesh, in which it has never counted on any disk."""
         self._has_history = self._is_new = self._is_reconciled = self._was_alone = self._has_met = False
         self._seats_taken = self.heir_of = self._whole = 0
         self.unlisted = frozenset()
@@ -192,17 +198,17 @@ class Recovery:
         return self._voters.everyone() - {self._kernel.node}
 
     def _is_alone(self) -> bool:
-        """Whether no other node is known. Not for good: the lists of others may come yet."""
+        """Returns whether no other node is known so far. Other nodes' voter lists may still arrive."""
         return not self._others() and not self._kernel.outbox.peers
 
     @property
     def _floor(self) -> int:
-        """How many nodes any majority has; with 1 each node is a mesh from its first moment."""
+        """The smallest possible majority, given `expected_nodes`. If it is 1, a node can form a mesh alone."""
         return needed_of(MAJORITY, frozenset({self._kernel.node}), self._kernel)
 
     @property
     def _is_catching_up(self) -> bool:
-        """Whether this node needs the events of many others, under one list."""
+        """Whether this node is in step 3: it needs the events of `N - N // 2` other voters under one voter list."""
         seats = self._seats
         is_counted = self._is_reconciled or (self._has_history and not self._was_alone)
         return seats.is_listed and not seats.is_foreign and not is_counted
@@ -222,16 +228,17 @@ class Recovery:
         return (self._is_first(older) or self._is_whole(others)) and (bool(reached) or not self.awaited)
 
     def _is_first(self, older: frozenset[str]) -> bool:
-        """Whether no node has counted yet; `older` are the other voters that have not said that they are new.
+        """Returns whether no node has ever counted. `older` are the other voters that have not reported being new.
 
-        Some may have crashed for good. They were new if they knew of no further nodes, and were no majority together.
+        Some of them may have crashed permanently. They are treated as new if they knew no voters that are unknown here
+        and are too few to have formed a majority.
         """
         if not older or not self._is_new or self._reached:
             return not older
         return len(older) < self._floor and all(map(self._strangers.was_new, older))
 
     def _is_whole(self, others: frozenset[str]) -> bool:
-        """Whether none of the voters counted, and this node has the events of all of them."""
+        """Returns whether no voter counted and this node has the events of all, directly or through a whole peer."""
         return self._has_met_whole or (bool(self._uncounted) and others <= self._uncounted | self._new)
 
     def _settle(self) -> None:
@@ -246,7 +253,7 @@ class Recovery:
         self._kernel.due.update((FlushStep.RECOVERY, FlushStep.COORDINATOR, FlushStep.LEASE))
 
     def follow(self) -> None:
-        """Takes up the voter list as it is. Complexity: O(1) while it is the same."""
+        """Updates the recovery state if the voter list has changed. Complexity: O(1) if it has not."""
         was_listed = self._seats.is_listed
         if not self._seats.look():
             return
@@ -280,10 +287,10 @@ class Recovery:
             self.unlisted = left
             self._keep()
 
-    # --- asking
+    # --- requesting catch-up targets
 
     def _ask_all(self) -> None:
-        """Asks all peers anew: answers to an earlier question tell nothing of the events that came since."""
+        """Sends all peers a new request, and discards earlier responses because they do not cover newer events."""
         self._counter += 1
         is_labelled = self._is_catching_up
         self._number = (
@@ -304,7 +311,7 @@ class Recovery:
             self._kernel.tell(peer, wire.Kind.TELL, body_of(ReplicaTable(), quorum_wire.NUMBER.write, self._number))
 
     def peer_up(self, peer: str) -> None:
-        """Asks a peer for its marks."""
+        """Asks a linked peer for its catch-up targets, and remembers it as unlisted if it is on no list."""
         if peer not in self.unlisted | self._voters.of(MESH_SYSTEM) | self._voters.abstaining():
             self.unlisted |= {peer}
             self._keep()
@@ -316,27 +323,27 @@ class Recovery:
             self._strangers.ask(peer)
 
     def peer_down(self, peer: str) -> None:
-        """Forgets the marks of a peer that has not sent all of them."""
+        """Drops a peer's deferred request, and its catch-up targets if they are incomplete."""
         self._waiting.pop(peer, None)
         if peer in self._marks and not self._marks[peer].is_complete:
             del self._marks[peer]
 
     def on_mark(self, peer: str, system: System, mark: quorum_wire.Mark) -> None:
-        """Takes the marks of one system; those of an earlier answer to the same question are as good."""
+        """Records a peer's catch-up targets for one system. Any response to the current request number is valid."""
         self._strangers.on_mark(peer, system, mark)
         marks = self._marks.get(peer)
         if marks is not None and mark.number == self._number:
             marks.by_system[system.name] = [(system.shard(shard), applied) for shard, applied in mark.applied]
 
     def on_inherit(self, peer: str, inherit: quorum_wire.PromiseTransfer) -> None:
-        """Takes over the ballots that a voter has promised."""
+        """Adopts the promises of another voter."""
         marks = self._marks.get(peer)
         if marks is not None and inherit.number == self._number:
             self._promises.inherit(inherit.promises)
             marks.parts.add(inherit.part)
 
     def on_told(self, peer: str, told: quorum_wire.Told) -> None:
-        """All marks of a peer should be here; if one was lost the peer is asked again."""
+        """Handles the end of a peer's response. If a message was lost, `ask_again` repeats the request."""
         self._strangers.on_told(peer, told)
         marks = self._marks.get(peer)
         if marks is None or told.number != self._number:
@@ -348,7 +355,7 @@ class Recovery:
             marks.standing = told.standing
 
     def flush(self) -> None:
-        """Looks which marks are reached, and answers or asks the questions that have become possible."""
+        """Checks which catch-up targets are reached, responds to deferred requests, and registers if necessary."""
         self.follow()
         if self.unlisted:
             self._forget_listed()
@@ -372,14 +379,17 @@ class Recovery:
             self._marks.clear()
 
     def _meet(self) -> None:
-        """Notes that all events of one other node are here. If neither knows voters, both are new, and meet later."""
+        """Completes step 1: all events of one other node are here.
+
+        If neither node knows any voters and a node can form a mesh alone, both are new, and the step waits for a list.
+        """
         if not self._has_met and not self._is_catching_up and (self._seats.label or self._floor > 1):
             self._has_met = True
             self._kernel.due.add(FlushStep.COORDINATOR)
             self._kernel.emit(Reconciled())
 
     def ask_again(self) -> None:
-        """Asks peers again that did not answer in full; and strangers, which may have joined a mesh since."""
+        """Repeats incomplete requests, and checks again for unknown voters because peers may have joined a mesh."""
         if self._is_reconciled:
             return
         for peer in self._kernel.outbox.peers:
@@ -388,17 +398,17 @@ class Recovery:
             else:
                 self._ask_stranger(peer)
 
-    # --- answering
+    # --- responding to peers
 
     def on_tell(self, peer: str, number: int) -> None:
-        """Tells a peer the applied events of each shard; if it asks under a voter list, once this node has that."""
+        """Handles TELL: sends the applied set of each shard. A request under another voter list is deferred."""
         self._waiting.pop(peer, None)
         label, parts, standing = quorum_wire.label_of(number), 0, quorum_wire.VoterStatus.COUNTED
         if label is not None:
             self.follow()
             is_counted = self._has_history or (label == self.heir_of and not self._seats.is_listed)
             if label != self._seats.label or not (is_counted or self._is_new or self._is_catching_up):
-                self._waiting[peer] = number  # each change that makes an answer possible has `flush` called
+                self._waiting[peer] = number  # `flush` retries after every relevant change
                 return
             if self._is_new:
                 self._tell(peer, number, 0)
@@ -417,7 +427,7 @@ class Recovery:
         self._kernel.tell(peer, wire.Kind.TOLD, body)
 
     def _bequeath(self, peer: str, number: int) -> int:
-        """Sends all promises of this node; in how many messages."""
+        """Sends all promises of this node, and returns the number of messages."""
         promises, most = self._promises.all(), quorum_wire.PROMISES_PER_MESSAGE_MAX
         parts = [tuple(promises[first : first + most]) for first in range(0, len(promises), most)]
         for part, some in enumerate(parts):
@@ -426,7 +436,7 @@ class Recovery:
         return len(parts)
 
     def _send_marks(self, peer: str, number: int) -> int:
-        """Sends the applied events of each shard; of how many systems."""
+        """Sends one MARK for each system that has events, and returns the number of messages."""
         systems = self._kernel.systems
         marks = 0
         for name in systems.names:

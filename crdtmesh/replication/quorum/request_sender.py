@@ -1,4 +1,4 @@
-"""Questions of the coordinator to voters, as messages, and the entries that it sends to a voter that lacks events."""
+"""Encodes and sends the coordinator's requests, and sends entries to voters that lack events."""
 
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.replication import messages as wire
@@ -12,15 +12,20 @@ from crdtmesh.replication.state.shard import Shard
 
 
 class RequestSender:
-    """Sends the questions of a coordinator."""
+    """Sends a coordinator's requests to voters."""
 
     def __init__(self, kernel: Kernel) -> None:
         self._kernel = kernel
 
     def confirm(self, peer: str, batch: Batch, *, is_refused: bool = False) -> None:
-        """Asks a voter to confirm the events of a batch; after a refusal, to say which claims it refuses."""
+        """Asks a voter to confirm the events of a batch.
+
+        A batch with ballots is sent as ACCEPT. A batch whose claims have no ballot is sent as CONFIRM, and as ACCEPT
+        only if `is_refused`, to learn which claims the voter refuses.
+        """
         batch.asked[peer] = None
-        # Pushes that are passed on take their time: a voter that lacks the events says so, and is sent them.
+        # Pushes that are forwarded between neighbours are slow. In that mode every request is urgent, so that a voter
+        # reports missing events and receives them directly.
         is_urgent = batch.widen_ns is None or self._kernel.options.push_interval_ns > 0
         question = quorum_wire.Confirm(batch.shard.number, batch.number, is_urgent, batch.events, tuple(batch.claims))
         has_claims = batch.claims and (is_refused or not batch.has_no_ballot)
@@ -33,7 +38,7 @@ class RequestSender:
         self._kernel.tell(peer, kind, body, batch.shard.system)
 
     def read(self, peer: str, gathering: QuorumRead) -> None:
-        """Asks a voter for its state of an entry, and perhaps to promise a ballot."""
+        """Asks a voter for its state of an entry (READ), and also for a promise if the read has a ballot (PREPARE)."""
         gathering.asked[peer] = None
         key = gathering.key
         systems = self._kernel.systems
@@ -49,7 +54,7 @@ class RequestSender:
         self._kernel.tell(peer, kind, body, key.system)
 
     def send_entries(self, peer: str, shard: Shard, theirs: CausalContext, numbers: list[int]) -> None:
-        """Sends a voter the entries of which it lacks events."""
+        """Sends a voter the entries with these numbers, as a repair against its applied set `theirs`."""
         clock = self._kernel.systems.clock.time
         for message in entry_messages(shard, theirs, numbers, options=self._kernel.options, clock=clock)[0]:
             self._kernel.send(peer, message)

@@ -1,4 +1,4 @@
-"""Requests of the coordinator: each is one question to the voters, with the calls that wait for it."""
+"""State of the coordinator's open requests: write batches, quorum reads, and the calls that wait for them."""
 
 from collections.abc import Hashable, Iterable
 from typing import Final, NamedTuple
@@ -17,13 +17,12 @@ durable call would otherwise wait for its deadline of ten minutes."""
 
 
 class Waiter(NamedTuple):
-    """A call that waits for a level.
+    """A call that waits for a consistency level.
 
     Attributes:
-        level: to be reached.
-        deadline_ns: when it is told that the time is over.
-        event: its answer when the level is reached.
-        claims: the ballots under which it wrote, one for each entry that has one.
+        deadline_ns: when the call times out.
+        event: emitted when the level is reached.
+        claims: the ballots under which the call wrote, one for each entry that has a ballot.
     """
 
     ticket: Hashable
@@ -34,21 +33,20 @@ class Waiter(NamedTuple):
 
 
 class Batch:
-    """Events that voters are asked to confirm, all in one question.
+    """Events of one shard that voters are asked to confirm in a single request.
 
     Attributes:
-        number: names it to the voters.
-        events: to be confirmed.
-        waiters: the calls that wait.
-        acks: peers that confirmed, each once.
-        asked: peers that were asked over the link that is up now.
-        is_own_done: this node has the events on disk.
-        widen_ns: when further voters are asked; None when that was done.
-        again_ns: when the voters that have not answered are asked again, after that.
-        claims: the ballots under which the events were written, each once.
-        refused: by claim, the voters that have promised a higher ballot, this node among them.
-        patient_until_ns: until then voters that are away may come back, and decide between those that confirm and those
-            that refuse.
+        number: the request number.
+        waiters: the calls that wait for the confirmation.
+        acks: peers that have confirmed the events.
+        asked: peers that were sent the request over their current link.
+        is_own_done: whether this node has the events on disk.
+        widen_ns: when the request goes to all voters; None once that has happened.
+        again_ns: when a widened request is next repeated to the voters that have not responded.
+        claims: the distinct claims of the waiting calls.
+        refused: for each claim, the voters that have promised a higher ballot. This node may be among them.
+        patient_until_ns: until this time, unreachable voters are expected to return and break a tie between confirming
+            and refusing voters.
     """
 
     __slots__ = (
@@ -82,37 +80,37 @@ class Batch:
 
     @property
     def has_no_ballot(self) -> bool:
-        """Whether it claims that no ballot was promised; voters that don't know ballots can confirm that, too."""
+        """Whether all claims are for `NO_BALLOT`. Voters that predate ballots can confirm such a batch too."""
         return bool(self.claims) and all(claim.ballot == NO_BALLOT for claim in self.claims)
 
     def begin_again(self, number: int) -> None:
-        """Asks all voters: the list is another one, and answers of two lists make no majority."""
+        """Discards all responses and widens the batch, because responses under two voter lists must not be mixed."""
         self.number = number
         self.widen_ns = None
         for told in (self.acks, self.asked, self.refused):
             told.clear()
 
     def counted(self, voters: frozenset[str], *, own_counts: bool) -> int:
-        """How many voters have the events: each peer once, by the name of its link, and this node if it counts."""
+        """Returns how many voters have the events on disk. This node is included only if `own_counts`."""
         return count(self.acks, voters) + (own_counts and self.is_own_done)
 
     @property
     def due_ns(self) -> int:
-        """When to look at the batch again, while calls wait."""
+        """When the batch's timer must fire next. Requires at least one waiting call."""
         deadline_ns = min(waiter.deadline_ns for waiter in self.waiters)
         return min(self.again_ns if self.widen_ns is None else self.widen_ns, deadline_ns)
 
     def refusals(self, claims: tuple[Claim, ...], voters: frozenset[str]) -> int:
-        """How many of the voters that have the events do not confirm them under all of these claims."""
+        """Returns how many voters have refused at least one of these claims."""
         if not self.refused:
             return 0
         return count({peer: None for claim in claims for peer in self.refused.get(claim, ())}, voters)
 
     def away(self, voters: frozenset[str], kernel: Kernel) -> int:
-        """How many voters have no link, once they had some time to come back.
+        """Returns how many voters have neither confirmed nor a link; 0 before `patient_until_ns`.
 
-        Of seven voters one has left for good, three confirm, and three have promised a higher ballot, which may never
-        be used: if all waited for the seventh, the entry could not be read any more.
+        Suppose that one of seven voters is gone permanently, three confirm, and three have promised a higher ballot
+        that is never used. If the write waited for the seventh voter, the entry could never be read again.
         """
         if kernel.now_ns < self.patient_until_ns:
             return 0
@@ -120,25 +118,25 @@ class Batch:
 
 
 class QuorumRead:
-    """A read that asks voters for their states of an entry, or of all entries of a shard below a prefix.
+    """A read that collects the voters' states of an entry, or of all entries of a shard with a key prefix.
 
     Attributes:
-        number: names it to the voters.
-        key: the entry; with an empty type, the prefix of the keys.
-        shard: the number of the shard.
-        level: how many voters are asked for.
-        deadline_ns: when the time is over.
-        shows_value: answer with the value; False for a write without effect and a read of many entries, which only
-            need the state to be here.
-        answers: by peer, the events that it had applied; those of the entry are applied here.
-        asked: peers that were asked over the link that is up now.
-        is_wide: all voters are asked, and not only as many as are needed.
-        again_ns: when all are asked, and those that have not answered once more.
-        patience_ns: the time until then; it doubles each time.
-        ballot: that the voters are asked to promise; None for a mere read.
-        has_no_ballot: voters that have promised a ballot refuse the read, which takes a ballot then.
-        refusals: how often a higher one was promised already.
-        resume_ns: when a refused ballot is followed by a higher one: 0 for the next tick, None while none was refused.
+        number: the request number.
+        key: the entry, or a key prefix if its type is empty.
+        shard: the shard number.
+        level: determines how many voters must respond.
+        deadline_ns: when the read times out.
+        shows_value: whether the result includes the value. False for a write that changed nothing and for a range read,
+            which only need the state to be present on this node.
+        answers: the applied set of each peer that has responded. Its events of the entry have been applied here.
+        asked: peers that were sent the request over their current link.
+        is_wide: whether the request goes to all voters instead of only as many as the level needs.
+        again_ns: when the request is next sent to all voters that have not responded.
+        patience_ns: the current interval between repetitions. It doubles each time.
+        ballot: the ballot that voters are asked to promise; None for a plain read.
+        has_no_ballot: whether voters that have promised a ballot must refuse the read, which then takes a ballot.
+        refusals: how often the read was refused because of a higher ballot.
+        resume_ns: when the backoff after a refusal ends; 0 if the next tick will choose it, None if not backing off.
     """
 
     __slots__ = (
@@ -188,23 +186,23 @@ class QuorumRead:
         self.again_ns = self.patience_ns = 0
 
     def begin_again(self, number: int) -> None:
-        """Asks all voters: answers for another ballot, or under another list, don't count."""
+        """Discards all responses and widens the read, because the ballot or the voter list has changed."""
         self.number = number
         self.is_wide = True
         self.answers.clear()
         self.asked.clear()
 
     def wait(self, patience_ns: int, *, now_ns: int) -> None:
-        """Waits so long before voters are asked again."""
+        """Schedules the next repetition of the request `patience_ns` from now."""
         self.patience_ns, self.again_ns = patience_ns, now_ns + patience_ns
 
     @property
     def due_ns(self) -> int:
-        """When to look at the read again."""
+        """When the read's timer must fire next."""
         due_ns = min(self.deadline_ns, self.again_ns)
         return due_ns if self.resume_ns is None else min(due_ns, self.resume_ns)
 
 
 def count(peers: Iterable[str], voters: frozenset[str]) -> int:
-    """How many of these peers are voters."""
+    """Returns how many of these peers are voters."""
     return sum(peer in voters for peer in peers)

@@ -1,16 +1,16 @@
-"""Session tokens: let a read at one node wait for the updates and reads that a client did at another.
+"""Session tokens: read-your-writes and monotonic reads for a client that moves between nodes.
 
-A token holds the events of one shard that were applied when an update or a read was answered. It is valid at every
-node, and after restarts. A read that brings a token shows at least the state that the token's answer showed. So a
-client reads its own writes, and never an older state than before. Driven by `Replica`.
+A token holds the applied set of one shard at the time of a reply. It is valid at every node, and across restarts. A
+read that presents a token waits until the node has applied these events, so it returns at least the state of that
+earlier reply. Driven by `Replica`.
 
-A client gets a token as text, SHARD-DISK.TOKEN. It keeps the latest one for each text before the full stop, and brings
-all of them. On one disk the applied events only grow, so there a later token includes an earlier one. Tokens of two
-disks don't include each other:
+A client receives a token as the text SHARD-DISK.TOKEN. It keeps the latest token for each SHARD-DISK prefix, and
+presents all of them. The applied set of one disk only grows, so a later token from that disk includes the earlier
+tokens. Tokens from two disks do not include each other:
 
     update x at node a:  3-a.{x}
     update y at node b:  3-b.{y}    node b has not received x yet
-    read at node b:      waits for both; with the second token alone it would lack x
+    read at node b:      waits for both; with only the second token it would miss x
 """
 
 import base64
@@ -30,18 +30,18 @@ from crdtmesh.replication.task_kinds import FlushStep, Timer
 
 _VERSION = 1
 
-# The first bytes of a replica id that stand for a disk: enough to tell all disks of a mesh apart.
+# Length of the replica id prefix that is used if there is no disk id. It is enough to distinguish a mesh's disks.
 _ID_BYTES = 6
 
 
 def token_of(text: str) -> bytes:
-    """The token in a client's text.
+    """Decodes the token in the text that a client presents.
 
     Raises:
-        TokenInvalid: the text has no token.
+        TokenInvalid: the part after the full stop is not valid base64.
     """
     try:
-        # Without `validate` characters that don't belong there are skipped, and the rest is read as another token.
+        # Without `validate`, invalid characters would be skipped and the rest decoded as a different token.
         return base64.b64decode(text.partition(".")[2].encode(), altchars=b"-_", validate=True)
     except ValueError:
         raise TokenInvalid("a token of an earlier answer expected; read without it") from None
@@ -51,15 +51,15 @@ class _Waiting(NamedTuple):
     ticket: Hashable
     system: str
     shard: int
-    # By replica id, since the reader may not know all of them yet.
+    # Dot ranges as (replica id, first, last). Full ids are stored because this node may not know all of them yet.
     runs: tuple[tuple[bytes, int, int], ...]
 
 
 class Tokens:
-    """Makes tokens, and has reads wait for the events of theirs.
+    """Creates session tokens, and delays reads until the events of their tokens are applied.
 
     Attributes:
-        disk_id: names the disk of this node; if it is empty, the replica id of this run is used instead.
+        disk_id: identifies this node's disk. If it is empty, the replica id of this run is used instead.
     """
 
     def __init__(self, kernel: Kernel) -> None:
@@ -68,11 +68,11 @@ class Tokens:
         self._systems = kernel.systems
         self._waiting: dict[int, _Waiting] = {}
         self._number = 0
-        # The last token of each shard, with the revision of which it tells.
+        # Cache: the latest token of each shard, with the shard revision that it was made from.
         self._made: dict[tuple[str, int], tuple[int, bytes]] = {}
 
     def make(self, system: str, number: int) -> bytes:
-        """The token of a shard as it is now. Complexity: O(replica ids) when an event was applied since the last."""
+        """Returns a token for a shard's current state. Complexity: O(replica ids); O(1) if it is unchanged."""
         shard = self._systems.find(system, number)
         if shard is None:
             return self._written(system, number, CausalContext(ReplicaTable()))
@@ -82,7 +82,7 @@ class Tokens:
         return made[1]
 
     def make_own(self, system: str, number: int) -> bytes:
-        """The token of the events that this run of the node has made itself: short enough for the text of an error."""
+        """Returns a token of only the events that this run created. It is short enough for an error message."""
         shard = self._systems.find(system, number)
         replica = None if shard is None else shard.table.find(self._systems.clock.replica_id)
         if shard is None or replica is None:
@@ -91,7 +91,7 @@ class Tokens:
         return self._written(system, number, own)
 
     def text(self, number: int, token: bytes) -> str:
-        """A token of a shard as clients get it."""
+        """Returns a shard's token in the text format that clients receive."""
         disk_id = self.disk_id or self._systems.clock.replica_id[:_ID_BYTES].hex()
         return f"{number}-{disk_id}.{base64.urlsafe_b64encode(token).decode()}"
 
@@ -105,10 +105,10 @@ class Tokens:
         return writer.finish()
 
     def await_token(self, token: bytes, ticket: Hashable, *, timeout_ns: int, now_ns: int) -> None:
-        """Has `Committed(ticket)` emitted when the events of a token are applied and on disk here, else `LevelTimeout`.
+        """Emits `Committed(ticket)` once the token's events are applied and on disk here, or `LevelTimeout`.
 
         Raises:
-            TokenInvalid: the token is not of this cluster.
+            TokenInvalid: the token is malformed, or its version or shard count does not match this cluster.
         """
         waiting = self._read(token, ticket)
         if self._is_reached(waiting):
@@ -120,7 +120,7 @@ class Tokens:
         self._kernel.due.add(FlushStep.TOKENS)
 
     def flush(self) -> None:
-        """Looks which tokens are reached."""
+        """Releases the waiting reads whose events have all been applied."""
         for number, waiting in list(self._waiting.items()):
             if self._is_reached(waiting):
                 del self._waiting[number]
@@ -130,11 +130,11 @@ class Tokens:
             self._kernel.due.add(FlushStep.TOKENS)
 
     def expire(self, number: int) -> None:
-        """The time of a reader is over."""
+        """Times out a waiting read."""
         self._kernel.answer(LevelTimeout(self._waiting.pop(number).ticket, 0, 1))
 
     def _read(self, token: bytes, ticket: Hashable) -> _Waiting:
-        # A table of its own: replica ids that a client made up must not fill the table of the system.
+        # A separate table keeps replica ids that a client invented out of the system's table.
         table = ReplicaTable()
         try:
             reader = Reader(token, table, size_bytes_max=MESSAGE_BYTES_MAX)

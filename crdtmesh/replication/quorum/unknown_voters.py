@@ -1,11 +1,11 @@
-"""Strangers: peers that may count in a mesh whose voter list is not known here.
+"""Detects unknown voters: peers that may be voters of a mesh whose voter list has not arrived here.
 
-A new node that was cut off from a mesh too early must not found another one, but a new node whose only peer has crashed
-for good should. They are told apart by the events that the peer had of the voter list when it was asked (TELL). Each
-voter puts itself on the list, so a node of a mesh has places there that are not its own:
+A new node that was partitioned from a mesh before it received the list must not bootstrap a second mesh. But a new node
+whose only peer has crashed permanently should bootstrap. To distinguish these cases, each peer is asked which events of
+the voter list it has (TELL). Every voter registers itself, so a member of a mesh has registrations besides its own:
 
-    n4 has had a link to n1, which had the places of n1, n2 and n3. Those of n2 and n3 are missing here: n1 is a voter.
-    n5 came when n4 did, and had its own place only. There is no mesh that n5 could be of.
+    n4 had a link to n1, which had registered n1, n2 and n3. n4 lacks the registrations of n2 and n3: n1 is a voter.
+    n5 started together with n4, and had only its own registration. It cannot belong to a mesh.
 """
 
 from collections.abc import Set as AbstractSet
@@ -25,11 +25,11 @@ from crdtmesh.replication.task_kinds import FlushStep
 
 
 class UnknownVoters:
-    """The events of voter lists that peers had.
+    """Records which events of the voter list each peer had.
 
     Args:
-        seats: the voter list as it is here.
-        number: random; names the question.
+        seats: this node's view of the voter list.
+        number: a random request number.
     """
 
     def __init__(self, kernel: Kernel, seats: VoterRegistrations, *, number: int) -> None:
@@ -41,13 +41,13 @@ class UnknownVoters:
         self._told: dict[str, CatchUpTargets] = {}
 
     def ask(self, peer: str) -> None:
-        """Asks a peer that has a link; its earlier answer counts until it has answered."""
+        """Sends the request to a linked peer. Its previous response stays valid until the new response is complete."""
         self._asked.setdefault(peer, CatchUpTargets())
         body = body_of(ReplicaTable(), quorum_wire.NUMBER.write, self._number)
         self._kernel.tell(peer, wire.Kind.TELL, body)
 
     def on_mark(self, peer: str, system: System, mark: quorum_wire.Mark) -> None:
-        """Takes the marks of one system; only those of the voter list matter."""
+        """Records a peer's applied sets for one system. Only the shard that holds the voter list is kept."""
         if mark.number == self._number and peer in self._asked:
             is_list = system.name == MESH_SYSTEM
             self._asked[peer].by_system[system.name] = [
@@ -55,7 +55,7 @@ class UnknownVoters:
             ]
 
     def on_told(self, peer: str, told: quorum_wire.Told) -> None:
-        """All marks of a peer should be here; if one was lost the peer is asked again."""
+        """Stores a peer's response if it is complete. If a message was lost, `Recovery` asks the peer again."""
         if told.number == self._number and peer in self._asked:
             self._asked[peer].end(told.marks)
             if self._asked[peer].is_complete:
@@ -64,15 +64,18 @@ class UnknownVoters:
 
     @property
     def told(self) -> AbstractSet[str]:
-        """The peers that have answered in full."""
+        """The peers that have sent a complete response."""
         return self._told.keys()
 
     def voters(self) -> frozenset[str]:
-        """The peers that know other voters which are missing here. Complexity: O(replica ids that they know)."""
+        """Returns the peers that know other voters that are missing here. Complexity: O(replica ids that they know)."""
         return frozenset(peer for peer, marks in self._told.items() if self._is_voter(peer, marks))
 
     def was_new(self, peer: str) -> bool:
-        """Whether all voters that a peer knew are on the list here. Complexity: O(replica ids that it knew)."""
+        """Returns whether a peer has responded and knew only voters that are listed here.
+
+        Complexity: O(replica ids that the peer knew).
+        """
         marks = self._told.get(peer)
         if marks is None:
             return False
@@ -88,7 +91,7 @@ class UnknownVoters:
         return bool(lacking) and len(lacking | self._seats.replica_ids(peer)) > 1
 
     def forget(self) -> None:
-        """Forgets all: this node counts."""
+        """Discards all responses. Called when this node starts to count toward quorum, or yields."""
         self._asked.clear()
         self._told.clear()
 

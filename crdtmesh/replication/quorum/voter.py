@@ -1,13 +1,14 @@
-"""Voter: confirms events to peers, and sends them its states of entries, as soon as it can.
+"""The voter's side of the quorum protocol: confirms events, promises ballots, and sends its states of entries.
 
-An answer means applied *and on disk*: it leaves behind the commit barrier. A question that can't be answered yet, since
-the events are still on their way, this node does not count yet, or its voter list is not the asker's, is noted and
-looked at again when E has grown.
+A response passes the commit barrier, so it means that the state is applied *and on disk*. A request is queued if its
+events have not arrived, if this node does not count toward quorum yet, or if the requester has a different voter list.
+Queued requests are checked again when the applied set grows or the voter list changes.
 
-Nodes of commit a01a7e5 don't say which list they ask under. They get an answer as long as they are on the list here:
+Nodes of commit a01a7e5 send no configuration id. They get a response only while they are on this node's voter list.
+Without that rule a write could be lost:
 
-    n0 to n2 vote, and n2 is taken off, then n1. n2 has not heard of it, writes, and n1 confirms that: two of three.
-    n0 is a majority by itself, and lacks the write.
+    n0 to n2 vote. n2 is removed, then n1. n2 has not learned of this and writes. n1 confirms: two of three.
+    n0 is now a majority by itself, and lacks the write.
 """
 
 from collections.abc import Sequence
@@ -30,13 +31,13 @@ from crdtmesh.replication.quorum.voter_registrations import VoterRegistrations
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.task_kinds import FlushStep
 
-# Questions of one peer that are noted: one for each of its commits, a few hundred a second, for the 5 s of a timeout.
-# About 300 B each.
+# Queued requests for each peer, about 300 bytes each. A peer sends one for each commit, a few hundred a second, and the
+# limit covers a timeout of 5 s.
 QUESTIONS_PER_PEER_MAX: Final = 4_096
 
 
 class Voter:
-    """Answers the questions of peers."""
+    """Responds to the quorum requests of peers."""
 
     def __init__(
         self, kernel: Kernel, recovery: Recovery, handover: VoterHandoff, seats: VoterRegistrations, promises: Promises
@@ -48,17 +49,17 @@ class Voter:
         self._recovery = recovery
         self._noted: dict[Shard, dict[tuple[str, int], quorum_wire.Question]] = {}
         self._per_peer: dict[str, int] = {}
-        # Of each shard with noted questions, the revision at which they were last looked at.
+        # For each shard with queued requests, its revision when they were last checked.
         self._revisions: dict[Shard, int] = {}
-        # Of the list under which the noted questions were last looked at; None while this node did not count.
+        # The configuration id at the last check of the queued requests. None makes the next flush check all of them.
         self._label: int | None = None
 
     def ask(self, peer: str, shard: Shard, question: quorum_wire.Question, *, is_known: bool) -> bool:
-        """Takes a question; False when this peer has too many noted already, and it was dropped.
+        """Responds to a request or queues it. Returns False if it was dropped because the peer's queue is full.
 
         Args:
-            shard: that the question is about.
-            is_known: this node has the shard; questions about another one are not noted, and their asker asks again.
+            is_known: whether this node has the shard's system. If not, the request is never queued, and the requester
+                has to repeat it.
         """
         if self._recovery.is_reconciled:
             if self._answer(peer, shard, question):
@@ -87,14 +88,14 @@ class Voter:
         return True
 
     def peer_down(self, peer: str) -> None:
-        """Drops the questions of a peer: on a new link it asks again."""
+        """Drops a peer's queued requests. The peer repeats them over its next link."""
         if self._per_peer.pop(peer, 0):
             for noted in self._noted.values():
                 for key in [key for key in noted if key[0] == peer]:
                     del noted[key]
 
     def flush(self) -> None:
-        """Answers the noted questions that can be answered since E has grown. Complexity: O(1) while there are none."""
+        """Responds to the queued requests that have become answerable. Complexity: O(1) if the queue is empty."""
         if not self._noted:
             return
         self._kernel.due.add(FlushStep.VOTER)
@@ -114,11 +115,11 @@ class Voter:
                 self._revisions.pop(shard, None)
 
     def look_again(self) -> None:
-        """Has the next `flush` look at all noted questions."""
+        """Makes the next `flush` check all queued requests."""
         self._label = None
 
     def _is_of_another_list(self, peer: str, question: quorum_wire.Question) -> bool:
-        """Whether an answer would count for a majority of other nodes than this one knows."""
+        """Returns whether the requester would count a response toward a majority of a different voter list."""
         label, own = quorum_wire.label_of(question.number), self._seats.label
         return label != own if label is not None else bool(own) and not self._seats.has(peer)
 
@@ -151,7 +152,7 @@ class Voter:
     def _has_promised(
         self, peer: str, shard: Shard, question: quorum_wire.Question, names: Sequence[tuple[str, str]]
     ) -> bool:
-        """Whether a question without a ballot is refused, since this voter has promised one for an entry."""
+        """Refuses a request marked "no ballot" if a ballot was promised for one of the entries. Returns True if so."""
         if not quorum_wire.has_no_ballot(question.number):
             return False
         highest = max((self._promises.of(EntryKey(shard.system, *name)) for name in names), default=NO_BALLOT)
@@ -164,12 +165,15 @@ class Voter:
         self._kernel.tell(peer, wire.Kind.REFUSED, body)
 
     def _may_shorten(self, peer: str, confirm: quorum_wire.Confirm) -> bool:
-        """Whether a removal from the voter list can be confirmed, if it is one: the handover has to come first."""
+        """Returns False if the request is a voter removal whose handoff has not finished, and starts that handoff."""
         is_removal = any(claim.name == REMOVAL_KEY[1:] for claim in confirm.claims)
         return not is_removal or self._handover.has_all_of(peer, confirm.number)
 
     def _promise(self, peer: str, shard: Shard, read: quorum_wire.Read, ballot: Ballot) -> bool:
-        """Promises a ballot, which is on disk before the answer leaves; or tells the higher one that was promised."""
+        """Promises a ballot and returns True, or sends REFUSED with the higher promised ballot and returns False.
+
+        The promise is on disk before any response leaves.
+        """
         standing = self._promises.promise(EntryKey(shard.system, *read.name), ballot)
         if standing == ballot:
             return True
@@ -177,7 +181,7 @@ class Voter:
         return False
 
     def _accept(self, peer: str, shard: Shard, confirm: quorum_wire.Confirm) -> None:
-        """Confirms events, but for entries of which a higher ballot was promised."""
+        """Sends ACCEPTED, listing the claims for which this voter has promised a higher ballot."""
         refused = tuple(
             place
             for place, claim in enumerate(confirm.claims)
@@ -187,10 +191,10 @@ class Voter:
         self._kernel.tell(peer, wire.Kind.ACCEPTED, body)
 
     def _tell_entry(self, peer: str, shard: Shard, read: quorum_wire.Read) -> None:
-        """Sends the events that the asker lacks of an entry, and then says which events this node has applied.
+        """Sends the entry's events that the requester lacks, followed by this node's applied set (HAS).
 
-        An asker that lacks events which the index has forgotten gets no answer, as their entries can't be told. Its
-        next round of anti-entropy brings it the whole shard.
+        If the requester lacks events that were trimmed from the index, it gets no response, because their entries are
+        unknown. Its next round of anti-entropy transfers the whole shard.
         """
         if not shard.reaches(read.applied):
             return

@@ -29,7 +29,7 @@ class VoterClock:
         self._previous: int | None = None
 
     def record(self, voter: str, wall_ms: int, *, now_ns: int) -> None:
-        """Records a voter's wall clock; `follow` makes it count."""
+        """Records a voter's wall clock. The reading enters the median at the next `follow`."""
         self._readings[voter] = wall_ms - now_ns // _MS_NS, now_ns
         self._until_ns = now_ns + READING_NS
 

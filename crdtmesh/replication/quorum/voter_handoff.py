@@ -1,12 +1,12 @@
-"""Handover before the voter list gets shorter: the voters of the next list get all events of a majority.
+"""Voter handoff: before a voter is removed, the remaining voters obtain all events of a majority.
 
-Majorities of two lists that differ by one node meet. Those of lists that differ by two need not:
+The majorities of two lists that differ by one node intersect. If the lists differ by two nodes, they may not:
 
     n1 and n2, of three voters, confirm a write. n1 leaves, then n2. n0 is a majority by itself, and lacks the write.
 
-So the node that takes another one off the list has all events and promises of a majority of the list (`take_over`).
-Each voter takes over the same from that node before it confirms the removal (`has_all_of`). For both, a peer is asked
-for its marks (TELL) under the voter list, as in `recovery`.
+The node that performs a removal therefore first fetches all events and promises of a majority (`take_over`). Each voter
+then fetches them from that node before it confirms the removal (`has_all_of`). Both steps request catch-up targets
+(TELL) under the current voter list, as `recovery` does.
 """
 
 from collections.abc import Hashable, Iterator
@@ -29,7 +29,10 @@ from crdtmesh.replication.task_kinds import FlushStep, Timer
 
 
 class _Question:
-    """A question for marks: for a removal by this node (`ticket`), or for one by a peer (its question `about`)."""
+    """A request for catch-up targets.
+
+    It has a `ticket` if this node performs the removal. If a peer does, `about` is the number of the peer's request.
+    """
 
     __slots__ = ("about", "marks", "number", "reached", "ticket")
 
@@ -41,7 +44,7 @@ class _Question:
         self.reached: dict[str, None] = {}
 
     def look(self) -> bool:
-        """Whether more of the peers' marks are reached than before."""
+        """Moves peers whose targets are now reached to `reached`, and returns whether there were any."""
         reached = [peer for peer, marks in self.marks.items() if marks.are_reached]
         for peer in reached:
             del self.marks[peer]
@@ -50,12 +53,12 @@ class _Question:
 
 
 class VoterHandoff:
-    """This node's part in handovers.
+    """Runs the handoff for removals that this node performs or confirms.
 
     Args:
-        seats: the list of the mesh, by disks.
-        recovery: answers the questions of others.
-        number: random; questions are counted on from it.
+        seats: the mesh's voter list, with the disk that registered each name.
+        recovery: responds to the catch-up requests of peers.
+        number: the random first request number.
     """
 
     def __init__(
@@ -81,9 +84,9 @@ class VoterHandoff:
     # --- commands
 
     def take_over(self, ticket: Hashable, *, timeout_ns: int, now_ns: int) -> None:
-        """Brings all events and promises of a majority of the voters here; see `Replica.take_over`."""
+        """Fetches all events and promises of a majority of the voters; see `Replica.take_over`."""
         self.follow()
-        if self._own is not None:  # its caller tries again
+        if self._own is not None:  # preempt the earlier handoff; its caller retries
             self._end(LevelTimeout(self._own.ticket, 0, self._needed(), is_overtaken=True))
         self._own = _Question(self._next(), ticket=ticket)
         self._kernel.timers.arm_by((Timer.LEVEL, self._own.number), now_ns + timeout_ns)
@@ -91,28 +94,28 @@ class VoterHandoff:
         self._judge()
 
     def has_all_of(self, peer: str, question: int) -> bool:
-        """Whether this node has all events that a peer had when it asked to confirm a removal; else asks for them."""
+        """Returns whether this node has caught up with a peer that requests a removal. The first call starts that."""
         pull = self._pulls.get(peer)
         if pull is None or pull.about != question:
             pull = self._pulls[peer] = _Question(self._next(), about=question)
             self._ask(peer, pull)
         return peer in pull.reached
 
-    # --- what peers tell
+    # --- responses from peers
 
     def on_mark(self, peer: str, system: System, mark: quorum_wire.Mark) -> None:
-        """Takes the marks of one system."""
+        """Records a peer's catch-up targets for one system."""
         for marks in self._asked(peer, mark.number):
             marks.by_system[system.name] = [(system.shard(shard), applied) for shard, applied in mark.applied]
 
     def on_inherit(self, peer: str, inherit: quorum_wire.PromiseTransfer) -> None:
-        """Takes over the ballots that a peer has promised."""
+        """Adopts the promises of a peer."""
         for marks in self._asked(peer, inherit.number):
             self._promises.inherit(inherit.promises)
             marks.parts.add(inherit.part)
 
     def on_told(self, peer: str, told: quorum_wire.Told) -> None:
-        """All of an answer should be here, but for that of a voter that does not count yet."""
+        """Handles the end of a peer's response. It is ignored if the peer does not count toward quorum yet."""
         for marks in self._asked(peer, told.number):
             if told.marks and told.standing is not quorum_wire.VoterStatus.UNCOUNTED:
                 marks.end(told.marks)
@@ -125,16 +128,16 @@ class VoterHandoff:
     # --- the peers, and time
 
     def peer_up(self, peer: str) -> None:
-        """Asks a peer that has a link again."""
+        """Sends this node's open request to a linked peer, unless that peer's targets are already reached."""
         if self._own is not None and peer not in self._own.reached:
             self._ask(peer, self._own)
 
     def peer_down(self, peer: str) -> None:
-        """Forgets the removal of a peer, which asks anew over its next link."""
+        """Drops the handoff for a peer's removal request. The peer repeats the request over its next link."""
         self._pulls.pop(peer, None)
 
     def ask_again(self) -> None:
-        """Asks peers again that did not answer in full."""
+        """Repeats the requests whose responses are incomplete."""
         if self._own is not None:
             self._ask_all()
         for peer, pull in self._pulls.items():
@@ -142,7 +145,7 @@ class VoterHandoff:
                 self._ask(peer, pull)
 
     def follow(self) -> None:
-        """Drops the answers under an earlier voter list. Complexity: O(1) while the list is the same."""
+        """Aborts all handoffs if the voter list has changed. Complexity: O(1) if it has not."""
         if self._label == self._seats.label:
             return
         self._label = self._seats.label
@@ -152,7 +155,10 @@ class VoterHandoff:
             self._end(LevelTimeout(self._own.ticket, 0, self._needed(), is_overtaken=True))
 
     def flush(self) -> bool:
-        """Looks which marks are reached; whether more removals can be confirmed. Complexity: O(open questions)."""
+        """Checks the catch-up targets. Returns True if a peer's removal can now be confirmed.
+
+        Complexity: O(open requests).
+        """
         self.follow()
         if self._own is not None and self._own.look():
             self._judge()
@@ -162,11 +168,11 @@ class VoterHandoff:
         return has_news
 
     def on_due(self, number: int) -> None:
-        """The time of a question is over."""
+        """Times out this node's handoff if it has this request number."""
         if self._own is not None and self._own.number == number:
             self._end(LevelTimeout(self._own.ticket, self._acks(self._own), self._needed()))
 
-    # --- inside
+    # --- helpers
 
     def _next(self) -> int:
         self._counter += 1

@@ -1,4 +1,4 @@
-"""Voter lists: the nodes that count for a system, as this node has them."""
+"""Cached access to this node's copy of the voter lists."""
 
 import hashlib
 
@@ -7,15 +7,15 @@ from crdtmesh.replication.levels import ABSTAINING_KEY, MESH_SYSTEM, Level, need
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entry import EntryView
 
-# Voter lists are read again when one of them changed; between changes a look-up costs two reads of an entry.
+# The versions of a system's voter list and of the mesh's list. The cached voters are rebuilt when either changes.
 _Versions = tuple[int, int]
 
 
 class VoterLists:
-    """The voters of each system: its own list, and that of the system `_mesh`.
+    """The voters of each system: the union of its own list and the list of the system `_mesh`.
 
-    A node that counts in `_mesh` is a voter of every system, before it has put itself on the list of a new one: so the
-    first update of a system asks for as many as the last one of the others.
+    A voter of `_mesh` votes in every system, even before it has added itself to a new system's list. The first update
+    of a new system therefore needs as many voters as updates of existing systems.
     """
 
     def __init__(self, kernel: Kernel) -> None:
@@ -24,7 +24,7 @@ class VoterLists:
         self._lists: dict[str, tuple[int, frozenset[str]]] = {}
 
     def of(self, system: str) -> frozenset[str]:
-        """The voters of a system: the same object as long as nothing changed."""
+        """Returns the voters of a system. The same object is returned until a list changes."""
         systems = self._kernel.systems
         own, mesh = systems.read(voters_key(system)), systems.read(voters_key(MESH_SYSTEM))
         versions = (own.version if own is not None else 0, mesh.version if mesh is not None else 0)
@@ -34,7 +34,7 @@ class VoterLists:
         return cached[1]
 
     def abstaining(self) -> frozenset[str]:
-        """Nodes that hold all state and never vote."""
+        """Returns the non-voters: nodes that replicate all state but never vote."""
         return _names(self._kernel.systems.read(ABSTAINING_KEY))
 
     def everyone(self) -> frozenset[str]:
@@ -43,7 +43,7 @@ class VoterLists:
         return frozenset[str]().union(*(self._list(view) for shard in shards for view in shard.entries.voter_lists()))
 
     def rank(self, key: EntryKey) -> int:
-        """How many voters come before this node when one of them is to act; a node without a vote comes last."""
+        """Returns this node's position, from 0, in the order in which voters act on an entry. Non-voters come last."""
         node, voters = self._kernel.node, self.of(key.system)
         others = [voter for voter in voters if voter != node]
         if node not in voters:
@@ -64,10 +64,10 @@ def _names(view: EntryView | None) -> frozenset[str]:
 
 
 def _place(node: str, key: EntryKey) -> bytes:
-    """The order of nodes for an entry, the same everywhere."""
+    """Returns a node's sort key for an entry (rendezvous hashing). Every node computes the same order."""
     return hashlib.blake2b(f"{node}\0{key.key}".encode(), digest_size=8, person=b"crdtmesh expiry").digest()
 
 
 def needed_of(level: Level, voters: frozenset[str], kernel: Kernel) -> int:
-    """How many voters a level asks for now."""
+    """Returns how many of these voters a level requires."""
     return needed(level, len(voters), expected_nodes=kernel.options.expected_nodes)

@@ -1,15 +1,15 @@
-"""Seats: the voter list of the mesh, by the disks that put the names there, and the label that tells two lists apart.
+"""Voter registrations, which tie each name on the mesh's voter list to a disk, and the list's configuration id.
 
-The list is an add-wins set, joined like all state, so for a while two nodes may have different ones. A majority means
-something only if all counted voters mean the same list. So each question to voters carries a label of the list that it
-was asked under, and a voter answers it once it has that list:
+The list is an add-wins set that is replicated like any other state, so two nodes may briefly have different lists. A
+majority is valid only if all counted voters use the same list. Each request therefore carries a *configuration id*, a
+hash of the requester's list, and a voter responds only once it has the same list. Without this rule:
 
-    n0 to n2 vote, and a write is confirmed by n0 and n1. n3 and n4 join. n2 does not know them yet, and would go on to
-    confirm for a majority of three, while n3 and n4, with n2's earlier events, make a majority of five.
+    n0 to n2 vote, and n0 and n1 confirm a write. n3 and n4 join. n2 does not know them yet and keeps confirming for
+    a majority of three, while n3 and n4, which caught up with n2's earlier state, form a majority of five with it.
 
-A name is on the list by the dot of its addition, which no other disk can have made. A node that comes back without its
-disk finds its name there under a *seat* that is not its own. It counts under a new one, which gives the list another
-label.
+A *registration* is the dot that added a name to the set, and no other disk can have created that dot. A node that
+returns without its disk finds its name under a foreign registration. It must register again before it counts, which
+changes the configuration id.
 """
 
 import contextlib
@@ -27,25 +27,25 @@ from crdtmesh.replication.state.systems import Systems, shard_number
 from crdtmesh.replication.update import Update
 from crdtmesh.replication.updates import Updates
 
-# Two lists that differ have the same label once in 2**32 times.
+# Size of a configuration id. Two different lists collide with probability 2**-32.
 LABEL_BYTES: Final = 4
 
 LIST_KEY: Final = voters_key(MESH_SYSTEM)
 
 Seat = tuple[bytes, int]
-"""A replica id, and the number of its dot."""
+"""The dot that added a name to the voter list: a replica id and a counter."""
 
 
 class VoterList(NamedTuple):
-    """The voter list of the mesh itself, as `status` tells it.
+    """A snapshot of the mesh's voter list, as `status` reports it.
 
     Attributes:
-        label: equal on nodes that have the same list; 0 for an empty one.
-        voters: their names, sorted.
-        majority: how many of them make one.
-        seats: by name, a hash of the seat; another disk under the name has another one.
-        lost: voters without the disk on which they counted, once it is certain that majorities wait for these disks.
-        awaited: peers that may be voters of another list; this node, which is new, does not count without them.
+        label: the configuration id. It is equal on nodes that have the same list, and 0 for an empty list.
+        voters: the names, sorted.
+        majority: how many voters form a majority.
+        seats: a hash of each voter's registration. It changes if another disk registers under the name.
+        lost: voters that lost their disks, reported once it is certain that no majority can form without these disks.
+        awaited: peers that may be voters on another list. This node is new and does not count without them.
     """
 
     label: int
@@ -57,13 +57,13 @@ class VoterList(NamedTuple):
 
 
 class VoterRegistrations:
-    """The voter list as this node has it.
+    """This node's view of the mesh's voter list, as of the last `look`.
 
     Attributes:
-        label: of the list; 0 for none.
-        length: how many names it has.
-        is_listed: this node's name is on it.
-        is_foreign: another disk has put the name there, perhaps beside this one.
+        label: the configuration id; 0 for an empty list.
+        length: the number of names.
+        is_listed: whether this node's name is on the list.
+        is_foreign: whether another disk has registered this node's name, even if this disk has too.
     """
 
     __slots__ = ("_element", "_own", "_shard", "_systems", "_version", "is_foreign", "is_listed", "label", "length")
@@ -80,13 +80,13 @@ class VoterRegistrations:
         self.is_foreign = False
 
     def loaded(self, *, is_own: bool) -> None:
-        """Takes up the list of the disk; the name is there by this same disk, or by one that was lost."""
+        """Reads the stored list. `is_own` says whether this disk made the registration under this node's name."""
         if is_own:
             self._own = self._seats().get(self._element, frozenset())
         self.look()
 
     def look(self) -> bool:
-        """Whether the list has changed since the last look. Complexity: O(1) when it has not, else O(its length)."""
+        """Rereads the list and returns whether it has changed. Complexity: O(1) if it has not, else O(length)."""
         shard = self._systems.find(MESH_SYSTEM, self._shard)
         entry = None if shard is None else shard.entries.find(LIST_KEY[1:])
         version = 0 if entry is None else entry.version
@@ -105,7 +105,7 @@ class VoterRegistrations:
         return self.label != before
 
     def by_name(self) -> dict[str, bytes]:
-        """A hash of the seat of each name. Complexity: O(length)."""
+        """Returns a hash of each voter's registration. Complexity: O(length)."""
         return {str(values.decode(name)): _hash({name: dots}) for name, dots in self._seats().items()}
 
     def has(self, name: str) -> bool:
@@ -113,7 +113,7 @@ class VoterRegistrations:
         return values.encode(name) in self._seats()
 
     def replica_ids(self, name: str | None = None) -> set[bytes]:
-        """The replica ids under which a node, or all of them, came onto the list. Complexity: O(length)."""
+        """Returns the replica ids that registered `name`, or any voter if it is None. Complexity: O(length)."""
         seats = self._seats()
         found = seats.values() if name is None else [seats.get(values.encode(name), frozenset())]
         return {replica_id for each in found for replica_id, _ in each}
@@ -131,8 +131,8 @@ class VoterRegistrations:
 
 
 def take_seat(updates: Updates, node: str, *, wall_ms: int) -> None:
-    """Has this disk vote from here on, in place of the disk that the node had before."""
-    with contextlib.suppress(ReplicationError):  # the disk refuses writes: then this node does not count
+    """Registers this disk under the node's name, replacing the known registrations of earlier disks."""
+    with contextlib.suppress(ReplicationError):  # if the disk refuses writes, this node does not count
         updates.apply(Update(LIST_KEY, [Operation("add", (node,))]), ticket=None, wall_ms=wall_ms)
 
 

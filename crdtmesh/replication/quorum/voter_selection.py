@@ -1,4 +1,4 @@
-"""Choice of the voters that a coordinator asks first."""
+"""Chooses the voters to which a coordinator sends a request first."""
 
 from collections.abc import Iterable, Sequence
 
@@ -9,27 +9,27 @@ from crdtmesh.replication.quorum.voter_lists import VoterLists, needed_of
 
 
 class VoterSelection:
-    """As many voters with a link as the level needs, those first that were not slow of late."""
+    """Selects as many linked voters as a level needs, preferring voters that were not slow recently."""
 
     def __init__(self, kernel: Kernel, voters: VoterLists, recovery: Recovery) -> None:
         self._kernel = kernel
         self._voters = voters
         self._recovery = recovery
-        # Peers that let the last question wait until it was widened.
+        # Peers that had not responded to their last request when it was widened or repeated.
         self._slow: dict[str, None] = {}
 
     def answered(self, peer: str) -> None:
-        """A peer has answered, or is gone: it does not count as slow any more."""
+        """Stops treating a peer as slow, because it has responded or its link is down."""
         self._slow.pop(peer, None)
 
     def late(self, peers: Iterable[str]) -> None:
-        """Counts peers as slow that have let a question wait."""
+        """Marks peers as slow, because they did not respond in time."""
         self._slow.update(dict.fromkeys(peers))
 
     def peers(
         self, system: str, waiters: Sequence[Waiter], asked: dict[str, None], done: dict[str, None], *, is_wide: bool
     ) -> list[str]:
-        """The voters to ask beside those that were asked; all others if the question `is_wide`."""
+        """Returns the additional voters that the waiters' levels need, or all remaining linked voters if `is_wide`."""
         voters = self._voters.of(system)
         new = [peer for peer in self._kernel.outbox.peers if peer in voters and peer not in asked and peer not in done]
         if is_wide or not new:

@@ -1,4 +1,4 @@
-"""Write-back of a read: finds the voters that answered and lack events of the entry that was read."""
+"""Write-back phase of a quorum read: finds the responding voters that lack events of the entry that was read."""
 
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.replication.anti_entropy.read_repair import asked_for, events_of
@@ -7,7 +7,7 @@ from crdtmesh.replication.state.shard import Shard
 
 
 def stale_peers(gathering: QuorumRead, shard: Shard) -> dict[str, tuple[CausalContext, list[int]]]:
-    """Peers that lack events of the entries that were read, with these events and the numbers of their entries."""
+    """Returns, for each peer that lacks events of the entries read, these events and the numbers of their entries."""
     stale = {}
     for peer in gathering.answers:
         theirs = applied_at(gathering, peer, shard)
@@ -15,7 +15,8 @@ def stale_peers(gathering: QuorumRead, shard: Shard) -> dict[str, tuple[CausalCo
         numbers = asked_for(shard, gathering.key[1:], missing)
         if gathering.key.type_name and not numbers:
             continue
-        # If a peer lacks events which the index has forgotten, it is not known which of them are of this entry.
+        # If the peer lacks events that were trimmed from the index, their entries are unknown, so all of its missing
+        # events must be confirmed.
         events = events_of(shard, missing, numbers) if shard.reaches(theirs) else missing
         if events:
             stale[peer] = events, numbers
@@ -23,6 +24,6 @@ def stale_peers(gathering: QuorumRead, shard: Shard) -> dict[str, tuple[CausalCo
 
 
 def applied_at(gathering: QuorumRead, peer: str, shard: Shard) -> CausalContext:
-    """The events that a peer had applied: none, if it answered before this node had the shard."""
+    """Returns the applied set that a peer reported, or an empty set if it responded before this node had the shard."""
     theirs = gathering.answers[peer]
     return theirs if theirs.table is shard.table else CausalContext(shard.table)
