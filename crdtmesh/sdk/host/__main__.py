@@ -1,4 +1,4 @@
-"""`python -m crdtmesh.sdk.host`: the program; its code is in `host.py`."""
+"""Entry point of `python -m crdtmesh.sdk.host`; the code is in `host.py`."""
 
 import sys
 

@@ -1,4 +1,4 @@
-"""The host's record of each actor on a stream, and the turns that can't end at once."""
+"""The host's record of each actor on a stream, and records of turns that are queued or suspended."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from crdtmesh.wire.gen.spawn.actors import actor_pb2
 
 _ARGUMENTS_MAX: Final = 1_024
 _ARGUMENTS_SIZE_BYTES_MAX: Final = 128
-"""Remembered arguments of one action of one actor: those that are immutable, by their bytes. About 400 KiB at most."""
+"""Limits of the cache of parsed arguments, per actor and action: about 400 KiB. Only immutable values are cached."""
 
 _SCALARS: Final = frozenset({str, int, bool, float, bytes, type(None)})
 
@@ -32,13 +32,13 @@ class ActorRecord:
     """One actor on this stream: its object, the host's copy of its state, and its queue.
 
     Attributes:
-        spec: its declaration; of an instance that of its template.
-        ref: its address.
-        user: the object of its class; None until its first turn.
-        state: the copy of a replicated state; None if it has none.
-        opaque: the copy of an opaque state; None if it has none.
-        is_busy: a turn waits for something.
-        queue: the turns and changes of state that came behind that turn.
+        spec: the actor's declaration; for an instance, that of its template.
+        ref: the actor's address.
+        user: the object of the actor's class; None until the first turn.
+        state: the copy of a replicated state; None if the actor has no such state.
+        opaque: the copy of an opaque state; None if the actor has no such state.
+        is_busy: a turn is suspended at an `await`.
+        queue: the turns and state changes that arrived after the suspended turn.
     """
 
     __slots__ = ("is_busy", "opaque", "queue", "ref", "spec", "state", "user")
@@ -55,7 +55,7 @@ class ActorRecord:
         self.forget()
 
     def journal(self) -> Journal | None:
-        """For the events of a turn; None for an actor without a history."""
+        """Returns a journal for the events of a turn, or None if the actor has no history."""
         if self.opaque is None or not self.spec.has_history:
             return None
         return Journal(self.user, self.spec.appliers, self.opaque.spare)
@@ -64,7 +64,7 @@ class ActorRecord:
         """Brings the copy of the state up to date.
 
         Raises:
-            ValueError, CrdtError: the change is none of the state's type.
+            ValueError, CrdtError: the change does not match the state's type.
         """
         if isinstance(change, OpaqueChange):
             assert self.opaque is not None, "only an actor with an opaque state gets one"
@@ -77,7 +77,7 @@ class ActorRecord:
             self.state.apply_change(change.added, change.removed)
 
     def forget(self) -> None:
-        """Drops the copy of the state, which comes whole before the next turn; of an idle actor only."""
+        """Drops the copy of the state, unless the actor is busy. The node sends the full state before the next turn."""
         if self.is_busy:
             return
         kind = self.spec.state
@@ -88,18 +88,18 @@ class ActorRecord:
 
 
 class Route:
-    """One action of one actor, as a pair of handles names it."""
+    """One action of one actor, identified on the stream by a pair of handles."""
 
     __slots__ = ("action", "arguments", "cell", "takes_steps")
 
     def __init__(self, cell: ActorRecord, action: ActionSpec) -> None:
         self.cell = cell
         self.action = action
-        self.takes_steps = action.takes_steps  # asked twice for each turn
+        self.takes_steps = action.takes_steps  # cached because each turn reads it twice
         self.arguments: dict[bytes, tuple[Any, ...]] = {}
 
     def bind(self, type_url: str, payload: bytes) -> tuple[Any, ...]:
-        """The arguments of a call, remembered where the next call may share them.
+        """Returns the handler's arguments for a payload. Small, immutable arguments are cached.
 
         Raises:
             PayloadError: the payload can't be read.
@@ -129,7 +129,7 @@ class Turn(NamedTuple):
 
 
 class StateChange(NamedTuple):
-    """An update of a copy, in its place among the turns."""
+    """An update of a replicated state, queued in order with the turns."""
 
     is_whole: bool
     value: PlainValue
@@ -138,13 +138,13 @@ class StateChange(NamedTuple):
 
 
 class OpaqueChange(NamedTuple):
-    """A whole opaque state, in its place among the turns."""
+    """A full opaque state, queued in order with the turns."""
 
     state: actor_pb2.ActorState
 
 
 class Waiting(NamedTuple):
-    """A turn whose handler waits for something."""
+    """A turn whose handler is suspended at an `await`."""
 
     cell: ActorRecord
     turn: int
@@ -156,7 +156,7 @@ class Waiting(NamedTuple):
 
 @types.coroutine
 def resume(waiting: Waiting) -> Generator[Any, Any, Any]:
-    """Goes on with a coroutine that was already stepped: each future that it waits for goes to the awaiting task."""
+    """Resumes a coroutine that has already started, passing each future that it awaits to the current task."""
     coroutine, variables, waits_for = waiting.coroutine, waiting.variables, waiting.waits_for
     while True:
         try:

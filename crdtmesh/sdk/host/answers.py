@@ -9,19 +9,20 @@ from crdtmesh.wire.columns import Numbers, cuts_by_size
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 
 ANSWER_SIZE_BYTES_MAX: Final = 8 * 1024 * 1024
-"""Largest result, mutations and effects of one turn. A node takes messages of 16 MiB, and a larger one would end the
-stream with all turns on it; a batch is cut at 1 MiB, so one answer may stand alone at eight times that."""
+"""Limit on the result, mutations and effects of one turn. A node accepts messages up to 16 MiB, and a larger message
+would end the stream with all its turns. Batches are split at 1 MiB, and a larger answer is sent alone.
+"""
 
 STEP_CHARS_MAX: Final = 256
-"""Of the text of a job's progress; a node cuts it there, too."""
+"""Limit on the text of a job's progress report. The node truncates it at the same length."""
 
-_MESSAGE_CHARS_MAX: Final = 2_000  # of a failure: a traceback's last line fits; a dumped state doesn't
+_MESSAGE_CHARS_MAX: Final = 2_000  # limit on a failure's message: enough for an exception, but not for a state dump
 
 _FAILURES_PER_BATCH: Final = 128  # with a traceback, a failure takes up to 40 KiB
 
 
 class Answers:
-    """Answers that are finished and not yet sent, and the numbers of their type URLs on this stream."""
+    """Finished answers that are not yet sent, and the handles of their type URLs on this stream."""
 
     __slots__ = ("_effects", "_failures", "_mutations", "_names", "_payloads", "_steps", "_turns", "_type_urls")
 
@@ -60,9 +61,9 @@ class Answers:
         traceback: str = "",
         is_final: bool = False,
     ) -> None:
-        """Queues the failure of a turn that left nothing; one that the action means has a refusal for programs."""
+        """Queues the failure of a turn. A deliberate refusal also has `refusal`, its machine-readable reason."""
         text = message if len(message) <= _MESSAGE_CHARS_MAX else message[: _MESSAGE_CHARS_MAX - 1] + "…"
-        text = text.encode(errors="replace").decode()  # a message with a lone surrogate must not cost the stream
+        text = text.encode(errors="replace").decode()  # a lone surrogate would break the stream
         self._failures.append(
             pb.TurnFailure(
                 turn=turn,
@@ -75,12 +76,12 @@ class Answers:
         )
 
     def tell(self, turn: int, fraction: float, text: str) -> None:
-        """Queues how far a job is, in the place of its earlier report."""
+        """Queues a job's progress report, replacing any unsent report of that job."""
         text = text[:STEP_CHARS_MAX].encode(errors="replace").decode()
         self._steps[turn] = pb.JobStep(turn=turn, fraction=fraction, text=text)
 
     def take_batches(self) -> Iterator[pb.HostBatch]:
-        """All that is queued, as messages; the queue is empty afterwards. Usually it is one message."""
+        """Empties the queue and yields its contents as messages, usually just one."""
         turns, self._turns = self._turns, []
         type_urls, self._type_urls = self._type_urls, []
         payloads, self._payloads = self._payloads, []

@@ -47,7 +47,7 @@ class BlockingWatch:
             faulthandler.cancel_dump_traceback_later()
 
     def jobs_changed(self, count: int) -> None:
-        """Takes the number of job handlers that run. Call it before a handler starts."""
+        """Records the number of running job handlers. Call it before a handler starts."""
         self._has_jobs = count > 0
         if self._has_jobs and self._is_armed:
             self._is_armed = False

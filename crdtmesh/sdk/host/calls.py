@@ -1,8 +1,10 @@
-"""Calls that turns make: `await ctx.actor(Stock, "milk").take(2)`.
+"""Calls from a turn to other actors: `await ctx.actor(Stock, "milk").take(2)`.
 
-All turns of a host share one connection, which the first such call opens. A call names the actor that makes it, has the
-time that is left of the turn, and tells which turns wait for it: a node refuses it where one of them would wait for
-itself. Under an operation id each call has an id that is derived from that one, so a repeat does none of them again.
+All turns of a host share one connection, which the first call opens. A call names the calling actor and inherits the
+turn's deadline. It also lists the turns that wait for it, so that the node can reject a call that would deadlock.
+
+If the turn has an operation id, each call gets an id derived from it. A retry of the turn then repeats the same ids,
+and stateful actors deduplicate the calls.
 """
 
 from __future__ import annotations
@@ -27,21 +29,21 @@ from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
 IN_FLIGHT_MAX: Final = 16_384
-"""As many as a host has turns. With fewer, calls could wait for room that only those behind them would make."""
+"""Equal to the host's limit on open turns. With less, nested calls could deadlock while they wait for capacity."""
 
 
 JOB_TIMEOUT_S: Final = 10.0
-"""Of a call that a job makes, which may have no end itself; as a client's."""
+"""Default timeout of calls from a job that has no deadline. It equals a client's default."""
 
 
 class HostCalls:
     """The connection of one host for the calls of its turns.
 
     Args:
-        endpoint: of the node that the host serves.
+        endpoint: the address of the host's node.
 
     Attributes:
-        run: of the node, as it says at the registration; empty from an older one.
+        run: the id of the node's run, received at registration; empty if an older node sends none.
     """
 
     def __init__(self, endpoint: str) -> None:
@@ -51,7 +53,7 @@ class HostCalls:
 
     @property
     def stream(self) -> NodeStream:
-        """The connection, which opens when it is first asked for."""
+        """The connection, opened on first use."""
         if self._stream is None:
             self._stream = NodeStream((self._endpoint,), in_flight_max=IN_FLIGHT_MAX)
             self._stream.start()
@@ -64,14 +66,14 @@ class HostCalls:
 
 
 class TurnCalls:
-    """The calls of one turn. Most turns make none, so nothing is worked out before the first.
+    """The calls of one turn. Most turns make none, so all work is deferred until the first call.
 
     Args:
-        host: has the connection.
-        context: of the turn.
-        deadline: when its caller stops waiting, by the clock of the event loop.
-        turn: its number; 0 for one that holds up no other.
-        waiting: the turns that wait for this one, as `WAITING_METADATA` has them.
+        host: provides the connection.
+        context: the turn's context.
+        deadline: when the turn's caller stops waiting, on the event loop's clock.
+        turn: the turn's number, or 0 if it blocks no other turn.
+        waiting: the turns that wait for this turn, in the format of `WAITING_METADATA`.
     """
 
     __slots__ = ("_context", "_counts", "_deadline", "_host", "_turn", "_waiting")
@@ -85,7 +87,7 @@ class TurnCalls:
         self._counts: dict[tuple[ActorRef, str], int] | None = None
 
     def actor(self, system: Any, name: str, *, parent: str, timeout: float | None) -> Any:
-        """Another actor; see `OwnName`."""
+        """Returns a proxy for another actor; see `OwnName`."""
         return proxy_of(self, system, name, parent, timeout)
 
     def history(self) -> AsyncGenerator[actors_pb2.HistoryResponse, None]:
@@ -111,9 +113,10 @@ class TurnCalls:
         """Calls an action and waits for its answer.
 
         Raises:
-            CallError: one of its subclasses; a `Refused` that the handler doesn't catch goes on to its own caller.
-            PayloadError: the argument can't travel.
-            UnreadableAnswer: the action ran, and its answer can't be read or is none of `returns`.
+            CallError: one of its subclasses; a `Refused` that the handler doesn't catch propagates to the turn's
+                caller.
+            PayloadError: the argument can't be encoded.
+            UnreadableAnswer: the action ran, and its answer can't be read or does not match `returns`.
         """
         target = ActorRef(system, actor, parent)
         deadline = self._deadline

@@ -1,9 +1,11 @@
-"""The actor host: connects to a node, offers a system's actors, runs their turns, and comes back when the node does.
+"""The actor host process: connects to a node, registers a system's actors, runs their turns, and reconnects.
 
-`python -m crdtmesh.sdk.host MODULE:SYSTEM --endpoint ADDRESS` runs one; `crdtmesh up --actors` starts that as a child.
-SIGTERM and SIGINT let running jobs and turns finish within the drain timeout, a second signal ends them at once, and it
-exits 0. Processes that handlers started end with it. Exit codes: 1 when a handler blocked it for too long, 2
-when the system can't be loaded, the node refuses the actors, or an argument is wrong.
+`python -m crdtmesh.sdk.host MODULE:SYSTEM --endpoint ADDRESS` runs a host; `crdtmesh up --actors` starts one as a child
+process. After SIGTERM or SIGINT, running jobs and turns may finish within the drain timeout. A second signal ends them
+immediately. Processes that handlers started end with the host.
+
+Exit codes: 0 after a signal; 1 if a handler blocked the event loop for too long; 2 if the system can't be loaded, the
+node rejects the actors, or an argument is invalid.
 """
 
 from __future__ import annotations
@@ -43,9 +45,9 @@ _PARENT_PERIOD_S: Final = 0.5
 _WARN_PERIOD_S: Final = 10.0
 # A launcher such as `uv run` forwards a signal that the terminal has sent already.
 _SAME_SIGNAL_S: Final = 0.5
-# After a second signal: enough to tell the node that the jobs are not to blame for the end of this host.
+# Time after a second signal to tell the node that this host is leaving, so that its jobs are not charged for a crash.
 _HURRIED_S: Final = 0.25
-# For exit handlers. Python waits for the threads of executors, and a cancelled job may keep one busy for hours.
+# Time allowed for exit handlers. Python joins executor threads at exit, and a cancelled job may occupy one for hours.
 _EXIT_TIMEOUT_S: Final = 5.0
 
 
@@ -55,7 +57,7 @@ class Host:
     Args:
         system: the actors to offer.
         endpoint: `HOST:PORT` or `unix:PATH` of a node.
-        drain_timeout_s: how long `stop` lets running jobs and turns go on, in seconds.
+        drain_timeout_s: how long `stop` lets running jobs and turns continue, in seconds.
         on_jobs: called with the number of running job handlers whenever it changes.
 
     Attributes:
@@ -92,8 +94,8 @@ class Host:
         """Serves turns until `stop`, and connects again whenever the stream ends.
 
         Raises:
-            DefinitionError: an actor class can't be made.
-            RegistrationRefused: the node doesn't take the actors; trying again would not help.
+            DefinitionError: an actor class can't be instantiated.
+            RegistrationRefused: the node rejected the actors; retrying would not help.
         """
         self.load()
         try:
@@ -110,10 +112,10 @@ class Host:
             await self._calls.close()
 
     def load(self) -> None:
-        """Makes the objects of the actor classes, unless they are there; `run` does it, too.
+        """Instantiates the actor classes, unless that is already done. `run` calls this too.
 
         Raises:
-            DefinitionError: an actor class can't be made.
+            DefinitionError: an actor class can't be instantiated.
         """
         self._users = self._users or {name: _user(spec.actor_class) for name, spec in self.system.actors.items()}
 
@@ -192,7 +194,7 @@ def main(arguments: Sequence[str] | None = None, *, owns_process: bool = False) 
     """Runs a host from the command line; returns the exit code.
 
     Args:
-        arguments: those of the process by default.
+        arguments: the command-line arguments; `sys.argv` by default.
         owns_process: the process runs nothing else, so the host may end its children and the process itself.
     """
     options = parser().parse_args(arguments)
@@ -221,17 +223,17 @@ def _exit_after(delay_s: float) -> None:
 
 
 def _serve(options: argparse.Namespace, on_stopped: Callable[[], None]) -> int:
-    """Loads the system and runs it until it is stopped; the exit code."""
+    """Loads the system and runs it until it is stopped. Returns the exit code."""
     output = None if options.node_fd is None else _lend_output()
     reports = None if options.reports_fd is None else Reports(options.reports_fd)
     try:
         if not options.endpoint:
-            # Here, since the host that a node starts is told, and loads no settings.
+            # Imported late, because a host that a node starts is given its endpoint and needs no settings.
             from crdtmesh.config.sources import own_endpoint
 
             options.endpoint = own_endpoint()
         target_of(options.endpoint)
-        # For actions that call others by a client; an endpoint that the operator has set stays.
+        # For actions that create their own client. An endpoint that the operator has set takes precedence.
         os.environ["CRDTMESH_ENDPOINT"] = os.environ.get("CRDTMESH_ENDPOINT") or options.endpoint
         system = _load(options.system, options.parent_pid)
         if not system.actors:
@@ -253,7 +255,7 @@ def _serve(options: argparse.Namespace, on_stopped: Callable[[], None]) -> int:
 
 
 def _load(text: str, parent: int | None) -> System:
-    """Imports the system. Its module may take for ever: the process ends if its parent does meanwhile.
+    """Imports the system. The import may hang, so a thread ends this process if its parent exits meanwhile.
 
     Raises:
         DefinitionError: it can't be imported.
@@ -319,7 +321,7 @@ def _stop_on_signals(host: Host) -> None:
 
 
 async def _wait_for_node(node: socket.socket, host: Host) -> None:
-    """Tells the node that the actors are loaded, and waits until it has joined; stops the host if it never will."""
+    """Reports that the actors are loaded, and waits until the node has joined. Stops the host if the node exits."""
     loop = asyncio.get_running_loop()
     node.setblocking(False)
     try:
@@ -332,10 +334,10 @@ async def _wait_for_node(node: socket.socket, host: Host) -> None:
 
 
 def _lend_output() -> int | None:
-    """Has standard error show the actors' output, since scripts read first that the node is ready.
+    """Redirects standard output to standard error, because scripts expect the node's ready line to come first.
 
     Returns:
-        The descriptor that standard output has meanwhile; None if there is none.
+        A duplicate of the original standard output, or None if the redirection failed.
     """
     try:
         output = os.dup(1)
@@ -346,7 +348,7 @@ def _lend_output() -> int | None:
 
 
 async def _take_output_back(node: socket.socket, output: int | None) -> None:
-    """Waits until the node has said that it is ready, and ended its side."""
+    """Restores standard output once the node has printed its ready line and closed its end of the socket."""
     with node, contextlib.suppress(ConnectionError):
         await asyncio.get_running_loop().sock_recv(node, 1)
     if output is not None:
@@ -357,7 +359,7 @@ async def _take_output_back(node: socket.socket, output: int | None) -> None:
 
 
 async def _watch_parent(parent: int, host: Host) -> None:
-    """Stops the host when its parent is gone: a child of another process has another parent."""
+    """Stops the host when its parent has exited, which shows as a change of the parent process id."""
     while os.getppid() == parent:  # noqa: ASYNC110 - nothing tells of another process's end on every system
         await asyncio.sleep(_PARENT_PERIOD_S)
     logs.event(log, logging.WARNING, "host.parent_gone", pid=parent)
@@ -373,7 +375,7 @@ def _loop_factory() -> Callable[[], Any] | None:
 
 
 def parser() -> argparse.ArgumentParser:
-    """The arguments of a host."""
+    """Returns the parser of a host's command line."""
     found = argparse.ArgumentParser(prog="python -m crdtmesh.sdk.host", description="Run the actors of a system.")
     found.add_argument(
         "system", metavar="MODULE:SYSTEM", help="such as shops:system; the current directory is searched"

@@ -33,30 +33,31 @@ from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
 from crdtmesh.wire.tags import CRON_TAG, FOLLOWS_TAG, HANDLERS_TAG, IN_ORDER_TAG, LIMITS_TAG, RETRY_TAG
 
 TURNS_OPEN_MAX: Final = 16_384
-"""Turns taken and not yet answered, beyond which the stream is not read. Each holds a payload and a coroutine, 2 to 4
-KiB as a rule: 64 MiB. A node sends fewer; this stops one that doesn't."""
+"""The host stops reading the stream above this number of unanswered turns. Each holds a payload and a coroutine,
+usually 2 to 4 KiB, so 64 MiB in total. A correct node sends fewer turns.
+"""
 
 
 LEAVE_TIMEOUT_S: Final = 1.0
-"""How long a host that wants to end waits for the node's word that no turn is on its way. An older node gives none."""
+"""How long a leaving host waits for the node to confirm that it will send no more turns. Older nodes never confirm."""
 
 log = logging.getLogger("crdtmesh.sdk.host")
 
 
 class Contradicted(StreamError):
-    """Another host declares an actor as something else; the node takes this one when that one has left."""
+    """Another host has a conflicting definition of an actor. The node accepts this host once the other has left."""
 
 
 class HostSession:
     """A host's stream to a node, from its registration to its end.
 
     Args:
-        channel: connected; stays the caller's.
+        channel: a connected channel, which the caller closes.
         system: the actors to offer.
         users: the objects of the actor classes, by actor name.
-        calls: of its turns.
+        calls: the connection through which turns call other actors.
         handlers: runs the handlers of jobs.
-        on_registered: called when the node has taken the actors.
+        on_registered: called when the node has accepted the actors.
     """
 
     def __init__(
@@ -76,7 +77,7 @@ class HostSession:
         self._call: Any = None
         self._has_work = asyncio.Event()
         self._has_room = asyncio.Event()
-        # Whether `_write` has answers in hand: newer ones come behind them, since a node takes them in their order.
+        # Whether `_write` is sending answers. Newer answers must wait, because the node relies on their order.
         self._is_writing = False
         self._is_draining = False
         self._awaits_jobs = True
@@ -91,8 +92,8 @@ class HostSession:
         """Serves turns until the stream ends.
 
         Raises:
-            RegistrationRefused: the node doesn't take the actors.
-            StreamError: the node broke the rules of the stream.
+            RegistrationRefused: the node rejected the actors.
+            StreamError: the node violated the stream protocol.
             grpc.RpcError: the stream broke.
         """
         connect = actors_pb2_grpc.ActorHostStub(self._channel).Connect
@@ -140,7 +141,7 @@ class HostSession:
             raise StreamError("expected an answer to the registration, got none")
         status = first.registered.status
         if first.is_conflict:
-            # The other host may leave: the host connects again.
+            # The other host may leave, so this host retries.
             raise Contradicted(status.message[:500])
         if status.status != protocol_pb2.OK:
             raise RegistrationRefused(f"the node refused the actors of {self._system.name!r}: {status.message:.500}")
@@ -150,7 +151,7 @@ class HostSession:
         self._turns.accept(first)
 
     async def _lead(self) -> None:
-        """Reads batches and starts their turns, until one of them waits: then this task is that turn's."""
+        """Reads batches and starts their turns. If a turn suspends, it keeps this task, and a new leader starts."""
         try:
             while True:
                 waiting = self._turns.run()
@@ -159,7 +160,7 @@ class HostSession:
                     self._turns.spawn(self._lead())
                     break
                 if self._turns.has_more:
-                    await asyncio.sleep(0)  # the writer's chance
+                    await asyncio.sleep(0)  # lets the writer run
                     continue
                 while self._turns.open_count > TURNS_OPEN_MAX:
                     self._has_room.clear()
@@ -178,13 +179,13 @@ class HostSession:
             self._finish(error)
             return
         except asyncio.CancelledError:
-            # Not only by us: a handler may have kept the task that it ran in, and cancelled it later.
+            # A handler may also cause this, if it saved the task in which it ran and cancelled it later.
             self._finish(StreamError("the reading task was cancelled"))
             raise
         await self._turns.finish(waiting)
 
     async def _write(self) -> None:
-        """Sends the answers that have gathered, as often as there are any."""
+        """Sends queued answers until the stream ends."""
         turns = self._turns
         try:
             while True:
@@ -218,7 +219,7 @@ class HostSession:
             await self._call.write(pb.HostBatch(finishing=True))
 
     def _answer(self) -> None:
-        """Sends the answers of a part of a batch: at once if that needs no waiting, else as `_write` does."""
+        """Sends queued answers immediately if that needs no waiting, and otherwise wakes `_write`."""
         if isinstance(self._call, ShortCall) and self._call.has_room and not (self._is_writing or self._is_draining):
             if len(self._turns.answers):
                 for message in self._turns.answers.take_batches():
@@ -240,7 +241,7 @@ class HostSession:
 
 
 def registration(system: System) -> protocol_pb2.RegistrationRequest:
-    """The actors that a host offers, in Spawn's words."""
+    """Returns Spawn's registration request for the actors of a system."""
     actors = {name: _declared(spec, system.name) for name, spec in system.actors.items()}
     return protocol_pb2.RegistrationRequest(
         service_info=protocol_pb2.ServiceInfo(
@@ -300,7 +301,7 @@ def _declared(spec: ActorSpec, system: str) -> actor_pb2.Actor:
     if retries:
         actor.metadata.tags[RETRY_TAG] = policies_text(retries)
     if channels or actor.timer_actions or spec.settings:
-        # With metadata an actor is active from its registration on, so that its timers run.
+        # The node activates an actor with metadata at registration, so that its timers run.
         actor.metadata.tags.update(spec.settings)
         actor.metadata.channel_group.extend(channel.SerializeToString() for channel in channels)
         actor.metadata.SetInParent()

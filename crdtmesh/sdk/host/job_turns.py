@@ -23,7 +23,7 @@ STREAM_CLOSED: Final = "the stream to the node has ended"
 """The message of a cancellation after which nobody can receive the answer, so the thread is not waited for."""
 
 TRACEBACK_CHARS_MAX: Final = 8_000
-"""The node keeps no more."""
+"""The node stores no more than this."""
 
 _OWN_FOLDER: Final = os.path.dirname(__file__)
 
@@ -93,7 +93,7 @@ class JobHandlers:
         self._add(1)
         try:
             threading.Thread(target=work, args=(contextvars.copy_context(),), name="crdtmesh job", daemon=True).start()
-        except RuntimeError:  # the process may have no more threads
+        except RuntimeError:  # the process cannot start another thread
             release()
             raise
         return done
@@ -104,7 +104,7 @@ class JobHandlers:
 
 
 def _as_exception(error: BaseException) -> Exception:
-    """A handler's `sys.exit` ends only its job, and a coroutine cannot raise StopIteration."""
+    """Wraps `SystemExit` and the like, which must end only the job, and `StopIteration`, which `await` rejects."""
     if isinstance(error, Exception) and not isinstance(error, StopIteration):
         return error
     return RuntimeError(repr(error)).with_traceback(error.__traceback__)

@@ -1,7 +1,7 @@
-"""The host's copy of an opaque state: whether a turn changed it, and the new state for the node if so.
+"""The host's copy of an opaque state. Detects whether a turn changed it, and encodes the new state.
 
-A handler may change `ctx.state` in place or assign a new one. A turn that changed it answers with the whole state, one
-that did not with none.
+A handler may change `ctx.state` in place or assign a new value. The answer of a turn includes the full state if it
+changed, and no state otherwise.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ _UNSET: Final = object()
 
 
 class OpaqueCopy:
-    """The host's copy of one opaque state, and the tags beside it.
+    """The host's copy of one opaque state and its tags.
 
-    It is kept encoded, too: an object that a handler changed is compared with it, or restored from it.
+    The encoded bytes are kept too, to detect changes and to restore the state after a failed turn.
     """
 
     __slots__ = ("_changed", "_data", "_initial", "_kept_tags", "_spare", "_type", "_type_url", "_value")
@@ -29,40 +29,41 @@ class OpaqueCopy:
         self._type_url, self._data = initial
         self._kept_tags: dict[str, str] = {}
         self._value: Any = _UNSET
-        # The same state once more, for a turn that emits events.
+        # A second copy of the state, to which a turn's events are applied.
         self._spare: Any = _UNSET
         self._changed: tuple[str, bytes, Any, dict[str, str]] | None = None
 
     def load(self, state: actor_pb2.ActorState) -> None:
-        """Takes the node's state over; without an Any it is the one that the actor begins with."""
+        """Loads the node's state. If the message has no state, loads the actor's initial state."""
         held = state.state
         self._type_url, self._data = (held.type_url, held.value) if held.type_url else self._initial
         self._kept_tags = dict(state.tags)
         self._value = self._spare = _UNSET
 
     def begin(self) -> tuple[Any, dict[str, str]]:
-        """The state and the tags for a turn, which may change both.
+        """Returns the state and the tags for a turn, which may change both.
 
         Raises:
-            StateUnreadable: the state is none of the declared class.
+            StateUnreadable: the state cannot be decoded as the declared class.
         """
         if self._value is _UNSET:
             self._value = self._type.decode(self._type_url, self._data)
-            # Other code may have written the same state in other bytes; a turn's new state is compared with ours.
+            # Re-encode for later comparisons, because other code may have encoded an equal state differently.
             self._type_url, self._data = self._type.encode(self._value)
         return self._value, dict(self._kept_tags)
 
     def change(
         self, value: Any, tags: dict[str, str], told: actor_pb2.ActorState | None = None
     ) -> actor_pb2.ActorState | None:
-        """The changes of a turn: state and tags as the node is told, None when the turn left both as they were.
+        """Returns the state and tags to send to the node, or None if the turn changed neither.
 
-        They are written where they are to stand, if `told` says where: a copy takes longer than all else.
+        If `told` is given, the result is written into it, because copying the message would cost more than all the
+        rest.
 
         Complexity: O(state).
 
         Raises:
-            PayloadError: the value that the handler left is no state of the declared class.
+            PayloadError: the handler left a value that is not of the declared class.
         """
         type_url, data = self._type.encode(value)
         tags = dict(tags)
@@ -70,7 +71,7 @@ class OpaqueCopy:
         if is_same and tags == self._kept_tags:
             self._value = value
             return None
-        # Decoded anew: a state that is unreadable now would be so later, and the handler may keep the assigned value.
+        # Decode again, so that an unreadable state fails now, and because the handler may keep the assigned object.
         later = self._value if is_same else self._type.copy(type_url, data)
         self._changed = (type_url, data, later, tags)
         message = actor_pb2.ActorState() if told is None else told
@@ -83,15 +84,15 @@ class OpaqueCopy:
         return message
 
     def spare(self) -> Any:
-        """The state before the turn once more, which is the taker's to change."""
+        """Returns a separate copy of the state from before the turn, which the caller may modify."""
         spare, self._spare = self._spare, _UNSET
         return self._type.decode(self._type_url, self._data) if spare is _UNSET else spare
 
     def check(self, journal: Journal) -> None:
-        """Lets a turn pass whose events alone account for the changes that the last `change` found.
+        """Checks that the turn's events fully explain the state change that `change` found.
 
         Raises:
-            TypeError: it changed the state in another way, which a rebuild would undo.
+            TypeError: the turn also changed the state directly, which a rebuild would undo.
         """
         if journal.is_rebuilt or (journal.folded is UNFOLDED and self._changed is None):
             return
@@ -104,7 +105,7 @@ class OpaqueCopy:
         self._spare = journal.folded
 
     def commit(self) -> None:
-        """Makes the answer of the last `change` the state."""
+        """Makes the result of the last `change` the current state."""
         if self._changed is not None:
             self._type_url, self._data, self._value, self._kept_tags = self._changed
             self._changed = None

@@ -1,14 +1,14 @@
-"""`crdtmesh up --reload`: hosts that follow the files of their actors.
+"""Implements `crdtmesh up --reload`: restarts the host when the source files of its actors change.
 
-`python -m crdtmesh.sdk.host.reloading` takes the arguments of a host and runs one in a child process. The child tells
-which files it has imported below the current folder. When one of them changes, a second host starts beside the first.
-As soon as the node has taken its actors, the first one is asked to leave; it ends its turns, so no call fails, and its
-jobs have the drain timeout to finish. A host that can't load its actors says why, and the one before it goes on.
+`python -m crdtmesh.sdk.host.reloading` takes the arguments of a host and runs that host in a child process. The child
+reports which files it has imported from below the current folder. When one of them changes, a second host starts. Once
+the node has accepted its actors, the old host is asked to leave. The old host finishes its turns, so no call fails, and
+its jobs have the drain timeout to finish. If the new host can't load its actors, it prints the error and the old host
+continues.
 
-A node refuses an actor that two hosts declare as different things. Then the first host has to leave before the second
-one is taken.
+If the two hosts define an actor differently, the node accepts the new host only after the old one has left.
 
-Only imported files are looked at, so it does not matter how many others the folder holds.
+Only imported files are polled, so the number of other files in the folder does not matter.
 """
 
 from __future__ import annotations
@@ -30,10 +30,10 @@ from crdtmesh.observability import logs
 log = logging.getLogger("crdtmesh.sdk.host")
 
 PERIOD_S: Final = 0.3
-"""How often the files are looked at: 20,000 of them take 50 ms."""
+"""How often the files are polled. Polling 20,000 files takes 50 ms."""
 
 Stamp: TypeAlias = tuple[int, int, int] | None
-"""When a file was changed, its size and its inode; None where it is gone, as while an editor saves it."""
+"""A file's modification time, size and inode; None if it is missing, for example while an editor saves it."""
 
 
 class _Worker:
@@ -45,7 +45,7 @@ class _Worker:
         self._is_leaving = False
         self.verdict: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         self.ending = asyncio.create_task(self._end(reports))
-        """Gives the exit code, once the process has ended and all that it told is read."""
+        """Returns the exit code, once the process has ended and all its reports are read."""
 
     async def _end(self, reports: asyncio.StreamReader) -> int:
         async for line in reports:
@@ -67,7 +67,7 @@ class _Worker:
 
 
 class _Reloader:
-    """Keeps one host running, and puts a new one in its place when its files change."""
+    """Keeps one host running, and replaces it when its files change."""
 
     def __init__(self, arguments: Iterable[str], parent: int | None) -> None:
         self._arguments = list(arguments)
@@ -79,14 +79,14 @@ class _Reloader:
         """Returns the exit code of the host that ended by itself, or 0 after a stop.
 
         Args:
-            node: the descriptor by which the node holds back the first host.
+            node: the descriptor on which the first host waits until the node has joined.
         """
         loop = asyncio.get_running_loop()
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, self._signalled)
         current = await self._start(node)
         seen: dict[str, Stamp] = {}
-        # Of the latest host that failed: it may have done so in a file that the one before has never seen.
+        # Files of the last host that failed to load. The error may be in a file that the running host never imported.
         broken: set[str] = set()
         while True:
             await asyncio.wait((current.ending,), timeout=PERIOD_S)
@@ -132,7 +132,7 @@ class _Reloader:
         return worker
 
     async def _is_taken(self, new: _Worker, current: _Worker) -> bool:
-        """Has the new host take over, or leaves the current one in its place."""
+        """Waits for the new host to register. Returns True if it replaces the current host, False if it failed."""
         verdict = await new.verdict
         if verdict:
             current.leave()
@@ -163,7 +163,7 @@ def _stamps(files: Iterable[str]) -> dict[str, Stamp]:
 
 
 async def _settled(files: set[str]) -> dict[str, Stamp]:
-    """The files as they are when nothing writes them any more: an editor, or a checkout, changes several."""
+    """Waits until the files stop changing and returns their stamps. An editor or a checkout may write several."""
     before = _stamps(files)
     while True:
         await asyncio.sleep(PERIOD_S / 3)
@@ -174,14 +174,14 @@ async def _settled(files: set[str]) -> dict[str, Stamp]:
 
 
 def _forget_bytecode(files: Iterable[str]) -> None:
-    """Python takes a file for unchanged that was saved twice in a second with the same size."""
+    """Deletes cached bytecode, because Python misses a change if the size and the second of modification are equal."""
     for path in files:
         with contextlib.suppress(OSError, NotImplementedError):
             Path(importlib.util.cache_from_source(path)).unlink()
 
 
 def _without(arguments: Sequence[str], *options: str) -> Iterator[str]:
-    """Arguments without some options and their values."""
+    """Yields the arguments without the given options and their values."""
     given = iter(arguments)
     for argument in given:
         if argument in options:
@@ -191,7 +191,7 @@ def _without(arguments: Sequence[str], *options: str) -> Iterator[str]:
 
 
 def main() -> int:
-    """Runs hosts until the first of them ends by itself, or a signal asks for an end; returns the exit code."""
+    """Runs hosts until the current host exits by itself or a signal arrives. Returns the exit code."""
     from crdtmesh.sdk.host.host import parser
 
     options = parser().parse_args()

@@ -1,4 +1,4 @@
-"""A host's reports to the process that follows its files (`reloading`)."""
+"""A host's reports to the process that watches its files (`reloading`)."""
 
 from __future__ import annotations
 
@@ -12,24 +12,24 @@ from collections.abc import Iterator
 from typing import Final, Protocol
 
 LOOK_S: Final = 0.3
-"""How often it looks for files that were imported since."""
+"""How often the host checks for newly imported files."""
 
 _REGISTERED: Final = "registered"
 _CONTRADICTED: Final = "contradicted"
 
 
 class Followed(Protocol):
-    """A host, by the node's answer to the registration of its actors."""
+    """The part of `Host` that shows whether the node accepted its registration."""
 
     registered: asyncio.Event
     contradicted: asyncio.Event
 
 
 class Reports:
-    """A host's reports on itself: one JSON text on each line.
+    """Writes a host's reports, one JSON value per line.
 
     Args:
-        descriptor: of the pipe to the process that follows its files.
+        descriptor: the pipe to the `reloading` process.
     """
 
     def __init__(self, descriptor: int) -> None:
@@ -38,7 +38,7 @@ class Reports:
         self._told: set[str] = set()
 
     def files(self, error: BaseException | None = None) -> None:
-        """Names the files that were imported since, and those in which an import has failed."""
+        """Reports newly imported files, and the files involved in a failed import."""
         for path in {*_imported(), *_failed(error)} - self._told:
             self._told.add(path)
             if path.startswith(self._folder) and "site-packages" not in path:
@@ -59,7 +59,7 @@ class Reports:
                 each.cancel()
 
     def _tell(self, what: object) -> None:
-        with contextlib.suppress(OSError):  # nobody follows any more
+        with contextlib.suppress(OSError):  # the `reloading` process has exited
             self._output.write(json.dumps(what) + "\n")
 
 
@@ -71,7 +71,7 @@ def _imported() -> Iterator[str]:
 
 
 def _failed(error: BaseException | None) -> Iterator[str]:
-    """Files that an import went through that failed, which are none of `sys.modules`; also one that was not there."""
+    """Yields the files involved in a failed import, including a missing one. They are not in `sys.modules`."""
     while error is not None:
         if isinstance(error, SyntaxError) and error.filename:
             yield error.filename

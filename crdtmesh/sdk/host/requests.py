@@ -1,8 +1,8 @@
-"""Requests of a call whose method has a stream of them, as its handler reads them: `async for request in requests`.
+"""The requests of a client-streaming call, which a handler reads with `async for request in requests`.
 
-Such a handler runs in a task of its own, and its turns let it go on: each brings a request, or asks for an answer. A
-turn ends when the handler answers or waits for the next request. So between two turns it stands still, and its
-earlier changes are on disk.
+Such a handler runs in its own task, and each turn resumes it: a turn delivers a request or asks for an answer. The turn
+ends when the handler answers or waits for the next request. Between two turns the handler is suspended, and its earlier
+changes are on disk.
 """
 
 from __future__ import annotations
@@ -25,16 +25,16 @@ class Requests(AsyncIterator[Any]):
     def __init__(self) -> None:
         self._came: deque[Any] = deque()
         self._is_over = False
-        # The handler's answers and markers, each with the future that lets it go on.
+        # The handler's answers and markers, each with the future that resumes the handler.
         self._said: asyncio.Queue[tuple[Any, asyncio.Future[None]]] = asyncio.Queue()
         self._standing: list[asyncio.Future[None]] = []
 
     def put(self, request: Any) -> None:
-        """Adds one that has come."""
+        """Adds a request that has arrived."""
         self._came.append(request)
 
     def end(self) -> None:
-        """There are no more."""
+        """Marks the end of the requests."""
         self._is_over = True
 
     async def __anext__(self) -> Any:
@@ -45,17 +45,17 @@ class Requests(AsyncIterator[Any]):
         return self._came.popleft()
 
     async def say(self, what: Any) -> None:
-        """Ends the turn with this; returns in the next one."""
+        """Ends the current turn with this answer or marker, and returns in the next turn."""
         go_on = asyncio.get_running_loop().create_future()
         self._said.put_nowait((what, go_on))
         await go_on
 
     def close(self) -> None:
-        """The handler says no more."""
+        """Marks the end of the handler's output."""
         self._said.put_nowait((_END, asyncio.get_running_loop().create_future()))
 
     async def hear(self) -> Any:
-        """Lets the handler go on, until it says something."""
+        """Resumes the handler, and returns its next answer or marker."""
         for go_on in self._standing:
             if not go_on.done():
                 go_on.set_result(None)
@@ -78,7 +78,7 @@ async def said_by(made: Any, requests: Requests) -> AsyncGenerator[Any, None]:
         await task
     finally:
         task.cancel()
-        with contextlib.suppress(Exception, asyncio.CancelledError):  # it was told, or nobody waits for it
+        with contextlib.suppress(Exception, asyncio.CancelledError):  # the error was already raised, or has no receiver
             await task
 
 

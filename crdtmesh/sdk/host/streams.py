@@ -1,14 +1,14 @@
-"""Streams of answers: the generators of actions that `yield`. Each step of one is a turn of its own.
+"""Streaming actions: handlers that `yield` their answers. Each step of the generator is a separate turn.
 
-A step runs from one `yield` to the next. It begins with the actor's state of that moment, its changes are on disk
-before its answer leaves, and between two steps the actor serves other calls. A generator whose reader went away is
-closed, at its `yield` or at the `await` where it waits.
+A step runs from one `yield` to the next. It sees the actor's current state, and its changes are on disk before its
+answer is sent. Between two steps the actor serves other calls. If the reader goes away, the generator is closed at its
+`yield` or at the `await` where it is suspended.
 
-Streams of an actor without state wait side by side, and a turn of theirs has as many steps as are done at once: up to
-`ANSWERS_MAX`. Those of an actor with one are in its queue, as all its turns are: a step that waits for a minute holds
-the actor for a minute.
+Streams of a stateless actor run concurrently, and one turn includes up to `ANSWERS_MAX` steps if they need no waiting.
+Steps of a stateful actor share its queue with all its other turns, so a step that waits for a minute blocks the actor
+for a minute.
 
-A handler that reads the requests of its call (`requests`) has steps too: to its next answer, or to its next request.
+A handler that reads a stream of requests (`requests`) also runs in steps, each up to its next answer or request.
 """
 
 from __future__ import annotations
@@ -32,12 +32,12 @@ from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 
 STREAMS_MAX: Final = 1_024
-"""Open streams of one host. Beyond them the one that rested longest is closed: its reader may be gone with its node."""
+"""Limit on a host's open streams. Above it, the least recently used is closed, because its reader may have died."""
 
 ANSWERS_MAX: Final = 32
-"""Of one turn. A call costs a node and its host some 200 µs, and an answer that comes along with others 10."""
+"""Limit on the answers in one turn. A turn costs the node and host about 200 µs, and each extra answer about 10 µs."""
 ANSWERS_SIZE_BYTES_MAX: Final = 64 * 1024
-# The first answer waits for those behind it, and so do the host's other actors.
+# Time limit for collecting extra answers, which delays the first answer and the host's other actors.
 ANSWERS_S_MAX: Final = 0.001
 
 Step = Callable[..., Any]
@@ -47,14 +47,14 @@ class _Stream:
     """One open stream.
 
     Attributes:
-        route: where its steps wait.
-        generator: of the handler.
-        context: which the handler holds.
-        is_running: whether a step of it runs.
-        begun: a step that began behind an answer, and waits.
-        failure: of a step behind an answer; the next turn tells it.
-        held: an answer too large to come along with others; None for none.
-        requests: of the call, if the handler reads them.
+        route: the action, and the actor record in whose queue the steps wait.
+        generator: the handler's generator.
+        context: the context object that the handler holds.
+        is_running: whether a step is running.
+        begun: a step that `_add_more` started and that is suspended. The next turn resumes it.
+        failure: the error of a step that `_add_more` ran. The next turn reports it.
+        held: an answer that was too large to share a turn. The next turn sends it.
+        requests: the requests of the call, if the handler reads a stream of them.
     """
 
     __slots__ = ("begun", "context", "failure", "generator", "held", "is_running", "requests", "route")
@@ -74,12 +74,12 @@ class Streams:
     """The open streams of one host."""
 
     def __init__(self) -> None:
-        # The one that was used last comes last.
+        # In order of last use, oldest first.
         self._open: dict[str, _Stream] = {}
         self._closing: set[asyncio.Task[None]] = set()
 
     def route(self, route: Route, extra: pb.TurnExtra) -> Route:
-        """Where a step waits: behind other turns of its actor, or, without a state, behind its own stream's alone."""
+        """Returns the route of a step: the actor's queue if it is stateful, and otherwise the stream's own queue."""
         command, _, name = extra.metadata.get(STREAM_METADATA, "").partition(":")
         stream = self._open.get(name)
         if stream is None and command == "open":
@@ -91,17 +91,17 @@ class Streams:
             )
             stream = self._open[name] = _Stream(own)
             self._make_room()
-        # The cell of an instance that was put out meanwhile has no state any more; the present one has.
+        # A stateful actor uses its current record, because passivation may have replaced the stream's record.
         return route if stream is None or route.cell.spec.state is not None else stream.route
 
     def step(
         self, route: Route, type_url: str, payload: bytes, extra: pb.TurnExtra | None
     ) -> tuple[Step, tuple[Any, ...]]:
-        """The function that a turn of a streaming action calls in the place of the handler, and its arguments.
+        """Returns the function that a streaming turn calls instead of the handler, and its arguments.
 
         Raises:
-            BindingError: the call is none for a stream, or the stream is lost.
-            PayloadError: the payload can't be read; its stream is closed.
+            BindingError: the action streams but the call does not, or the stream no longer exists.
+            PayloadError: the payload can't be read; the stream is closed.
         """
         command, _, name = ("" if extra is None else extra.metadata.get(STREAM_METADATA, "")).partition(":")
         stream = self._open.pop(name, None)
@@ -129,7 +129,7 @@ class Streams:
             await self._end(stream)
 
     async def _next(self, name: str, stream: _Stream, user: object, context: Context[Any], *arguments: Any) -> Any:
-        """One step; gives its item, or the value to pipe to another actor."""
+        """Runs one step. Returns its stream item, or the value to pipe to another actor."""
         if stream.generator is None or stream.context is None:
             made = stream.route.action.call(user, context, *arguments)
             stream.generator = _generator(made) if stream.requests is None else said_by(made, stream.requests)
@@ -147,7 +147,7 @@ class Streams:
             raise
         finally:
             stream.is_running = False
-            # The handler has the context of its first step, and this turn is judged by its own.
+            # The handler still holds the context of its first step, so copy the results to this turn's context.
             context.state, context.tags, context.asks = own.state, own.tags, own.asks
             context.response = own.response
         if item.is_end:
@@ -161,7 +161,7 @@ class Streams:
         if stream is not None and stream.generator is not None and not stream.is_running:
             if stream.begun is not None:
                 await _cancel(stream.begun)
-            with contextlib.suppress(Exception):  # of the handler's own end, which nobody waits for
+            with contextlib.suppress(Exception):  # errors in the handler's cleanup have no receiver
                 await stream.generator.aclose()
 
     def _make_room(self) -> None:
@@ -178,10 +178,10 @@ class Streams:
 
 
 def _whole(route: Route, type_url: str, payload: bytes) -> tuple[Callable[..., Any], tuple[Any, ...]]:
-    """A call that is no stream: its argument is the only request.
+    """Prepares a non-streaming call of a handler that reads requests. Its argument is the only request.
 
     Raises:
-        BindingError: there are several answers, or the argument doesn't fit.
+        BindingError: the action streams its answers, or the argument doesn't fit.
         PayloadError: the payload can't be read.
     """
     if route.action.is_stream:
@@ -192,7 +192,7 @@ def _whole(route: Route, type_url: str, payload: bytes) -> tuple[Callable[..., A
 
 
 def _take(requests: Requests, command: str, arguments: tuple[Any, ...]) -> tuple[Any, ...]:
-    """Adds a turn's requests to those of its call, which are the handler's argument."""
+    """Adds a turn's requests to the call's `Requests`. Returns the handler's arguments when the stream opens."""
     for request in arguments:
         requests.put(request)
     if command == "done":
@@ -201,10 +201,10 @@ def _take(requests: Requests, command: str, arguments: tuple[Any, ...]) -> tuple
 
 
 async def _fill(item: pb.StreamItem, stream: _Stream, generator: AsyncGenerator[Any, None], own: Context[Any]) -> Any:
-    """Puts a step's output into an item. Gives the item, or the only answer to all requests if that is piped.
+    """Puts a step's output into `item` and returns it. Returns the bare value if it is a single, piped answer.
 
     Raises:
-        BindingError: the handler would have another actor answer in the place of the stream.
+        BindingError: the handler tried to pipe or forward a stream.
     """
     try:
         value = await _first(stream, generator)
@@ -226,7 +226,7 @@ async def _fill(item: pb.StreamItem, stream: _Stream, generator: AsyncGenerator[
 
 
 async def _first(stream: _Stream, generator: AsyncGenerator[Any, None]) -> Any:
-    """The next answer, for which this turn may wait."""
+    """Returns the first answer of this turn, waiting for it if necessary."""
     if stream.failure is not None:
         raise stream.failure
     if stream.held is not None:
@@ -239,7 +239,7 @@ async def _first(stream: _Stream, generator: AsyncGenerator[Any, None]) -> Any:
 
 
 def _add_more(item: pb.StreamItem, stream: _Stream, generator: AsyncGenerator[Any, None], own: Context[Any]) -> None:
-    """Adds the answers that come at once, until one has to be waited for, or asks for something that its turn does."""
+    """Adds further answers to `item` until a step suspends, requests an effect, or a limit is reached."""
     size, ends_s = len(item.value.value), time.perf_counter() + ANSWERS_S_MAX
     while len(item.more) < ANSWERS_MAX - 1 and size < ANSWERS_SIZE_BYTES_MAX and own.asks is None:
         if time.perf_counter() > ends_s:
@@ -274,7 +274,7 @@ def _add_more(item: pb.StreamItem, stream: _Stream, generator: AsyncGenerator[An
 
 
 async def _cancel(begun: Waiting) -> None:
-    """Ends a step that waits; its generator may still wait for something while it cleans up."""
+    """Cancels a suspended step. Its generator may await something while it cleans up."""
     with contextlib.suppress(Exception, asyncio.CancelledError):
         waits_for = begun.variables.run(begun.coroutine.throw, asyncio.CancelledError())
         await resume(begun._replace(waits_for=waits_for))

@@ -1,16 +1,16 @@
 """Runs the turns of one host stream.
 
-Decides the order (one actor's turns one after the other, different actors at once), the state that a turn sees, and
-whether its changes hold. Leaves out the stream itself and the connection (`host_session`).
+This module decides the order of turns (sequential per actor, concurrent across actors), which state a turn sees, and
+whether its changes are committed or rolled back. The stream itself is in `host_session`.
 
-A turn costs no task unless its handler really waits. Turns run inside the task that reads the stream, the *leader*. A
-handler is called, and a coroutine is stepped once, right there; nearly all end with that. A coroutine that waits for
-something keeps the task it started in, so that `asyncio.timeout`, `TaskGroup` and everything else that asks for the
-current task find a real one: the old leader becomes that turn's task, and a new leader takes over the reading. Each
-turn has its own copy of the context variables. A large batch is worked off in parts, so that the first answers are
-on their way while the others are made.
+A turn needs no task of its own unless its handler suspends. Turns run inside the task that reads the stream, the
+*leader*, which calls the handler and steps a coroutine once. Nearly all turns finish in that step. A coroutine that
+suspends keeps the task in which it started, so that `asyncio.timeout`, `TaskGroup` and other users of the current task
+work correctly: the old leader becomes that turn's task, and a new leader continues reading. Each turn has its own copy
+of the context variables. A large batch is processed in parts, so that the first answers are sent while the rest are
+computed.
 
-While an actor's turn waits, its further turns and state updates queue behind it, in the order in which they came.
+While a turn is suspended, further turns and state updates of its actor are queued in arrival order.
 
 The module is long because order, state and leader change in the same steps.
 """
@@ -52,23 +52,23 @@ from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 log = logging.getLogger("crdtmesh.sdk.host")
 
 _LEFT: Final = "the caller stopped waiting"
-_LOG_PERIOD_S: Final = 1.0  # callers can make handlers raise as often as they like
+_LOG_PERIOD_S: Final = 1.0  # rate limit, because callers can make handlers raise at any rate
 
 _CLOSE_TIMEOUT_S: Final = 5.0
 
 TIMEOUT_DEFAULT_S: Final = 10.0
-"""Of calls of a turn that has no deadline itself."""
+"""Timeout of calls from a turn that has no deadline."""
 
 TURNS_AT_ONCE: Final = 32
-"""Turns between two chances to send answers. A message costs as much as two or three turns, at its two ends."""
+"""Turns started before the host gets a chance to send answers. A message costs as much as two or three turns."""
 
-# The node tells us when a caller's deadline has passed, and the caller that the outcome is unknown. Our own timer is
-# for a node that does not; were it as early, the timer's end of the turn could come first and be taken for a failure.
+# When a caller's deadline passes, the node cancels the turn and reports the outcome as unknown. The host's timer is
+# only a fallback. It fires later, because otherwise it could end the turn first, which would be reported as a failure.
 _DEADLINE_GRACE_S: Final = 0.25
 
 
 class StreamError(Exception):
-    """The node broke the rules of the stream; the session ends and a new one starts."""
+    """The node violated the stream protocol. The session ends, and a new one starts."""
 
 
 class Turns:
@@ -77,7 +77,7 @@ class Turns:
     Args:
         system: the declared actors.
         users: the objects of the actor classes, by actor name; kept from one stream to the next.
-        calls: of the turns.
+        calls: the connection through which turns call other actors.
         answered: called after answers were added to `answers`.
         handlers: runs the handlers of jobs; kept from one stream to the next.
 
@@ -107,7 +107,7 @@ class Turns:
         self._answered = answered
         self._cells: dict[ActorRef, ActorRecord] = {}
         self._routes: dict[int, Route] = {}
-        # A name in the place of a cell: the actor has none here, or was released.
+        # By handle. The value is a bare `ActorRef` if the actor has no record yet, or was released.
         self._actors: dict[int, ActorRecord | ActorRef] = {}
         self._actions: dict[int, str] = {}
         self._type_urls: dict[int, str] = {0: ""}
@@ -123,7 +123,7 @@ class Turns:
 
     @property
     def open_count(self) -> int:
-        """Turns that wait, are queued, or whose answer was not taken yet."""
+        """The number of turns that are suspended, queued, or have an unsent answer."""
         return len(self._running) + len(self.answers)
 
     @property
@@ -137,10 +137,10 @@ class Turns:
         return self._unstarted > 0
 
     def accept(self, batch: pb.TurnBatch) -> None:
-        """Takes a batch over: bindings, releases, states, cancellations. Its turns are started by `run`.
+        """Applies a batch's bindings, releases, states and cancellations. `run` starts its turns.
 
         Raises:
-            StreamError: the batch is malformed, or a state is none of its type.
+            StreamError: the batch is malformed, or a state has the wrong type.
         """
         if batch.shutting_down:
             self.shutdown.set()
@@ -168,11 +168,11 @@ class Turns:
             self._cancel(batch.cancelled)
 
     def run(self) -> Waiting | None:
-        """Starts the turns of the batch's next part, one after the other.
+        """Starts the turns in the next part of the batch, in order.
 
         Returns:
-            A turn that waits: the caller's task is now that turn's, and goes on with `finish`; another one must call
-            `run` again for the rest of the part. None when the whole part was started.
+            None if the whole part was started, or else a suspended turn. The calling task then belongs to that turn and
+                must call `finish`, and another task must call `run` for the rest of the part.
         """
         for turn, actor, action, type_handle, payload, timeout_ms in self._part:
             route = self._routes.get(actor << 16 | action)
@@ -186,7 +186,7 @@ class Turns:
             extra = self._extras.get(turn) if self._extras else None
             if extra is not None:
                 if JOB_METADATA in extra.metadata and route.cell.spec.state is None:
-                    # It may take days, and the others of its actor go on.
+                    # A job may run for days, so it gets its own record and does not block the actor.
                     route = Route(ActorRecord(route.cell.spec, route.cell.ref, route.cell.user), route.action)
                 elif route.takes_steps:
                     route = self._streams.route(route, extra)
@@ -205,12 +205,12 @@ class Turns:
         return None
 
     async def finish(self, waiting: Waiting) -> None:
-        """Drives a turn that waits to its end, in the current task, and lets the actor's queue go on."""
+        """Runs a suspended turn to its end in the current task, and then resumes the actor's queue."""
         cell, turn = waiting.cell, waiting.turn
         try:
             result = await resume(waiting)
         except (KeyboardInterrupt, GeneratorExit):
-            # The second one is the end of the event loop, and not of the handler alone.
+            # `GeneratorExit` means that the whole event loop is ending.
             raise
         except BaseException as error:
             self._fail(cell, turn, error, waiting.context)
@@ -224,7 +224,7 @@ class Turns:
                 self._threaded.discard(turn)
             self._answered()
         if cell.queue:
-            # A new task: this one may still carry a cancellation that was meant for the turn.
+            # Use a new task, because this task may have a pending cancellation that was meant for the turn.
             self.spawn(self._go_on(cell))
         else:
             cell.is_busy = False
@@ -251,7 +251,7 @@ class Turns:
         await self._streams.close()
 
     async def _go_on(self, cell: ActorRecord) -> None:
-        """Works an actor's queue off until it is empty or a turn waits; then that turn has this task."""
+        """Processes an actor's queue until it is empty or a turn suspends. That turn then keeps this task."""
         while cell.queue:
             item = cell.queue.popleft()
             if isinstance(item, StateChange | OpaqueChange):
@@ -282,7 +282,7 @@ class Turns:
         *,
         timeout_s: float | None,
     ) -> Waiting | None:
-        """Calls a handler and steps it once; most are done then, and answered."""
+        """Calls a handler and steps it once. Returns the turn if it is suspended, or None if it was answered."""
         cell = route.cell
         context: Context[Any] | None = None
         try:
@@ -332,8 +332,8 @@ class Turns:
         except KeyboardInterrupt:
             raise
         except BaseException as error:
-            # A handler's exception ends its turn, never the host of all the others: `sys.exit` of a parser of arguments
-            # does it, or the panic of an extension module.
+            # A handler's exception must end only its turn. That includes `sys.exit` from an argument parser and a panic
+            # in an extension module.
             self._fail(cell, turn, error, context)
         return None
 
@@ -349,7 +349,7 @@ class Turns:
             self._threaded.add(turn)
 
     def _tell(self, turn: int, fraction: float, text: str) -> None:
-        """Reports the progress of a job, as a fraction and in words."""
+        """Reports a job's progress as a fraction and a text."""
         if turn in self._running:
             self.answers.tell(turn, fraction, text)
             self._answered()
@@ -362,7 +362,7 @@ class Turns:
             deadline = math.inf
         else:
             deadline = self._now_s() + (TIMEOUT_DEFAULT_S if timeout_s is None else timeout_s)
-        waits = turn if self._cells.get(cell.ref) is cell else 0  # a cell of its own holds up no other turn
+        waits = turn if self._cells.get(cell.ref) is cell else 0  # a turn with a private record blocks no other turn
         return TurnCalls(self._calls, context, deadline, waits, waiting)
 
     def _answer(self, cell: ActorRecord, turn: int, context: Context[Any], result: Any) -> None:
@@ -399,12 +399,12 @@ class Turns:
         is_ended = isinstance(error, asyncio.CancelledError) and error.args in ((_LEFT,), (STREAM_CLOSED,))
         is_told = is_ended or refusal or isinstance(error, BindingError | payloads.PayloadError | StatusError)
         if not is_told and now - self._logged_at >= _LOG_PERIOD_S:
-            # The caller gets the words; where it was raised stands here only.
+            # The caller gets the message; the traceback is logged here.
             self._logged_at = now
             logs.event(log, logging.WARNING, "turn.failed", exc_info=error, actor=cell.spec.name)
 
     def _arm(self, turn: int, timeout_s: float | None) -> None:
-        """Makes the current task that turn's, so that a cancellation or its deadline can reach it."""
+        """Assigns the current task to a turn, so that a cancellation or the deadline can cancel it."""
         task = asyncio.current_task()
         self._running[turn] = task
         if task is None:
@@ -426,7 +426,7 @@ class Turns:
     def _cancel(self, turns: Sequence[int]) -> None:
         for turn in turns:
             if turn not in self._running:
-                continue  # answered by now, or never here
+                continue  # already answered, or never received
             task = self._running[turn]
             if task is None:
                 self._cancelled.add(turn)
@@ -448,7 +448,7 @@ class Turns:
         self._routes.clear()
 
     def _cell(self, handle: int) -> ActorRecord | ActorRef | None:
-        """The actor behind a handle; its name if this host has no such actor, None if the handle is not bound."""
+        """Returns the record for a handle, the actor's name if this host lacks it, or None if the handle is unbound."""
         ref = self._actors.get(handle)
         if not isinstance(ref, ActorRef):
             return ref
@@ -457,19 +457,19 @@ class Turns:
             spec = self._system.actors.get(ref.parent or ref.name)
             if spec is None:
                 return ref
-            # The objects of named actors are kept from one stream to the next. Those of instances go with their cell.
+            # Objects of named actors outlive the stream. The object of an instance is dropped with its record.
             cell = self._cells[ref] = ActorRecord(spec, ref, None if ref.parent else self._users[spec.name])
         self._actors[handle] = cell
         return cell
 
     def _release(self, handle: int) -> None:
-        """Forgets an actor's state, which comes whole before its next turn; of an instance, all there is."""
+        """Drops an actor's state, and the whole record of an instance. The next turn comes with the full state."""
         cell = self._actors.get(handle)
         if not isinstance(cell, ActorRecord):
             return
         cell.forget()
         if cell.ref.parent or cell.is_busy:
-            # A busy one runs a turn that the node has given up, with all behind it: the actor begins anew beside it.
+            # If the actor is busy, the node has abandoned its running and queued turns. It restarts with a new record.
             for item in cell.queue:
                 if isinstance(item, Turn):
                     self._running.pop(item.turn, None)
@@ -533,7 +533,7 @@ class Turns:
 
 
 def _fill(context: Context[Any], extra: pb.TurnExtra) -> str:
-    """Gives a handler the metadata and the caller of its call; returns the turns that wait for it."""
+    """Copies a call's metadata and caller into the context. Returns the turns that wait for this turn."""
     context.metadata = metadata = dict(extra.metadata.items())
     metadata.pop(JOB_METADATA, None)
     if HEADERS_METADATA in metadata:
@@ -548,7 +548,7 @@ def _check_unassigned(cell: ActorRecord, context: Context[Any]) -> None:
     """Refuses a turn that replaced a replicated state by assignment, since the new object would be lost.
 
     Raises:
-        TypeError: names the remedy.
+        TypeError: `ctx.state` was assigned.
     """
     if cell.opaque is not None or context.state is cell.state:
         return
@@ -558,7 +558,7 @@ def _check_unassigned(cell: ActorRecord, context: Context[Any]) -> None:
 
 
 def _effects(cell: ActorRecord, turn: int, context: Context[Any]) -> pb.TurnEffects | None:
-    """The opaque state that the turn left, and the effects that it asked for; None for neither."""
+    """Returns the turn's changed opaque state, events and requested effects, or None if it has none of these."""
     workflow = None if context.asks is None else context.asks.workflow
     journal, opaque = context.journal, cell.opaque
     if workflow is None and opaque is None:
@@ -591,7 +591,7 @@ def _encode(state: LiveState | None, result: Any, effects: pb.TurnEffects | None
 
 
 def _describe(error: BaseException) -> str:
-    """The message for the caller: the handler's own words, with the class where the words alone say too little."""
+    """Returns the error message for the caller. Unexpected exceptions are prefixed with their class name."""
     try:
         text = str(error)
     except Exception:
@@ -604,7 +604,7 @@ def _describe(error: BaseException) -> str:
 
 
 def _is_excluded(cell: ActorRecord, context: Context[Any] | None, error: BaseException) -> bool:
-    """Whether the action has a retry policy that excludes this error. Arguments that do not fit never will."""
+    """Whether the retry policy excludes this error. Invalid arguments are excluded because a retry cannot fix them."""
     if isinstance(error, BindingError):
         return any(action.retry is not None for action in cell.spec.actions.values())
     action = None if context is None else cell.spec.actions.get(context.action)
@@ -614,7 +614,7 @@ def _is_excluded(cell: ActorRecord, context: Context[Any] | None, error: BaseExc
 
 
 def _refusal(error: BaseException) -> str:
-    """The reason and the values of a refusal, for programs; empty for every other failure."""
+    """Returns the machine-readable reason and values of a refusal, or "" for any other failure."""
     if isinstance(error, InsufficientRights):
         return Refused("insufficient_rights").refusal
     return error.refusal if isinstance(error, Refused) else ""

@@ -16,14 +16,14 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import VALUE_DEPTH_MAX, PlainValue
 from crdtmesh.crdts.errors import InvalidValue, shorten
 
-# The mesh gives values of these classes back as they are. A float may be -0.0, which it does not.
+# Values of these classes come back from the mesh unchanged. `float` is missing because -0.0 becomes 0.0.
 _SETTLED: Final = frozenset({str, int, bool, bytes, type(None)})
 
 
 class FixedDict(dict[str, Any]):
-    """A dict that was read from a state, and can't be changed, as the tuples beside it can't: nobody would hear of it.
+    """A read-only dict that was read from a state. Changing it would not be recorded, so it raises instead.
 
-    `dict(...)`, `{**...}`, `copy` and `pickle` make an ordinary one of it.
+    `dict(...)`, `{**...}`, `copy` and `pickle` produce an ordinary dict.
     """
 
     __slots__ = ()
@@ -41,9 +41,9 @@ class FixedDict(dict[str, Any]):
 
 
 class Readable(abc.ABC):
-    """An object that stands for a plain value: it equals every object of that value, and travels as the value.
+    """An object that represents a plain value: it compares equal to that value and is serialized as that value.
 
-    Lists and tuples with equal items are equal, since the mesh gives back tuples for both.
+    Lists and tuples with equal items are equal, because the mesh returns tuples for both.
     """
 
     __slots__ = ()
@@ -71,8 +71,8 @@ class Readable(abc.ABC):
 class LiveState(Readable):
     """Base of the live objects.
 
-    The methods here are the host's; those of the handlers are in the subclasses. A subclass calls `_record` after it
-    has checked an operation and before it changes the copy.
+    The host calls the methods here, and handlers call the methods of the subclasses. A subclass calls `_record` after
+    it has checked an operation and before it changes the copy.
     """
 
     __slots__ = ("_operations",)
@@ -85,17 +85,17 @@ class LiveState(Readable):
 
     @abc.abstractmethod
     def load_value(self, value: PlainValue) -> None:
-        """Takes a whole state over, as the data type's `value` gives it; None for a state that nobody has changed.
+        """Loads a full state in the format of the data type's `value`. None is the initial state.
 
         Raises:
-            ValueError: the value is none of this type.
+            ValueError: the value does not match this type.
         """
 
     def apply_change(self, added: Sequence[PlainValue], removed: Sequence[PlainValue]) -> None:
-        """Takes over other writers' changes to a set.
+        """Applies other writers' changes to a set.
 
         Raises:
-            ValueError: the type is no set.
+            ValueError: this type is not a set.
         """
         count = len(added) + len(removed)
         raise ValueError(f"expected a whole value for {self.type_name}, got {count} changed elements")
@@ -118,9 +118,10 @@ class LiveState(Readable):
 
 
 def identify(value: Any) -> tuple[bytes, PlainValue]:
-    """A value's canonical bytes, and the value as the mesh would give it back.
+    """Returns a value's canonical bytes, and the value as the mesh would return it.
 
-    That is: own classes of text and numbers plain, lists as tuples, dicts that can't be changed, `-0.0` as `0.0`.
+    Subclasses of strings and numbers become their base class, lists become tuples, dicts become read-only, and `-0.0`
+    becomes `0.0`.
 
     Raises:
         InvalidValue: the mesh can't hold the value.
@@ -142,12 +143,12 @@ def _fixed(value: PlainValue) -> PlainValue:
 
 
 def normal(value: Any) -> PlainValue:
-    """A value as the mesh would give it back; see `identify`."""
+    """Returns a value as the mesh would return it; see `identify`."""
     return identify(value)[1]
 
 
 def plain(value: Any, depth: int = 0) -> Any:
-    """A value in which each live object, at any depth, is replaced by its plain value; itself if there is none."""
+    """Replaces live objects at any depth by their plain values. Returns the same object if it contains none."""
     if isinstance(value, Readable):
         return value.value
     if depth > VALUE_DEPTH_MAX or type(value) not in {list, tuple, dict}:

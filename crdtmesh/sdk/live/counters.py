@@ -18,7 +18,7 @@ class Count(Snapshot[int]):
     __slots__ = ()
 
     def __init__(self, value: int = 0) -> None:
-        """A counter at `value`, as a test of a handler would want it."""
+        """Creates a counter at `value`, for tests of handlers."""
         super().__init__(value)
 
     @property
@@ -27,7 +27,7 @@ class Count(Snapshot[int]):
         return self._value
 
     def reset(self) -> None:
-        """Sets the count to zero, as far as this node has seen it. An update concurrent with it survives."""
+        """Resets the count to zero by undoing the updates that this node has seen. Concurrent updates survive."""
         self._record("reset")
         self._value = 0
 
@@ -44,7 +44,7 @@ class Count(Snapshot[int]):
 
 
 class GCounter(Count):
-    """A counter that goes up on all nodes at once; `int(ctx.state)` and `ctx.state.value` read it."""
+    """A grow-only counter that any node can increment; `int(ctx.state)` and `ctx.state.value` read it."""
 
     __slots__ = ()
 
@@ -54,7 +54,7 @@ class GCounter(Count):
         """Adds an amount of 0 or more.
 
         Raises:
-            InvalidOperation: the amount is no int, negative or beyond 63 bits; nothing was changed.
+            InvalidOperation: the amount is not an int, is negative or exceeds 63 bits; nothing was changed.
         """
         if type(amount) is not int or not 0 <= amount <= INTEGER_MAX:
             raise InvalidOperation(f"increment: expected an int of 0 or more below 2**63, got {shorten(amount)}")
@@ -64,7 +64,7 @@ class GCounter(Count):
 
 
 class PNCounter(Count):
-    """A counter that goes up and down on all nodes at once.
+    """A counter that any node can increment and decrement.
 
     `int(ctx.state)` and `ctx.state.value` read it. There is no lower bound: concurrent decrements may take it below
     zero.
@@ -78,7 +78,7 @@ class PNCounter(Count):
         """Adds an amount of 0 or more.
 
         Raises:
-            InvalidOperation: the amount is no int, negative, or takes the count beyond 64 bits; nothing was changed.
+            InvalidOperation: the amount is not an int, is negative, or overflows 64 bits; nothing was changed.
         """
         self._move("increment", amount, 1)
 
@@ -108,7 +108,7 @@ class PNCounter(Count):
 
 
 class ExactCounter(PNCounter):
-    """A counter that goes up and down; exactly the updates concurrent with a `reset` survive it."""
+    """A counter that goes up and down. A `reset` undoes exactly the updates that it has seen."""
 
     __slots__ = ()
 
@@ -118,8 +118,8 @@ class ExactCounter(PNCounter):
 class BoundedCounter(Snapshot[tuple[int, Mapping[str, int]]]):
     """A counter that never goes below zero.
 
-    A node may take away the amounts that it added, or that were transferred to it; `rights` lists each node's share. A
-    handler that takes more than its node may is refused by the node when the turn ends, and leaves nothing.
+    A node may subtract only amounts that it added or that were transferred to it; `rights` lists each node's share. If
+    a handler subtracts more, the node rejects the turn when it ends, and nothing is changed.
     """
 
     __slots__ = ()
@@ -127,7 +127,7 @@ class BoundedCounter(Snapshot[tuple[int, Mapping[str, int]]]):
     type_name: ClassVar[str] = "BoundedCounter"
 
     def __init__(self, value: int = 0) -> None:
-        """A counter at `value`, as a test of a handler would want it."""
+        """Creates a counter at `value`, for tests of handlers."""
         super().__init__((value, {}))
 
     @property
@@ -137,14 +137,14 @@ class BoundedCounter(Snapshot[tuple[int, Mapping[str, int]]]):
 
     @property
     def rights(self) -> dict[str, int]:
-        """Replica id in hex to the amount that it may take away, as it was at the start of the turn."""
+        """The amount that each replica may subtract, by replica id in hex, as of the start of the turn."""
         return FixedDict(self._value[1])
 
     def increment(self, amount: int = 1) -> None:
-        """Adds an amount of 0 or more, and the right of this node to take it away.
+        """Adds an amount of 0 or more, and gives this node the right to subtract it.
 
         Raises:
-            InvalidOperation: the amount is no int, negative or too large; nothing was changed.
+            InvalidOperation: the amount is not an int, is negative or is too large; nothing was changed.
         """
         _check("increment", amount, "decrement")
         if amount:
@@ -152,11 +152,11 @@ class BoundedCounter(Snapshot[tuple[int, Mapping[str, int]]]):
             self._value = self._value[0] + amount, self._value[1]
 
     def decrement(self, amount: int = 1) -> None:
-        """Takes an amount of 0 or more away.
+        """Subtracts an amount of 0 or more.
 
         Raises:
             InvalidOperation: as `increment` does.
-            InsufficientRights: more than the count; nothing was changed.
+            InsufficientRights: the amount exceeds the count; nothing was changed.
         """
         _check("decrement", amount, "increment")
         if amount > self._value[0]:
@@ -166,11 +166,11 @@ class BoundedCounter(Snapshot[tuple[int, Mapping[str, int]]]):
             self._value = self._value[0] - amount, self._value[1]
 
     def transfer(self, receiver: str, amount: int) -> None:
-        """Hands rights of this node on to another, named by its replica id in hex as in `rights`.
+        """Transfers rights from this node to another, named by its replica id in hex as in `rights`.
 
         Raises:
             InvalidOperation: as `increment` does.
-            InsufficientRights: more than the count; nothing was changed.
+            InsufficientRights: the amount exceeds the count; nothing was changed.
         """
         _check("transfer", amount, "transfer from the other")
         if amount > self._value[0]:
@@ -179,9 +179,9 @@ class BoundedCounter(Snapshot[tuple[int, Mapping[str, int]]]):
             self._record("transfer", receiver, amount)
 
     def reclaim(self, gone: str) -> None:
-        """Takes over the rights of a node's run that is over for good, named by its replica id in hex as in `rights`.
+        """Takes over the rights of a node's run that has ended, named by its replica id in hex as in `rights`.
 
-        Only for a caller who knows that the run is over: any amount that it still spends would be spent twice.
+        Call this only if you know that the run has ended permanently. Any amount that it still spends is spent twice.
         """
         self._record("reclaim", gone)
 
@@ -209,10 +209,10 @@ def _check(name: str, amount: int, opposite: str) -> None:
 
 
 class Vote(Snapshot[tuple[int, int]]):
-    """One ballot for each start of a node; the node that runs the handler casts its own.
+    """A yes/no vote with one ballot per run of a node. A handler casts the ballot of the node that runs it.
 
-    The tally is that at the start of the turn, since the copy here does not know which of the ballots is the own one.
-    It counts nodes that are no longer members; compare it with the number of members yourself.
+    `vote` and `withdraw` do not change the tally within the turn, because this copy does not know which ballot is its
+    node's. The tally includes nodes that are no longer members; compare it with the number of members yourself.
     """
 
     __slots__ = ()
@@ -220,29 +220,29 @@ class Vote(Snapshot[tuple[int, int]]):
     type_name: ClassVar[str] = "Vote"
 
     def __init__(self, *, votes_for: int = 0, votes_against: int = 0) -> None:
-        """A vote with these ballots, as a test of a handler would want it."""
+        """Creates a vote with this tally, for tests of handlers."""
         super().__init__((votes_for, votes_against))
 
     @property
     def votes_for(self) -> int:
-        """How many say yes."""
+        """The number of yes ballots."""
         return self._value[0]
 
     @property
     def votes_against(self) -> int:
-        """How many say no."""
+        """The number of no ballots."""
         return self._value[1]
 
     @property
     def value(self) -> dict[str, PlainValue]:
-        """The tally, as the data type reads."""
+        """The tally, as a dict with the keys "against" and "for"."""
         return {"against": self._value[1], "for": self._value[0]}
 
     def vote(self, ballot: bool) -> None:
-        """Casts this node's ballot, in place of its last one.
+        """Casts this node's ballot, replacing its previous ballot.
 
         Raises:
-            InvalidOperation: neither True nor False; nothing was changed.
+            InvalidOperation: the ballot is not a bool; nothing was changed.
         """
         if type(ballot) is not bool:
             raise InvalidOperation(f"vote: expected True or False, got {shorten(ballot)}; withdraw takes a vote back")

@@ -19,7 +19,7 @@ _Path: TypeAlias = tuple[str | int, ...]
 
 
 class _View(Readable):
-    """An object or a list of a document, by its place."""
+    """A view of an object or list in a document, identified by its path."""
 
     __slots__ = ("_document", "_path")
 
@@ -51,7 +51,7 @@ class _View(Readable):
 class JsonObject(_View, EditableKeyed[Item]):
     """An object within a document: `doc["a"]["b"] = 1`.
 
-    It names a place. After `doc["a"] = ...` a view of `doc["a"]` shows the new value.
+    A view refers to a path: after `doc["a"] = ...`, an earlier view of `doc["a"]` shows the new value.
     """
 
     __slots__ = ()
@@ -89,14 +89,14 @@ class JsonObject(_View, EditableKeyed[Item]):
 class JsonList(_View):
     """A list within a document: `doc["steps"].insert(0, "begin")`.
 
-    Indices are those of this moment. The mesh keeps elements apart by identity: concurrent inserts, moves and
-    deletes do not make a change here hit another element.
+    Indices refer to the list as this turn sees it. The mesh tracks elements by identity, so concurrent inserts, moves
+    and deletes cannot redirect a change to another element.
     """
 
     __slots__ = ()
 
     def insert(self, index: int, value: Any) -> None:
-        """Puts an element before the one at an index; like a list, takes one beyond the ends for the end.
+        """Inserts an element before an index. As with `list.insert`, an index out of range means the nearest end.
 
         Raises:
             InvalidOperation: the mesh can't hold the value, or it would be nested too deep; nothing was changed.
@@ -107,27 +107,27 @@ class JsonList(_View):
         self._document._edit("insert", self._path, lambda held: (*held[:at], written, *held[at:]), at, written)
 
     def append(self, value: Any) -> None:
-        """Puts an element at the end; raises as `insert` does."""
+        """Appends an element; raises as `insert` does."""
         self.insert(len(self), value)
 
     def extend(self, items: Iterable[Any]) -> None:
-        """Puts elements at the end; raises as `insert` does."""
+        """Appends several elements; raises as `insert` does."""
         written = cast("tuple[PlainValue, ...]", normal(tuple(items)))
         require_room(self._path, written)
         if written:
             self._document._edit("extend", self._path, lambda held: (*held, *written), written)
 
     def move(self, index: int, to: int) -> None:
-        """Takes an element elsewhere.
+        """Moves an element to another index.
 
-        It stays the same element: a writer who changes it meanwhile changes it where it went.
+        The element keeps its identity, so a concurrent change applies to it at its new position.
 
         Args:
-            index: where it is; from the end if negative.
-            to: where it is to be afterwards.
+            index: its current index; negative values count from the end.
+            to: its index after the move.
 
         Raises:
-            IndexError: one of them is out of range.
+            IndexError: an index is out of range.
         """
         at, target = self._index(index), self._index(to)
         if at == target:
@@ -140,7 +140,7 @@ class JsonList(_View):
         self._document._edit("move", self._path, moved, at, target)
 
     def pop(self, index: int = -1) -> Any:
-        """Takes an element out, and returns it as plain data.
+        """Removes an element and returns it as plain data.
 
         Raises:
             IndexError: the index is out of range.
@@ -151,10 +151,10 @@ class JsonList(_View):
         return element
 
     def index(self, value: Any) -> int:
-        """Where the first element is that reads as the value.
+        """Returns the index of the first element that equals the value.
 
         Raises:
-            ValueError: there is none.
+            ValueError: there is no such element.
         """
         for at, element in enumerate(self):
             if element == value:
@@ -162,7 +162,7 @@ class JsonList(_View):
         raise ValueError(f"{shorten(value)} is not in the list")
 
     def remove(self, value: Any) -> None:
-        """Takes the first element out that reads as the value; raises as `index` does."""
+        """Removes the first element that equals the value; raises as `index` does."""
         del self[self.index(value)]
 
     @overload
@@ -185,7 +185,7 @@ class JsonList(_View):
         self._document._delete((*self._path, at), lambda held: (*held[:at], *held[at + 1 :]))
 
     def __iter__(self) -> Iterator[Item]:
-        # One that deletes elements on its way ends at the new end.
+        # If the caller deletes elements while iterating, stop at the new end.
         return (self._item(index) for index in range(len(self)) if index < len(self))
 
     def _index(self, index: int) -> int:
@@ -200,8 +200,8 @@ class JsonList(_View):
 class JsonDocument(Snapshot[dict[str, PlainValue]], EditableKeyed[Item]):
     """A document of nested objects and lists: `ctx.state["order"]["lines"].append({"item": "milk"})`.
 
-    Reading gives scalars, and views of objects and lists that are changed in place. Changes of different places are
-    all kept, at every depth; of concurrent writes of one scalar the later one holds.
+    Reading gives scalars, and views of objects and lists that are changed in place. Concurrent changes at different
+    paths are all kept, at any depth. If a scalar is written concurrently, the later write wins.
     """
 
     __slots__ = ()
@@ -209,7 +209,7 @@ class JsonDocument(Snapshot[dict[str, PlainValue]], EditableKeyed[Item]):
     type_name: ClassVar[str] = "JsonDocument"
 
     def __init__(self, fields: Mapping[str, Any] | None = None) -> None:
-        """A document of `fields`, as a test of a handler would want it."""
+        """Creates a document from `fields`, for tests of handlers."""
         super().__init__(cast("dict[str, PlainValue]", normal(dict(fields or {}))))
 
     @property
@@ -228,7 +228,7 @@ class JsonDocument(Snapshot[dict[str, PlainValue]], EditableKeyed[Item]):
         self._edit("set", (), lambda _: written, written)
 
     def clear(self) -> None:
-        """Empties the document of all that this node has seen."""
+        """Removes all content that this node has seen."""
         if self._value:
             self._record("clear")
             self._value = {}
@@ -247,7 +247,7 @@ class JsonDocument(Snapshot[dict[str, PlainValue]], EditableKeyed[Item]):
         return dict(value or {})
 
     def _at(self, path: _Path) -> Any:
-        """The value at a path; KeyError or IndexError for a view whose place is gone."""
+        """Returns the value at a path. Raises KeyError or IndexError if the path no longer exists."""
         held: Any = self._value
         for step in path:
             held = held[step]
@@ -270,7 +270,7 @@ class JsonDocument(Snapshot[dict[str, PlainValue]], EditableKeyed[Item]):
         self._change(path, change)
 
     def _change(self, path: _Path, change: Callable[[Any], PlainValue]) -> None:
-        """Puts a changed container in the place of the one at a path; the old value stays intact for its holders."""
+        """Replaces the container at a path by a changed copy, so that existing references keep the old value."""
         self._value = cast("dict[str, PlainValue]", _changed(self._value, path, change))
 
     def __getitem__(self, key: str) -> Item:

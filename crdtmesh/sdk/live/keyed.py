@@ -22,12 +22,12 @@ class Keyed(Readable, Mapping[str, V]):
 
 
 class EditableKeyed(Keyed[V]):
-    """Base of those whose items are assigned and deleted, too."""
+    """Base of mappings whose items can also be assigned and deleted."""
 
     __slots__ = ()
 
     def pop(self, key: str, *default: Any) -> Any:
-        """Takes a key out, and returns its item as plain data; the default if the key is absent.
+        """Removes a key and returns its item as plain data, or the default if the key is absent.
 
         Raises:
             KeyError: the key is absent, and there is no default.
@@ -52,10 +52,10 @@ class EditableKeyed(Keyed[V]):
 
 
 def require_text(key: object) -> None:
-    """Refuse a key that the node would refuse at the end of the turn.
+    """Rejects a key that the node would reject at the end of the turn.
 
     Raises:
-        InvalidOperation: it is no text.
+        InvalidOperation: the key is not a string.
     """
     if not isinstance(key, str):
         raise InvalidOperation(f"expected text as a key, got {shorten(key)}")

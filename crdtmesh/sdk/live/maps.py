@@ -21,7 +21,7 @@ class _Map(Entries[str, V]):
     __slots__ = ()
 
     def remove(self, key: str) -> None:
-        """Removes a key, as far as this node has seen it; an absent one has no effect. A concurrent change survives."""
+        """Removes a key if it is present. Concurrent changes of the key survive."""
         if key in self._value:
             self._record("remove", key)
             del self._editable()[key]
@@ -42,7 +42,7 @@ class _Map(Entries[str, V]):
 
 
 class LWWMap(_Map[T], EditableKeyed[T]):
-    """A map from text to values: `ctx.state["k"] = 1`. Of concurrent writes of a key the later one holds.
+    """A map from text to values: `ctx.state["k"] = 1`. If a key is written concurrently, the later write wins.
 
     `Context[LWWMap[int]]` names the class of the values.
     """
@@ -52,7 +52,7 @@ class LWWMap(_Map[T], EditableKeyed[T]):
     type_name: ClassVar[str] = "LWWMap"
 
     def __init__(self, entries: Mapping[str, T] | None = None) -> None:
-        """A map of `entries`, as a test of a handler would want it."""
+        """Creates a map from `entries`, for tests of handlers."""
         super().__init__({key: _normal(value) for key, value in (entries or {}).items()})
 
     @property
@@ -61,10 +61,10 @@ class LWWMap(_Map[T], EditableKeyed[T]):
         return FixedDict({key: _normal(value) for key, value in self._value.items()})
 
     def put(self, key: str, value: T) -> None:
-        """Writes a value. It beats all that this node has seen of the key.
+        """Writes a value. It overrides all writes of the key that this node has seen.
 
         Raises:
-            InvalidOperation: the key is no text, or the mesh can't hold the value; nothing was changed.
+            InvalidOperation: the key is not a string, or the mesh can't hold the value; nothing was changed.
         """
         require_text(key)
         written = _normal(value)
@@ -92,19 +92,19 @@ class LWWMap(_Map[T], EditableKeyed[T]):
 
 
 def _normal(value: T) -> T:
-    """A value as the mesh would give it back, which is of the same class to its reader."""
+    """Typed wrapper of `normal`, which returns a value as the mesh would return it."""
     return cast("T", normal(value))
 
 
 class PNCounterMap(_Map[int], Keyed[int]):
-    """A map from text to counters; `ctx.state["k"]` reads one, 0 where there is none."""
+    """A map from text to counters. `ctx.state["k"]` reads a count, which is 0 for an absent key."""
 
     __slots__ = ()
 
     type_name: ClassVar[str] = "PNCounterMap"
 
     def __init__(self, counts: Mapping[str, int] | None = None) -> None:
-        """A map of `counts`, as a test of a handler would want it."""
+        """Creates a map from `counts`, for tests of handlers."""
         super().__init__(dict(counts or {}))
 
     @property
@@ -116,7 +116,8 @@ class PNCounterMap(_Map[int], Keyed[int]):
         """Adds an amount of 0 or more under a key.
 
         Raises:
-            InvalidOperation: the key is no text, or the amount no int, negative or beyond 63 bits; nothing was changed.
+            InvalidOperation: the key is not a string, or the amount is not an int from 0 to 2**63 - 1; nothing was
+                changed.
         """
         self._move("increment", key, amount, 1)
 
@@ -144,9 +145,9 @@ Bindings: TypeAlias = dict[str, dict[bytes, PlainValue]]
 
 
 class ORMultiMap(_Map[dict[bytes, PlainValue]], Keyed[tuple[PlainValue, ...]]):
-    """A map from text to sets of values: `ctx.state["k"]` reads the values of one key, none where there is none.
+    """A map from text to sets of values. `ctx.state["k"]` is the tuple of a key's values, empty for an absent key.
 
-    Values are told apart as the mesh does: `True`, `1`, `1.0` and `"1"` are four.
+    `True`, `1`, `1.0` and `"1"` are four distinct values.
     """
 
     __slots__ = ()
@@ -154,7 +155,7 @@ class ORMultiMap(_Map[dict[bytes, PlainValue]], Keyed[tuple[PlainValue, ...]]):
     type_name: ClassVar[str] = "ORMultiMap"
 
     def __init__(self, bindings: Mapping[str, Iterable[PlainValue]] | None = None) -> None:
-        """A map of `bindings`, as a test of a handler would want it."""
+        """Creates a map from `bindings`, for tests of handlers."""
         super().__init__({key: held for key, bound in (bindings or {}).items() if (held := dict(map(identify, bound)))})
 
     @property
@@ -163,10 +164,10 @@ class ORMultiMap(_Map[dict[bytes, PlainValue]], Keyed[tuple[PlainValue, ...]]):
         return FixedDict({key: tuple(held.values()) for key, held in self._value.items()})
 
     def add_binding(self, key: str, value: PlainValue) -> None:
-        """Binds a value to a key. It survives removals that have not seen this.
+        """Binds a value to a key. The binding survives concurrent removals.
 
         Raises:
-            InvalidOperation: the key is no text, or the mesh can't hold the value; nothing was changed.
+            InvalidOperation: the key is not a string, or the mesh can't hold the value; nothing was changed.
         """
         require_text(key)
         identity, plain = identify(value)
@@ -187,7 +188,7 @@ class ORMultiMap(_Map[dict[bytes, PlainValue]], Keyed[tuple[PlainValue, ...]]):
         """Makes these the values of a key, by adding and removing only the values that differ.
 
         Raises:
-            InvalidOperation: the key is no text, or `values` is a text or bytes; nothing was changed.
+            InvalidOperation: the key is not a string, or `values` is a string or bytes; nothing was changed.
             InvalidValue: the mesh can't hold a value; nothing was changed.
         """
         require_text(key)
@@ -201,7 +202,7 @@ class ORMultiMap(_Map[dict[bytes, PlainValue]], Keyed[tuple[PlainValue, ...]]):
                 del self._value[key]
 
     def _bound(self, key: str) -> dict[bytes, PlainValue]:
-        """The values of one key, to be changed in place; those from before the turn stay intact."""
+        """Returns a key's values for modification, copying them first so that the turn can be rolled back."""
         bindings = self._editable()
         if key not in bindings or bindings[key] is self._before.get(key):
             bindings[key] = dict(bindings.get(key, {}))

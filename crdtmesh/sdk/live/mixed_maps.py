@@ -33,8 +33,8 @@ class _Forwarded(list[Operation]):
 class MixedMap(LiveState):
     """Base of maps from text to live objects: `ctx.state["stock", PNCounter].increment()`.
 
-    A key may hold one value of each type. Whether a key is in the map is as the turn found it and changed it: one whose
-    set was emptied in this turn still counts until the turn ends.
+    A key may hold one value of each type. A key whose value was emptied in this turn, such as a set without elements,
+    stays in the map until the turn ends.
     """
 
     __slots__ = ("_before", "_children", "_value", "_written")
@@ -47,7 +47,7 @@ class MixedMap(LiveState):
         self._before: tuple[dict[tuple[str, str], LiveState], dict[tuple[str, str], LiveState]] = ({}, {})
 
     def __getitem__(self, entry: tuple[str, type[L]]) -> L:
-        """The live object of a key and a type, made when the map has none; it is in the map once it was changed."""
+        """Returns the live object for a key and type. A missing one is created, and joins the map when changed."""
         if not isinstance(entry, tuple) or len(entry) != 2:
             raise InvalidOperation(f"expected a key and a type, such as [{shorten(entry)}, PNCounter]")
         key, kind = entry
@@ -59,7 +59,7 @@ class MixedMap(LiveState):
         return cast("L", child)
 
     def load_value(self, value: PlainValue) -> None:
-        """Takes a whole state over: key to type to value."""
+        """Loads a full state: a mapping from key to type name to value."""
         if value is not None and not isinstance(value, Mapping):
             raise ValueError(f"expected a dict for a {self.type_name}, got {shorten(value)}")
         self._operations, self._children = [], {}
@@ -121,12 +121,12 @@ class MixedMap(LiveState):
 
 
 class RemovedWithKey(MixedMap):
-    """Base of maps in which removing a key takes out the updates that were seen, and an absent key can't be removed."""
+    """Base of maps in which removing a key undoes only the updates that were seen. Absent keys are ignored."""
 
     __slots__ = ()
 
     def remove(self, key: str) -> None:
-        """Removes a key with all that this node has seen under it; an absent one has no effect."""
+        """Removes a key and everything that this node has seen under it. An absent key is ignored."""
         if key in self:
             self._record("remove", key)
         self._forget(key)
@@ -141,7 +141,7 @@ class RemovedWithKey(MixedMap):
 class ORMap(RemovedWithKey):
     """A map from text to live objects: `ctx.state["stock", PNCounter].increment()`.
 
-    An update survives a concurrent removal of its key as far as its type's own reset lets it.
+    An update survives a concurrent removal of its key to the extent that it would survive a reset of its type.
     """
 
     __slots__ = ()
@@ -160,7 +160,7 @@ class RWMap(MixedMap):
     type_name: ClassVar[str] = "RWMap"
 
     def remove(self, key: str) -> None:
-        """Removes a key. It counts for an absent key too: updates elsewhere that have not seen this are beaten."""
+        """Removes a key. The removal wins over concurrent updates, even if the key is absent here."""
         require_text(key)
         self._record("remove", key)
         self._forget(key)
@@ -174,8 +174,9 @@ class RWMap(MixedMap):
 class UWMap(RemovedWithKey):
     """A map from text to live objects: `ctx.state["cart", ORSet].add("milk")`.
 
-    An update survives a concurrent removal of its key, with all that was under the key when it was made. For small
-    values, and without counters that keep sums: `ExactCounter` is the one to use here.
+    An update survives a concurrent removal of its key, together with everything that was under the key at the time of
+    the update. Use this map for small values only. For counts use `ExactCounter`, because counters that store sums are
+    not supported.
     """
 
     __slots__ = ()

@@ -15,9 +15,9 @@ from crdtmesh.sdk.live.snapshot import Snapshot
 
 
 class LWWRegister(Snapshot[PlainValue], Generic[T]):
-    """One value; of concurrent writes all nodes keep the same one, that with the later stamp.
+    """A last-writer-wins register: of concurrent writes, all nodes keep the one with the later timestamp.
 
-    Lists come back as tuples. A value that is read can't be changed in place: to change a dict, set it anew.
+    Lists come back as tuples. A value that is read can't be changed in place; call `set` with a changed copy.
     """
 
     __slots__ = ()
@@ -25,7 +25,7 @@ class LWWRegister(Snapshot[PlainValue], Generic[T]):
     type_name: ClassVar[str] = "LWWRegister"
 
     def __init__(self, value: T | None = None) -> None:
-        """A register that holds `value`, as a test of a handler would want it."""
+        """Creates a register that holds `value`, for tests of handlers."""
         super().__init__(normal(value))
 
     @property
@@ -34,7 +34,7 @@ class LWWRegister(Snapshot[PlainValue], Generic[T]):
         return cast("T | None", normal(self._value) if isinstance(self._value, dict | tuple) else self._value)
 
     def set(self, value: T) -> None:
-        """Writes a value. It beats all that this node has seen.
+        """Writes a value. It overrides all writes that this node has seen.
 
         Raises:
             InvalidValue: the mesh can't hold the value; nothing was changed.
@@ -53,9 +53,9 @@ class LWWRegister(Snapshot[PlainValue], Generic[T]):
 
 
 class FWWRegister(Snapshot[tuple[PlainValue, ...]], Generic[T]):
-    """One value that the first write decides; of concurrent first writes all nodes keep the one with the earlier stamp.
+    """A first-writer-wins register: of concurrent first writes, all nodes keep the one with the earlier timestamp.
 
-    Until all nodes have heard of each other, the value may change to an earlier write.
+    Until the nodes have converged, the value may still change to an earlier write.
     """
 
     __slots__ = ()
@@ -63,7 +63,7 @@ class FWWRegister(Snapshot[tuple[PlainValue, ...]], Generic[T]):
     type_name: ClassVar[str] = "FWWRegister"
 
     def __init__(self, *value: T) -> None:
-        """A register that holds `value` if one is given, as a test of a handler would want it."""
+        """Creates a register that holds `value`, if given, for tests of handlers."""
         super().__init__(tuple(map(normal, value[:1])))
 
     @property
@@ -74,7 +74,7 @@ class FWWRegister(Snapshot[tuple[PlainValue, ...]], Generic[T]):
     def set(self, value: T) -> None:
         """Writes a value if this node has seen none.
 
-        Where None was written, this can't tell it from nothing: the node then drops the second write.
+        If the first write was None, this copy looks unset and accepts a second write, but the node drops that write.
 
         Raises:
             InvalidValue: the mesh can't hold the value; nothing was changed.
@@ -85,7 +85,7 @@ class FWWRegister(Snapshot[tuple[PlainValue, ...]], Generic[T]):
             self._value = (written,)
 
     def clear(self) -> None:
-        """Removes the value, so that the next write decides anew. A concurrent first write survives."""
+        """Removes the value, so that the next write is the first again. A concurrent first write survives."""
         self._record("clear")
         self._value = ()
 
@@ -94,9 +94,9 @@ class FWWRegister(Snapshot[tuple[PlainValue, ...]], Generic[T]):
 
 
 class MVRegister(Elements[T]):
-    """All values that were written concurrently, until somebody writes one over them.
+    """A multi-value register: keeps all concurrently written values until a later write replaces them.
 
-    It reads as a tuple: empty when nothing was set, of one value in the usual case.
+    It reads as a tuple, which is empty if nothing was set and usually has one value.
     """
 
     __slots__ = ()
@@ -104,7 +104,7 @@ class MVRegister(Elements[T]):
     type_name: ClassVar[str] = "MVRegister"
 
     def set(self, value: T) -> None:
-        """Writes a value over all that this node has seen.
+        """Writes a value that replaces all values that this node has seen.
 
         Raises:
             InvalidValue: the mesh can't hold the value; nothing was changed.
@@ -114,7 +114,7 @@ class MVRegister(Elements[T]):
         self._value = {key: plain}
 
     def resolve(self, choose: Callable[[tuple[T, ...]], T]) -> None:
-        """Writes the value that `choose` makes of the values, if there are several.
+        """If there are several values, replaces them with the result of `choose(values)`.
 
         Raises:
             InvalidValue: the mesh can't hold the chosen value; nothing was changed.
@@ -138,7 +138,7 @@ class Extreme(Snapshot[int | float | None]):
     is_greatest: ClassVar[bool]
 
     def __init__(self, value: float | None = None) -> None:
-        """A register at `value`, as a test of a handler would want it."""
+        """Creates a register at `value`, for tests of handlers."""
         super().__init__(self._parse(normal(value)))
 
     @property
@@ -147,7 +147,7 @@ class Extreme(Snapshot[int | float | None]):
         return self._value
 
     def set(self, number: float) -> None:
-        """Takes a number in; it has no effect unless it is beyond the value.
+        """Writes a number if it is greater (`MaxRegister`) or less (`MinRegister`) than the current value.
 
         Raises:
             InvalidOperation: it is neither an int nor a float, or the mesh can't hold it; nothing was changed.
@@ -197,7 +197,7 @@ class Flag(Snapshot[bool]):
     __slots__ = ()
 
     def __init__(self, value: bool = False) -> None:
-        """A flag that is on or off, as a test of a handler would want it."""
+        """Creates a flag that is on or off, for tests of handlers."""
         super().__init__(value)
 
     @property
@@ -206,12 +206,12 @@ class Flag(Snapshot[bool]):
         return self._value
 
     def enable(self) -> None:
-        """Turns the flag on, over the updates that this node has seen."""
+        """Turns the flag on, overriding the updates that this node has seen."""
         self._record("enable")
         self._value = True
 
     def disable(self) -> None:
-        """Turns the flag off, over the updates that this node has seen."""
+        """Turns the flag off, overriding the updates that this node has seen."""
         self._record("disable")
         self._value = False
 
@@ -225,7 +225,7 @@ class Flag(Snapshot[bool]):
 
 
 class EWFlag(Flag):
-    """A flag that an enable turns on over every concurrent disable."""
+    """An enable-wins flag: an enable wins over every concurrent disable."""
 
     __slots__ = ()
 
@@ -233,13 +233,13 @@ class EWFlag(Flag):
 
 
 class DWFlag(Flag):
-    """A flag that a disable turns off over every concurrent enable."""
+    """A disable-wins flag: a disable wins over every concurrent enable."""
 
     __slots__ = ()
 
     type_name: ClassVar[str] = "DWFlag"
 
     def reset(self) -> None:
-        """Forgets the updates that this node has seen, and so is off. A concurrent enable survives."""
+        """Forgets the updates that this node has seen, which turns the flag off. A concurrent enable survives."""
         self._record("reset")
         self._value = False

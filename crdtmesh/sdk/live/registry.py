@@ -45,7 +45,7 @@ def live_type(name: str) -> type[LiveState]:
     """The live object's class for a data type.
 
     Raises:
-        DefinitionError: no data type of this name has one; the message has the nearest known name.
+        DefinitionError: the type is unknown. The message suggests the closest known name.
     """
     module = LIVE_TYPES.get(name)
     if module is None:

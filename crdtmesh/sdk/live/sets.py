@@ -19,7 +19,7 @@ class Elements(Entries[bytes, PlainValue], Generic[T]):
     __slots__ = ()
 
     def __init__(self, elements: Iterable[T] = ()) -> None:
-        """A state that holds `elements`, as a test of a handler would want it."""
+        """Creates a state that holds `elements`, for tests of handlers."""
         super().__init__(dict(map(identify, elements)))
 
     @property
@@ -56,11 +56,11 @@ class Elements(Entries[bytes, PlainValue], Generic[T]):
 
 
 def holds_alike(elements: dict[bytes, PlainValue], other: object) -> bool:
-    """Whether something is a collection of the same elements, in any order.
+    """Whether `other` is a collection of the same elements, in any order.
 
     Args:
-        elements: by their canonical bytes.
-        other: a set, a list, another live object, or none of these.
+        elements: the elements, keyed by their canonical bytes.
+        other: any object, such as a set, a list or another live object.
     """
     if not isinstance(other, Collection) or isinstance(other, str | bytes):
         return False
@@ -73,8 +73,8 @@ def holds_alike(elements: dict[bytes, PlainValue], other: object) -> bool:
 class ORSet(LiveState, Generic[T]):
     """A set in which an add wins over every concurrent removal of the same element.
 
-    Elements are told apart as the mesh does: `True`, `1`, `1.0` and `"1"` are four. Lists come back as tuples. The
-    order of iteration means nothing.
+    `True`, `1`, `1.0` and `"1"` are four distinct elements. Lists come back as tuples. The
+    order of iteration is unspecified.
     """
 
     __slots__ = ("_elements", "_undo")
@@ -82,7 +82,7 @@ class ORSet(LiveState, Generic[T]):
     type_name: ClassVar[str] = "ORSet"
 
     def __init__(self, elements: Iterable[T] = ()) -> None:
-        """A set of `elements`, as a test of a handler would want it."""
+        """Creates a set of `elements`, for tests of handlers."""
         super().__init__()
         # Canonical bytes to element. Python's own equality would merge 1, 1.0 and True.
         self._elements: dict[bytes, PlainValue] = {}
@@ -96,9 +96,9 @@ class ORSet(LiveState, Generic[T]):
         return cast("tuple[T, ...]", tuple(self._elements.values()))
 
     def add(self, element: T) -> None:
-        """Puts an element in.
+        """Adds an element.
 
-        Adding one that is there counts too: it then survives removals elsewhere that have not seen this add.
+        Adding an element that is already present still has an effect: it survives concurrent removals.
 
         Raises:
             InvalidValue: the mesh can't hold the element; nothing was changed.
@@ -109,7 +109,7 @@ class ORSet(LiveState, Generic[T]):
         self._elements[key] = plain
 
     def remove(self, element: T) -> None:
-        """Takes an element out.
+        """Removes an element.
 
         Raises:
             KeyError: it is not in the set; nothing was changed.
@@ -118,11 +118,11 @@ class ORSet(LiveState, Generic[T]):
             raise KeyError(element)
 
     def discard(self, element: T) -> None:
-        """Takes an element out if it is in the set."""
+        """Removes an element if it is in the set."""
         self._take_out(element)
 
     def clear(self) -> None:
-        """Takes all elements out that this node has seen."""
+        """Removes all elements that this node has seen."""
         if not self._elements:
             return
         self._record("clear")
@@ -130,7 +130,7 @@ class ORSet(LiveState, Generic[T]):
         self._elements.clear()
 
     def load_value(self, value: PlainValue) -> None:
-        """Takes a whole state over: a sequence of elements."""
+        """Loads a full state: a sequence of elements."""
         if value is not None and not isinstance(value, list | tuple):
             raise ValueError(f"expected a list for an ORSet, got {shorten(value)}")
         self._elements = dict(map(identify, value or ()))
@@ -138,7 +138,7 @@ class ORSet(LiveState, Generic[T]):
         self._undo.clear()
 
     def apply_change(self, added: Sequence[PlainValue], removed: Sequence[PlainValue]) -> None:
-        """Takes over other writers' additions and removals."""
+        """Applies other writers' additions and removals."""
         for element in removed:
             self._elements.pop(values.encode(element), None)
         for element in added:
@@ -201,7 +201,7 @@ class RWSet(Elements[T]):
     type_name: ClassVar[str] = "RWSet"
 
     def add(self, element: T) -> None:
-        """Puts an element in, over every removal that this node has seen.
+        """Adds an element, overriding every removal that this node has seen.
 
         Raises:
             InvalidValue: the mesh can't hold the element; nothing was changed.
@@ -209,7 +209,7 @@ class RWSet(Elements[T]):
         self._put_in(element)
 
     def remove(self, element: T) -> None:
-        """Takes an element out; also one that is not in, since an add elsewhere may be on its way.
+        """Removes an element. The removal wins over concurrent adds, even if the element is absent here.
 
         Raises:
             InvalidValue: the mesh can't hold the element; nothing was changed.
@@ -217,7 +217,7 @@ class RWSet(Elements[T]):
         self._take_out(element)
 
     def reset(self) -> None:
-        """Forgets the adds and removals that this node has seen. Those concurrent with it survive."""
+        """Forgets the adds and removals that this node has seen. Concurrent updates survive."""
         self._record("reset")
         self._value = {}
 
@@ -225,8 +225,8 @@ class RWSet(Elements[T]):
 class TwoPhaseSet(Elements[T]):
     """A set whose removed elements never return, until a `reset`.
 
-    Elements are told apart as the mesh does: `True`, `1`, `1.0` and `"1"` are four. An element removed before this
-    turn is not in the copy here, so an add of it shows until the turn ends, and then has no effect.
+    `True`, `1`, `1.0` and `"1"` are four distinct elements. This copy does not know which elements were removed. If a
+    turn adds such an element, it is visible until the turn ends, but the add has no effect.
     """
 
     __slots__ = ()
@@ -234,7 +234,7 @@ class TwoPhaseSet(Elements[T]):
     type_name: ClassVar[str] = "TwoPhaseSet"
 
     def add(self, element: T) -> None:
-        """Puts an element in, unless it was ever removed.
+        """Adds an element, unless it was ever removed.
 
         Raises:
             InvalidValue: the mesh can't hold the element; nothing was changed.
@@ -242,7 +242,7 @@ class TwoPhaseSet(Elements[T]):
         self._put_in(element)
 
     def remove(self, element: T) -> None:
-        """Takes an element out for good, whether or not it is in.
+        """Removes an element permanently, whether or not it is present.
 
         Raises:
             InvalidValue: the mesh can't hold the element; nothing was changed.
@@ -250,20 +250,20 @@ class TwoPhaseSet(Elements[T]):
         self._take_out(element)
 
     def reset(self) -> None:
-        """Forgets the adds and removals that this node has seen. Those concurrent with it survive."""
+        """Forgets the adds and removals that this node has seen. Concurrent updates survive."""
         self._record("reset")
         self._value = {}
 
 
 class GSet(Elements[T]):
-    """A set that grows, until all of it is reset."""
+    """A grow-only set. Elements can be removed only by resetting the whole set."""
 
     __slots__ = ()
 
     type_name: ClassVar[str] = "GSet"
 
     def add(self, element: T) -> None:
-        """Puts an element in; one that is in has no effect.
+        """Adds an element, unless it is already present.
 
         Raises:
             InvalidValue: the mesh can't hold the element; nothing was changed.
@@ -272,6 +272,6 @@ class GSet(Elements[T]):
             self._put_in(element)
 
     def reset(self) -> None:
-        """Takes out all elements that this node has seen. An add concurrent with it survives."""
+        """Removes all elements that this node has seen. Concurrent adds survive."""
         self._record("reset")
         self._value = {}

@@ -12,23 +12,23 @@ V = TypeVar("V")
 
 
 class Snapshot(LiveState, Generic[V]):
-    """A live object that keeps the value as it was before the turn beside the value as it is."""
+    """A live object that keeps its value from before the turn, in order to roll back."""
 
     __slots__ = ("_before", "_value")
 
     def __init__(self, value: V) -> None:
-        """A state that reads as `value`; it is not changed in place."""
+        """Creates a state with this value. The given object is never modified."""
         super().__init__()
         self._value = value
         self._before = value
 
     def load_value(self, value: PlainValue) -> None:
-        """Takes a whole state over."""
+        """Loads a full state."""
         self._value = self._before = self._parse(value)
         self._operations = []
 
     def _parse(self, value: PlainValue) -> V:
-        """The value to keep; raises ValueError for a value that is none of the type."""
+        """Converts a plain value to the internal format. Raises ValueError if it does not match the type."""
         raise NotImplementedError
 
     def roll_back(self) -> None:
@@ -48,7 +48,7 @@ class Entries(Snapshot[dict[K, V]]):
     __slots__ = ()
 
     def _editable(self) -> dict[K, V]:
-        """The value, to be changed in place; the one from before the turn stays intact."""
+        """Returns the value for modification, copying it first so that the turn can be rolled back."""
         if self._value is self._before:
             self._value = dict(self._value)
         return self._value

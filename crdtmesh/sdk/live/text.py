@@ -11,14 +11,14 @@ from crdtmesh.sdk.live.snapshot import Snapshot
 
 
 class Text(Snapshot[str]):
-    """A text that many write at once: `ctx.state.insert(0, "Dear ")`. Indices are code points, as in Python."""
+    """A text that supports concurrent edits: `ctx.state.insert(0, "Dear ")`. Indices are code points, as in Python."""
 
     __slots__ = ()
 
     type_name: ClassVar[str] = "Text"
 
     def __init__(self, text: str = "") -> None:
-        """A text of `text`, as a test of a handler would want it."""
+        """Creates a state that holds `text`, for tests of handlers."""
         super().__init__(text)
 
     @property
@@ -43,10 +43,10 @@ class Text(Snapshot[str]):
         self.insert(len(self._value), text)
 
     def delete(self, index: int, count: int = 1) -> None:
-        """Deletes characters from an index on.
+        """Deletes `count` characters, starting at an index.
 
         Raises:
-            InvalidOperation: they are not all there; nothing was changed.
+            InvalidOperation: the range extends beyond the text; nothing was changed.
         """
         at = self._within(index, len(self._value))
         if self._within(count, len(self._value) - at):
@@ -54,7 +54,7 @@ class Text(Snapshot[str]):
             self._value = self._value[:at] + self._value[at + count :]
 
     def set(self, text: str) -> None:
-        """Begins a new text in place of this one, regardless of concurrent inserts into this one.
+        """Replaces the whole text. Concurrent inserts into the old text are discarded.
 
         Raises:
             InvalidOperation: the mesh can't hold the text; nothing was changed.
@@ -63,7 +63,7 @@ class Text(Snapshot[str]):
         self._value = text
 
     def clear(self) -> None:
-        """Takes away the whole text, and concurrent inserts into it."""
+        """Removes the whole text, including concurrent inserts into it."""
         if self._value:
             self._record("clear")
             self._value = ""

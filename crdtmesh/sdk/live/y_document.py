@@ -15,14 +15,14 @@ if TYPE_CHECKING:
     from pycrdt import Array, Doc, Map, Text, XmlFragment
 
 _PARTS_MAX: Final = 64
-"""Updates of own turns that are kept one by one; then they become one document."""
+"""The number of separately kept Yjs updates above which they are merged into one."""
 
 
 class YDocument(LiveState):
-    """A whole Yjs document, which people edit too: `ctx.state.text("body").insert(0, "Dear ")`.
+    """A Yjs document, which editors can also connect to: `ctx.state.text("body").insert(0, "Dear ")`.
 
-    `text`, `map`, `array` and `xml` give the shared types of the library pycrdt, with its methods; indices in a
-    text are bytes of UTF-8 there. The library comes with the extra `text`.
+    `text`, `map`, `array` and `xml` return the shared types of the library pycrdt, which comes with the extra `text`.
+    In pycrdt, indices into a text count UTF-8 bytes.
     """
 
     __slots__ = ("_doc", "_is_applying", "_parts")
@@ -30,7 +30,7 @@ class YDocument(LiveState):
     type_name: ClassVar[str] = "YDocument"
 
     def __init__(self, update: bytes = EMPTY) -> None:
-        """A document that an update makes, as a test of a handler would want it."""
+        """Creates a document from a Yjs update, for tests of handlers."""
         super().__init__()
         self._parts = [_checked(update)]
         self._doc: Doc[Any] | None = None
@@ -43,7 +43,7 @@ class YDocument(LiveState):
 
     @property
     def doc(self) -> Doc[Any]:
-        """The library's document; a change to it is a change to the state."""
+        """The pycrdt document. Changing it changes the state."""
         if self._doc is None:
             self._doc = _library()(allow_multithreading=True)
             self._doc.observe(self._changed)
@@ -51,38 +51,38 @@ class YDocument(LiveState):
         return self._doc
 
     def text(self, name: str) -> Text:
-        """The text of a name, which need not be there yet."""
+        """Returns the shared text with this name, creating it if necessary."""
         from pycrdt import Text
 
         found: Text = self.doc.get(name, type=Text)
         return found
 
     def map(self, name: str) -> Map[Any]:
-        """The map of a name."""
+        """Returns the shared map with this name."""
         from pycrdt import Map
 
         found: Map[Any] = self.doc.get(name, type=Map)
         return found
 
     def array(self, name: str) -> Array[Any]:
-        """The array of a name."""
+        """Returns the shared array with this name."""
         from pycrdt import Array
 
         found: Array[Any] = self.doc.get(name, type=Array)
         return found
 
     def xml(self, name: str) -> XmlFragment:
-        """The XML fragment of a name, in which editors of rich text keep their paragraphs."""
+        """Returns the XML fragment with this name. Rich-text editors store their paragraphs in such fragments."""
         from pycrdt import XmlFragment
 
         found: XmlFragment = self.doc.get(name, type=XmlFragment)
         return found
 
     def merge(self, update: bytes) -> None:
-        """Takes in an update that an editor or another library made.
+        """Applies a Yjs update from an editor or another library.
 
         Raises:
-            InvalidOperation: it is none; nothing was changed.
+            InvalidOperation: the bytes are not a Yjs update; nothing was changed.
         """
         data = _checked(update)
         self._record("merge", data)
@@ -90,14 +90,14 @@ class YDocument(LiveState):
             self._apply(data)
 
     def clear(self) -> None:
-        """Takes the whole document away, as far as it is known here."""
+        """Removes all content that this node has seen."""
         if self._operations or self._parts != [EMPTY]:
             self._record("clear")
             self._doc = None
 
     @property
     def pending(self) -> list[Operation]:
-        """The operations of the turn: all its edits are one update."""
+        """The operations of the turn, with its trailing edits combined into one Yjs update."""
         operations = self._operations
         first = len(operations)
         while first and operations[first - 1].name == "merge":
@@ -108,7 +108,7 @@ class YDocument(LiveState):
         return operations
 
     def load_value(self, value: PlainValue) -> None:
-        """Takes a whole document over."""
+        """Loads a full document."""
         if value is not None and not isinstance(value, bytes):
             raise ValueError(f"expected an update for a YDocument, got {shorten(value)}")
         self._parts = [value or EMPTY]
@@ -128,7 +128,7 @@ class YDocument(LiveState):
             self._parts = [self.value]
 
     def roll_back(self) -> None:
-        """Undoes this turn's changes. The next one writes under another client id, so that no number comes twice."""
+        """Undoes this turn's changes. The next turn uses a new Yjs client id, so that no clock value is reused."""
         if self._operations:
             self._operations = []
             self._doc = None
@@ -185,7 +185,7 @@ def _update_of(operation: Operation) -> bytes:
 
 
 def _is_whole(doc: Doc[Any], update: bytes) -> bool:
-    """Whether a document has no more than an update: it has if others cleared it meanwhile."""
+    """Whether the document contains nothing beyond the update. It contains more if another writer cleared the state."""
     from pycrdt import get_state
 
     return clocks(doc.get_state()) == clocks(get_state(update))

@@ -1,9 +1,10 @@
-"""The client's calls: the queue, the calls in flight on the stream, and the batches made of them.
+"""The client's actor calls: the queue, the calls in flight on the stream, and their batching.
 
-Decides the meaning of a broken stream: a call that was written is `unknown`, a call that was not yet written goes out
-on the next stream. So does one that was written behind a call that the node refused because it is shutting down: it
-takes none after the first that it refused so. Leaves out connections (`client`). No I/O; driven by the client's reader
-and writer.
+If the stream breaks, a call that was already written fails with the outcome `unknown`, and an unwritten call is sent on
+the next stream. A call is also resent if it was written after a call that the node rejected because it is shutting
+down: after its first such rejection, a node accepts no more calls.
+
+This module does no I/O. The reader and writer in `node_stream` drive it.
 """
 
 from __future__ import annotations
@@ -24,14 +25,15 @@ from crdtmesh.wire.gen.spawn.actors import actor_pb2
 from crdtmesh.wire.payloads import PayloadError
 
 GRACE_S: Final = 0.25
-"""Time after a call's deadline in which the node's own answer is awaited, since it knows the outcome."""
+"""How long after a call's deadline the client still waits for the node's reply, because the node knows the outcome."""
 
 REPLIES_AT_ONCE: Final = 32
-"""Replies between two chances to send their callers' next calls, as `turns.TURNS_AT_ONCE` is for hosts."""
+"""Replies delivered before the loop gets a chance to send new calls. Hosts use `turns.TURNS_AT_ONCE` likewise."""
 
 CALL_SIZE_BYTES_MAX: Final = 15 * 1024 * 1024
-"""Largest payload and metadata of one call. A node takes messages of 16 MiB, and a larger one would end the stream with
-all calls on it."""
+"""Largest payload and metadata of one call. A node accepts messages up to 16 MiB, and a larger message would end the
+stream with all calls on it.
+"""
 
 
 class PendingCall:
@@ -81,7 +83,7 @@ class Calls:
     """The calls of one client.
 
     Args:
-        in_flight_max: calls queued and sent, beyond which `room` waits.
+        in_flight_max: the limit on queued plus sent calls. At the limit, `room` waits.
     """
 
     def __init__(self, *, in_flight_max: int) -> None:
@@ -91,9 +93,9 @@ class Calls:
         self._sent: dict[int, PendingCall] = {}
         self._cancelled: list[int] = []
         self._waiters: deque[asyncio.Future[None]] = deque()
-        # Of this stream: the node takes no call that was written after this one.
+        # When the first call was sent that the node rejected on this stream. The node accepts no later call.
         self._refused_at = math.inf
-        # The names that the node has bound, and those that we have.
+        # Numeric handles on this stream: the node's for reply type URLs, and ours for the names in calls.
         self._reply_urls: dict[int, str] = {0: ""}
         self._names = NameBinder()
 
@@ -109,17 +111,17 @@ class Calls:
 
     @property
     def are_awaited(self) -> bool:
-        """Whether the node owes answers."""
+        """Whether any sent call still awaits its reply."""
         return bool(self._sent)
 
     def __len__(self) -> int:
         return len(self._unsent) + len(self._sent)
 
     def size_of(self, actor: ActorRef, action: str, payload: bytes, metadata: Mapping[str, str] | None) -> int:
-        """The size of a call in a message, in bytes; names that the node knows already count for nothing.
+        """Returns the approximate size of a call in a message, in bytes. Names that have handles may be left out.
 
         Raises:
-            PayloadError: no message can carry it, and the one that tried would take all other calls with it.
+            PayloadError: the call is too large or cannot be encoded. Sending it would fail all calls on the stream.
         """
         size = len(payload)
         if metadata or actor not in self._names.actors or action not in self._names.actions:
@@ -138,7 +140,7 @@ class Calls:
         return size
 
     async def room(self) -> None:
-        """Waits until one more call may be added; in the order of asking."""
+        """Waits until another call may be added. Waiters are admitted first in, first out."""
         if self.has_room:
             return
         waiter = asyncio.get_running_loop().create_future()
@@ -147,7 +149,7 @@ class Calls:
             await waiter
         except asyncio.CancelledError:
             if waiter.done() and not waiter.cancelled():
-                self._let_in()  # the room was ours, and is the next one's now
+                self._let_in()  # pass our slot to the next waiter
             raise
 
     def add(self, call: PendingCall) -> None:
@@ -156,13 +158,13 @@ class Calls:
         self._unsent[call.id] = call
 
     def drop(self, call: PendingCall) -> None:
-        """Takes back a call whose caller stopped waiting; the node is told if it has been sent."""
+        """Removes a call whose caller stopped waiting. If it was sent, the next batch cancels it at the node."""
         if self._unsent.pop(call.id, None) is None and self._sent.pop(call.id, None) is not None:
             self._cancelled.append(call.id)
         self._let_in()
 
     def take_batch(self, now: float) -> pb.CallBatch:
-        """The next batch to write; from here on its calls are in flight.
+        """Returns the next batch to write, and marks its calls as in flight.
 
         Args:
             now: the loop's time, in seconds.
@@ -183,20 +185,20 @@ class Calls:
             timeout_ms=[max(1, int((call.deadline - now) * 1_000)) for call in calls],
             cancelled=self._cancelled or None,
             extras=[_extra(call) for call in calls if call.metadata or call.caller] or None,
-            bindings=names.take_new() or None,  # last: the columns above give the numbers
+            bindings=names.take_new() or None,  # last, because building the columns assigns the handles
         )
         self._cancelled = []
         return batch
 
     def receive(self, batch: pb.ReplyBatch, leave: Callable[[], bool]) -> Iterator[None]:
-        """Hands replies to their callers; one for a call that is not in flight is for a caller that stopped waiting.
+        """Delivers replies to their callers, and ignores replies to calls that are no longer in flight.
 
-        Stops after each part of a large batch: its callers may go on, and their next calls are on their way while the
-        others get their replies.
+        Yields after each part of a large batch, so that those callers can send their next calls while the remaining
+        replies are delivered.
 
         Args:
-            batch: from the node.
-            leave: asked when the node takes no more calls; whether those that it refused go to another one.
+            batch: the replies from the node.
+            leave: called if the node is shutting down. Returns True if rejected calls should go to another node.
         """
         for binding in batch.bindings:
             self._reply_urls[binding.handle] = binding.type_url
@@ -215,7 +217,7 @@ class Calls:
             is_refused = is_refused_by_leaver(error)
             goes_on = is_refused and leave()
             if call is None:
-                continue  # nobody waits for it, or the node says so of all that would come
+                continue  # the caller stopped waiting, or the failure refers to no particular call
             if is_refused:
                 self._refused_at = min(self._refused_at, call.sent_at)
             if goes_on:
@@ -232,16 +234,16 @@ class Calls:
                     call.future.set_result((self._reply_urls[type_url], payload))
 
     def expire(self, now: float, *, is_connected: bool, reason: str) -> tuple[float | None, float | None]:
-        """Fails the calls whose time is over.
+        """Fails the calls whose deadline has passed.
 
         Args:
             now: the loop's time, in seconds.
             is_connected: whether there is a stream.
-            reason: why there is none.
+            reason: why there is no stream, for the error message.
 
         Returns:
-            When to look again, None if nothing is waited for; and when the oldest of the calls that the node didn't
-            answer was sent, None if there is none.
+            The time of the next check (None if no call remains), and the time at which the oldest call that expired
+                without a reply was sent (None if there is no such call).
         """
         silent_since: float | None = None
         for call in [call for call in self._unsent.values() if call.deadline <= now]:
@@ -262,7 +264,7 @@ class Calls:
         return min(deadlines, default=None), silent_since
 
     def stream_lost(self, reason: str) -> None:
-        """Fails the calls in flight; those not yet sent stay, and those surely not taken, for the next stream."""
+        """Fails the calls in flight. Unsent calls, and calls that the node cannot have accepted, stay queued."""
         sent, self._sent = self._sent, {}
         for call in sent.values():
             if call.sent_at > self._refused_at:
@@ -275,12 +277,12 @@ class Calls:
         self._names = NameBinder()
 
     def close(self) -> None:
-        """Fails everything that is left."""
+        """Fails all remaining calls."""
         self.stream_lost("the client was closed with the call in flight")
         self.refuse(NotConnected("the client was closed before the call was sent", outcome="not_applied"))
 
     def refuse(self, error: CallError) -> None:
-        """Fails the calls that are not yet sent, as they never will be."""
+        """Fails all unsent calls with this error."""
         unsent, self._unsent = self._unsent, {}
         for call in unsent.values():
             self._fail(call, error)
@@ -311,7 +313,7 @@ def _can_travel(text: object) -> bool:
 
 
 def is_refused_by_leaver(error: CallError) -> bool:
-    """Whether a node took no call because it is shutting down: another one may."""
+    """Whether a node rejected the call because it is shutting down, so that another node may accept it."""
     return isinstance(error, NodeDraining) and error.outcome == "not_applied"
 
 
@@ -324,5 +326,5 @@ def error_code(number: int) -> str:
 
 
 def outcome_of(number: int) -> Outcome:
-    """The outcome that a failure states; unknown unless it says that nothing was changed."""
+    """Converts a wire outcome. Anything other than `NOT_APPLIED` becomes "unknown"."""
     return "not_applied" if number == values_pb2.NOT_APPLIED else "unknown"

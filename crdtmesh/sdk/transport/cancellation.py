@@ -1,4 +1,4 @@
-"""Cancellations that gRPC loses."""
+"""Restores task cancellations that gRPC swallows."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ import grpc.aio
 
 @contextlib.contextmanager
 def kept_cancellation() -> Iterator[None]:
-    """Has a cancellation of this task end the wait for gRPC inside the block.
+    """Raises `CancelledError` if this task was cancelled while it waited for gRPC inside the block.
 
-    Where the call has just ended for a reason of its own, gRPC tells that reason instead, and the cancelled task would
-    go on: a client that is closed when its node dies would connect again and again.
+    If the call has just ended for another reason, gRPC reports that reason instead, and the cancelled task would keep
+    running. A client that is closed while its node dies would then reconnect forever.
     """
     task = asyncio.current_task()
     assert task is not None

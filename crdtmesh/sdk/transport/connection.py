@@ -1,4 +1,4 @@
-"""Connecting to a node's gRPC endpoint: the forms of an address, the options of a channel, and how to wait for it."""
+"""Connects to a node's gRPC endpoint: address formats, channel options, credentials and backoff."""
 
 from __future__ import annotations
 
@@ -26,49 +26,49 @@ from crdtmesh.sdk.errors import Forbidden, NotConnected, NotTrusted
 from crdtmesh.sdk.transport.cancellation import kept_cancellation
 from crdtmesh.wire.gen.crdtmesh.v1 import cluster_pb2, cluster_pb2_grpc
 
-SENT_BYTES_MAX: Final = 16 * 1024 * 1024  # the largest message that a node takes
+SENT_BYTES_MAX: Final = 16 * 1024 * 1024  # the largest message that a node accepts
 
-# The largest entry that replication carries, 64 MiB, in the protobuf form, which is at most twice that.
+# Replication carries entries of up to 64 MiB, and their protobuf encoding is at most twice as large.
 _RECEIVED_BYTES_MAX: Final = 128 * 1024 * 1024
 
 _OPTIONS: Final = (
     ("grpc.max_receive_message_length", _RECEIVED_BYTES_MAX),
     ("grpc.max_send_message_length", SENT_BYTES_MAX),
-    # A node that went away without closing its connection is noticed after 15 s. Nodes allow a ping each 5 s.
+    # Detects within 15 s that a node vanished without closing its connection. Nodes allow one ping every 5 s.
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.keepalive_timeout_ms", 5_000),
     ("grpc.http2.ping_timeout_ms", 5_000),
     ("grpc.http2.max_pings_without_data", 0),
-    # Each attempt is a new one: channels of one process would otherwise share a back-off of up to two minutes.
+    # Without this, the channels of a process share one reconnect backoff of up to two minutes.
     ("grpc.use_local_subchannel_pool", 1),
-    # The endpoint is on this machine or near; a web proxy from the environment is not meant for it.
+    # An HTTP proxy from the environment is not meant for the node, which is on this machine or nearby.
     ("grpc.enable_http_proxy", 0),
 )
 
 _TLS: Final = "tls:"
 
 _IN_NO_HEADER: Final = re.compile(r"[^!-~]")
-"""gRPC says of a token with such a sign no more than that nobody answers."""
+"""Characters that a token must not contain. gRPC would report such a token only as a failure to connect."""
 
 
 class _Process:
-    """This process's standing with gRPC. Noted at each fork, since to ask for a process id costs a tenth of a call."""
+    """Whether this process can use gRPC. Updated at each fork, because `getpid` costs a tenth of a call."""
 
     has_opened = False
-    """It has opened a channel, or was forked from one that had."""
+    """This process, or a process from which it was forked, has opened a channel."""
     is_cut_off = False
-    """It was forked from one that had: it has none of gRPC's threads."""
+    """This process was forked after a channel was opened, so it lacks gRPC's threads."""
 
     @classmethod
     def forked(cls) -> None:
-        """This process is a new one."""
+        """Runs in the child after a fork."""
         cls.is_cut_off = cls.has_opened
 
 
 os.register_at_fork(after_in_child=_Process.forked)
 
 _NAME: Final = re.compile(r"(?![\d.]*$)[^:\[\]/\s]+")
-"""Of a host: no IP address, and no path."""
+"""Matches a host name, but not an IP address or a path."""
 
 _ADDRESS: Final = re.compile(r"(?:\[[0-9A-Fa-f:.]+\]|[^:\[\]/\s]+):\d{1,5}")
 
@@ -77,7 +77,8 @@ def target_of(address: str) -> str:
     """The gRPC target of `HOST:PORT`, `[V6]:PORT`, `tls:HOST:PORT`, `unix:PATH` or an absolute path.
 
     Raises:
-        ValueError: the text has another form; TypeError: it is no text.
+        ValueError: the address has another format.
+        TypeError: the address is not a string.
     """
     if not isinstance(address, str):
         raise TypeError(
@@ -94,9 +95,9 @@ def target_of(address: str) -> str:
 
 
 def has_others(addresses: Sequence[str]) -> bool:
-    """Whether another node may answer at one of these addresses when one shuts down.
+    """Whether another node may be reachable at these addresses if the current node shuts down.
 
-    A name may stand for several nodes, as that of a Service in Kubernetes does.
+    A host name may resolve to several nodes, as the name of a Kubernetes Service does.
     """
     hosts = [each.removeprefix(_TLS).rpartition(":")[0] for each in addresses]
     return len(addresses) > 1 or any(_NAME.fullmatch(host) and host not in {"localhost", "unix"} for host in hosts)
@@ -104,7 +105,7 @@ def has_others(addresses: Sequence[str]) -> bool:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Credentials:
-    """Credentials of a client at an endpoint beyond this machine, and the authority that it trusts.
+    """A client's credentials for a TLS endpoint, and the certificate authority that it trusts.
 
     Attributes:
         authority: file with the certificates of the authority that signs for the cluster, PEM.
@@ -125,7 +126,7 @@ class Credentials:
         """Reads `CRDTMESH_AUTHORITY`, `CRDTMESH_TOKEN` or `CRDTMESH_TOKEN_FILE`, and `CRDTMESH_CLIENT_CERTIFICATE`.
 
         Raises:
-            NotTrusted: no authority is named, or the token's file can't be read.
+            NotTrusted: `CRDTMESH_AUTHORITY` is not set, or the token's file can't be read.
         """
         authority, file, certificate = (
             saved_path(os.environ.get(f"CRDTMESH_{name}", ""))
@@ -139,10 +140,10 @@ class Credentials:
         return cls(authority=Path(authority), token=token, certificate=Path(certificate) if certificate else None)
 
     def check(self) -> None:
-        """Reads the files as TLS will; gRPC says of one that it can't use no more than that nobody answers.
+        """Validates the token and the files. gRPC would report an unusable file only as a failure to connect.
 
         Raises:
-            NotTrusted: names the file, or the token is none.
+            NotTrusted: the token is malformed, or a file is unusable. The message names the file.
         """
         if _IN_NO_HEADER.search(self.token):
             message = "a token as crdtmesh tokens issue prints it expected, got one with blanks or other signs in it"
@@ -152,7 +153,7 @@ class Credentials:
         if self.certificate is not None:
             _load(
                 self.certificate,
-                # With a password, or OpenSSL asks for one at the terminal.
+                # Without a password argument, OpenSSL would prompt at the terminal.
                 lambda path: context.load_cert_chain(path, password=""),
                 "a certificate and its private key, unencrypted,",
             )
@@ -164,7 +165,7 @@ def _secure_channel(address: str, credentials: Credentials) -> Any:
     secured = grpc.ssl_channel_credentials(pem(_read(credentials.authority)), own, own)
     if credentials.token:
         secured = grpc.composite_channel_credentials(secured, grpc.access_token_call_credentials(credentials.token))
-    # Every node's certificate has this name, so any of them may be reached by any address.
+    # Every node's certificate has this name, so the address that the client uses does not matter.
     options = (*_OPTIONS, ("grpc.ssl_target_name_override", SERVER_NAME))
     return grpc.aio.secure_channel(target_of(address), secured, options=options)
 
@@ -189,7 +190,7 @@ def _read(path: Path) -> bytes:
 
 
 def _token_in(path: Path) -> str:
-    """The token in a file, which holds nothing else."""
+    """Reads a file that contains only a token."""
     try:
         return token_in(decode(_read(path)))
     except UnreadableText as error:
@@ -201,17 +202,17 @@ def _unreadable(path: Path, error: OSError) -> NotTrusted:
 
 
 def is_cut_off() -> bool:
-    """Whether this process was forked from one that had a connection: it can have none."""
+    """Whether this process was forked after its parent had connected. Such a process cannot connect."""
     return _Process.is_cut_off
 
 
 def check_process() -> None:
-    """Sees to it that this process can have a connection.
+    """Checks that this process can use gRPC.
 
     Raises:
-        NotConnected: it was forked too late for that, or has no threads.
+        NotConnected: the process was forked after its parent had connected, or its threads are greenlets.
     """
-    # gRPC waits in a thread of its own. As a greenlet that stops all others, and so the whole process, for ever.
+    # gRPC blocks in a thread of its own. If that thread is a greenlet, it blocks the whole process forever.
     if not isinstance(_thread.start_new_thread, types.BuiltinFunctionType):
         message = (
             "gevent or eventlet has made greenlets of this process's threads, and the client needs a real one; "
@@ -227,20 +228,19 @@ def check_process() -> None:
 
 
 async def open_channel(address: str, *, timeout_s: float) -> Any:
-    """A channel that is connected; the caller closes it.
+    """Returns a connected channel, which the caller must close.
 
     Args:
-        address: as `target_of` takes it; for `tls:` see `Credentials.from_environment`.
+        address: in a format that `target_of` accepts. For `tls:`, see `Credentials.from_environment`.
         timeout_s: how long to wait, in seconds.
 
     Raises:
-        NotConnected: nobody answers there; `NotTrusted` when waiting won't help.
-        Forbidden: the node does not let this client in.
+        NotConnected: no node responds at the address. The subclass `NotTrusted` means that retrying won't help.
+        Forbidden: the node rejects this client's credentials.
     """
     check_process()
     _Process.has_opened = True
-    # Read when gRPC starts. Its handlers for forked processes fail beside its asyncio calls, and crash some of these
-    # processes.
+    # gRPC reads this at startup. Its fork handlers do not work with its asyncio API, and crash some forked processes.
     os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "false")
     if address.startswith(_TLS):
         channel = _secure_channel(address, Credentials.from_environment())
@@ -263,8 +263,8 @@ async def open_channel(address: str, *, timeout_s: float) -> Any:
 async def close_channel(channel: Any) -> None:
     """Closes a channel, and returns when gRPC has delivered the last events of its calls.
 
-    A program may run one event loop after another. An event of gRPC for a closed loop ends as a traceback, printed by
-    the next loop. Events come in order, so the end of one more call, which has no time and goes nowhere, comes last.
+    A program may run several event loops in sequence. If a gRPC event arrives for a closed loop, the next loop prints a
+    traceback. Events arrive in order, so this function makes one more call with a zero timeout and waits for it to end.
     """
     try:
         with contextlib.suppress(grpc.aio.AioRpcError), kept_cancellation():
@@ -274,7 +274,7 @@ async def close_channel(channel: Any) -> None:
 
 
 async def _let_in(channel: Any) -> None:
-    """Asks whether this client may come in: TLS 1.3 is up before the server has judged the client."""
+    """Makes a request to check the credentials: a TLS 1.3 handshake ends before the server has verified the client."""
     error = await _refusal(channel)
     if error is None:
         return
@@ -285,7 +285,7 @@ async def _let_in(channel: Any) -> None:
 
 
 async def _refusal(channel: Any) -> grpc.aio.AioRpcError | None:
-    """How a request ends that every client may make; None when it is answered."""
+    """Makes a request that every client may make. Returns its error, or None if it succeeded."""
     try:
         with kept_cancellation():
             await cluster_pb2_grpc.ClusterStub(channel).Members(cluster_pb2.MembersRequest())
@@ -297,7 +297,7 @@ async def _refusal(channel: Any) -> grpc.aio.AioRpcError | None:
 async def _ready(channel: Any, address: str) -> None:
     while (state := channel.get_state(try_to_connect=True)) is not grpc.ChannelConnectivity.READY:
         if state in (grpc.ChannelConnectivity.TRANSIENT_FAILURE, grpc.ChannelConnectivity.SHUTDOWN):
-            # A request on a channel that failed ends at once, with the reason that the state lacks.
+            # The channel state gives no reason for the failure. A request fails immediately and includes one.
             error = await _refusal(channel)
             text = "" if error is None else error.details() or ""
             reason = _handshake_failure(text) if address.startswith(_TLS) else ""
@@ -308,7 +308,7 @@ async def _ready(channel: Any, address: str) -> None:
 
 
 def _absence(address: str, text: str) -> str:
-    """Why there is no node, as far as gRPC's words tell."""
+    """Explains why no node was reached, based on gRPC's error text."""
     if "Failed parsing HTTP/2" in text:
         return f"what answers at {address} speaks no gRPC, which a node does at port 9980 or its --grpc-port"
     if text.endswith("Socket closed") and not address.startswith((_TLS, "/", "unix:")):
@@ -317,7 +317,7 @@ def _absence(address: str, text: str) -> str:
 
 
 def _handshake_failure(text: str) -> str:
-    """Why two that reached each other have no TLS; empty when it was something else that failed."""
+    """Explains a failed TLS handshake. Returns "" if the error text describes another failure."""
     if "CERTIFICATE_VERIFY_FAILED" in text:
         return "its certificate is not signed by the authority in CRDTMESH_AUTHORITY, or not good any more"
     if "WRONG_VERSION_NUMBER" in text:
@@ -326,7 +326,7 @@ def _handshake_failure(text: str) -> str:
 
 
 class Backoff:
-    """Delays between attempts: doubling from 50 ms to 2 s, each drawn between half of that and all of it."""
+    """Exponential backoff with jitter: the ceiling doubles from 50 ms to 2 s, and a delay is 50 to 100 % of it."""
 
     __slots__ = ("_attempts",)
 

@@ -1,4 +1,4 @@
-"""Messages of requests, whose errors name the argument: protobuf says only that some type is bad; answers as values."""
+"""Converts between SDK values and protobuf messages. Unlike protobuf's errors, these name the bad argument."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ D = TypeVar("D")
 M = TypeVar("M")
 
 _ARGUMENTS = {"type": "type_name"}
-"""Arguments of the SDK that are called otherwise than their fields."""
+"""Maps protobuf field names to SDK argument names where they differ."""
 
 
 def message_of(kind: Callable[P, M], *values: P.args, **fields: P.kwargs) -> M:
-    """Makes a message of its fields.
+    """Builds a protobuf message from its fields.
 
     Raises:
-        TypeError: an argument is of another type; nothing was sent.
-        PayloadError: a text has characters that no message can carry, likewise.
+        TypeError: an argument has the wrong type.
+        PayloadError: a string contains surrogates, which cannot be encoded.
     """
     try:
         return kind(*values, **fields)
@@ -32,7 +32,7 @@ def message_of(kind: Callable[P, M], *values: P.args, **fields: P.kwargs) -> M:
 
 
 def _refuse_misfit(kind: Any, fields: Mapping[str, object]) -> None:
-    """Raises for the field that does not fit."""
+    """Finds the field that protobuf rejects, and raises an error that names it."""
     for field, value in fields.items():
         name = _ARGUMENTS.get(field, field)
         try:
@@ -46,9 +46,9 @@ def _refuse_misfit(kind: Any, fields: Mapping[str, object]) -> None:
 
 
 def read(kind: type[D], message: Any, **others: object) -> D:
-    """The dataclass of a message: a value for each of its fields, but for `others`, which are given.
+    """Converts a message to a dataclass. Values in `others` are used instead of the message's fields.
 
-    Fields have the same names, but for claims: `is_linked` reads `linked`.
+    Fields have the same names in both, except for the prefixes of booleans: `is_linked` reads `linked`.
     """
     read_ones = {
         name: each(getattr(message, field)) for name, field, each in _readers(cast("Any", kind)) if name not in others
@@ -58,7 +58,7 @@ def read(kind: type[D], message: Any, **others: object) -> D:
 
 @functools.cache
 def _readers(kind: type[Any]) -> list[tuple[str, str, Callable[[Any], object]]]:
-    """Name of each value, name of its field, and the function that makes the value of the field."""
+    """Returns the dataclass field name, message field name and converter of each field."""
     hints = get_type_hints(kind)
     names = [field.name for field in dataclasses.fields(kind)]
     return [(name, name.removeprefix("is_").removeprefix("are_"), _reader(hints[name])) for name in names]

@@ -21,25 +21,25 @@ from crdtmesh.wire.gen.crdtmesh.v1 import shortcuts_pb2_grpc
 _OPEN_TIMEOUT_S: Final = 2.0
 
 CALLS_AT_ONCE: Final = 32
-"""So many calls leave before the others of their moment are made, if they are half of those under way. Else the node
-would rest while calls are made, and this end while it serves them: 64 in flight would keep one processor busy, and not
-two."""
+"""Queued calls are flushed early when they reach this number and make up at least half of the calls in flight.
+Otherwise the client and the node would take turns being idle, and 64 calls in flight would use only one processor.
+"""
 
 _STATUS: Final = {code.value[0]: code for code in grpc.StatusCode}
 
 _NO_TRAILERS: Final[Mapping[str, str]] = MappingProxyType({})
 
 Response = tuple[bytes, Mapping[str, str]]
-"""The serialized answer of a method, and its trailing metadata."""
+"""A method's serialized response and its trailing metadata."""
 
 
 class Parts(NamedTuple):
-    """A request in two serialized parts, which protobuf reads as one.
+    """A request in two serialized parts, whose concatenation is the protobuf message.
 
     Attributes:
-        kind: of the message.
-        head: the part that many requests begin with, such as the key and the options of updates. It travels once.
-        rest: the part that is new in this request.
+        kind: the message class.
+        head: a prefix that many requests share, such as the key and options of updates. It is sent only once.
+        rest: the part that is specific to this request.
     """
 
     kind: Any
@@ -47,30 +47,30 @@ class Parts(NamedTuple):
     rest: bytes = b""
 
     def whole(self) -> Any:
-        """The message."""
+        """Returns the parsed message."""
         return self.kind.FromString(self.head + self.rest)
 
     def ByteSize(self) -> int:  # noqa: N802 - as messages have it
-        """Of both."""
+        """Returns the size of both parts together."""
         return len(self.head) + len(self.rest)
 
 
 def not_sent() -> NotConnected:
-    """The error of a call that has found its connection broken."""
+    """Returns the error for a call whose connection broke before it was sent."""
     return NotConnected("the connection broke before the call was sent", outcome="not_applied")
 
 
 def whole(request: Any) -> Any:
-    """The message of a request, which may come in parts."""
+    """Returns a request as a message, joining it first if it is `Parts`."""
     return request.whole() if isinstance(request, Parts) else request
 
 
 _Waiting = tuple[asyncio.Future[Response], float]
-"""A call under way, and its deadline."""
+"""A call in flight, and its deadline."""
 
 
 class _Next:
-    """The next message to go out: calls in columns, and others."""
+    """The next outgoing message: calls in columnar format, plus other calls and cancellations."""
 
     __slots__ = ("heads", "ids", "others", "rests", "size", "timeouts_ms")
 
@@ -84,16 +84,16 @@ class _Next:
 
 
 class UnaryStream:
-    """Carries unary calls. Belongs to the event loop in which it was opened.
+    """Multiplexes unary calls over one stream. Bound to the event loop in which it was opened.
 
     Args:
-        stream: to the node.
-        takes_columns: whether the node takes calls in columns.
+        stream: the open stream to the node.
+        takes_columns: whether the node accepts calls in columnar format.
     """
 
     def __init__(self, stream: Any, *, takes_columns: bool) -> None:
         self._stream = stream
-        # To a node on another machine, where gRPC takes one message after the other.
+        # Used only without a shortcut, because gRPC allows one write at a time.
         self._unsent: asyncio.Queue[pb.UnaryCalls] = asyncio.Queue()
         self._writer = None if isinstance(stream, ShortCall) else asyncio.create_task(self._write())
         self._takes_columns = takes_columns
@@ -101,7 +101,7 @@ class UnaryStream:
         self._ids = itertools.count(1)
         self._heads: Numbers[tuple[str, bytes]] = Numbers()
         self._waiting: dict[int, _Waiting] = {}
-        # The pieces of long responses that have come so far.
+        # The chunks of large responses that have arrived so far.
         self._pieces: dict[int, list[bytes]] = {}
         self._next = _Next()
         self._is_flush_due = False
@@ -110,7 +110,7 @@ class UnaryStream:
 
     @classmethod
     async def open(cls, channel: Any) -> UnaryStream | None:
-        """Opens one; None where the node knows no such streams."""
+        """Opens a stream. Returns None if that fails, for example because the node does not support multiplexing."""
         method = shortcuts_pb2_grpc.MultiplexStub(channel).Unary
         stream = await open_stream(channel, method, pb.UnaryAnswers.FromString)
         try:
@@ -127,26 +127,26 @@ class UnaryStream:
 
     @property
     def is_open(self) -> bool:
-        """Whether it takes calls, as far as this loop knows. `_flush` asks the system, once for all that goes out."""
+        """Whether the reader is still running. `_flush` also checks the socket, once per outgoing message."""
         return not self._reader.done()
 
     def close(self) -> None:
-        """Ends it; calls under way fail."""
+        """Closes the stream. Calls in flight fail."""
         self._reader.cancel()
-        self._release()  # a reader that has not begun never comes to its end
+        self._release()  # a reader that has not started yet never runs its `finally`
 
     async def call(self, method: str, request: Parts, *, timeout_s: float, metadata: Mapping[str, str]) -> Response:
-        """The response and its trailing metadata.
+        """Makes a call, and returns the response and its trailing metadata.
 
         Args:
-            method: its path, as gRPC has it.
+            method: the gRPC path of the method.
             request: the serialized message.
-            timeout_s: for the answer.
-            metadata: beside the message.
+            timeout_s: how long to wait for the response, in seconds.
+            metadata: the gRPC metadata of the call.
 
         Raises:
-            NotConnected: it was not sent.
-            grpc.aio.AioRpcError: as of a call that gRPC made.
+            NotConnected: the call was not sent.
+            grpc.aio.AioRpcError: the call failed, as an ordinary gRPC call would.
         """
         number = next(self._ids)
         future: asyncio.Future[Response] = self._loop.create_future()
@@ -183,7 +183,7 @@ class UnaryStream:
                 self._flush_soon()
 
     def _flush_soon(self) -> None:
-        """The calls of one turn of the loop go out as one message, or as a few long ones."""
+        """Schedules a flush, so that the calls of one loop iteration share a message."""
         if not self._is_flush_due:
             self._is_flush_due = True
             self._loop.call_soon(self._flush)
@@ -200,7 +200,7 @@ class UnaryStream:
             for number, (method, request) in self._heads.take_new():
                 message.heads.add(handle=number, method=method, request=request)
         elif not message.calls and not message.cancelled:
-            return  # it was long, and went out at once
+            return  # an early flush has sent everything
         if self.is_open and not is_ended(self._stream):
             self._send(message)
             return
@@ -213,7 +213,7 @@ class UnaryStream:
             self._unsent.put_nowait(message)
 
     async def _write(self) -> None:
-        with contextlib.suppress(grpc.RpcError, asyncio.InvalidStateError):  # the reader has the reason, or gets it now
+        with contextlib.suppress(grpc.RpcError, asyncio.InvalidStateError):  # the reader reports the error
             while True:
                 await self._stream.write(await self._unsent.get())
 
@@ -240,7 +240,7 @@ class UnaryStream:
         for answer in message.answers:
             number = answer.id
             if number not in self._waiting:
-                continue  # its caller has gone
+                continue  # the caller stopped waiting
             if answer.has_more:
                 self._pieces.setdefault(number, []).append(answer.response)
             elif answer.status:
@@ -262,13 +262,13 @@ class UnaryStream:
                 waiting[0].set_exception(error)
 
     def _expire_at(self, deadline: float) -> None:
-        """One timer serves all calls, and is moved only to an earlier time: with equal timeouts hardly ever."""
+        """Sets the one timer that serves all calls. It only moves earlier, which is rare with equal timeouts."""
         if self._timer is not None:
             self._timer.cancel()
         self._timer = self._loop.call_at(deadline, self._expire)
 
     def _expire(self) -> None:
-        """Fails the calls whose time is over; the task that waits for each tells the node."""
+        """Fails the calls whose deadline has passed. Each waiting task then cancels its call at the node."""
         self._timer = None
         now = self._loop.time()
         for future, deadline in self._waiting.values():

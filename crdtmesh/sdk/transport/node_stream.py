@@ -1,9 +1,9 @@
-"""The client's connection: one stream to one of several nodes, over which all calls go.
+"""The client's connection: one stream to one of several nodes, which carries all actor calls.
 
-The calls of one turn of the event loop go out as one message. When the stream breaks the client goes on with the
-next address: calls in flight raise `ConnectionLost` with outcome "unknown", calls not yet sent are sent there. A node
-that is shutting down is left as soon as it has answered the calls that it took; those that it refuses go to the next
-node, too.
+The calls of one event loop iteration are sent as one message. If the stream breaks, the client fails over to the next
+address: calls in flight raise `ConnectionLost` with the outcome "unknown", and unsent calls go to the new node. If a
+node is shutting down, the client waits for the replies to the calls that the node accepted, and then sends the rejected
+calls to the next node.
 """
 
 from __future__ import annotations
@@ -31,29 +31,30 @@ from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc
 log = logging.getLogger("crdtmesh.sdk.client")
 
 _CONNECT_TIMEOUT_S: Final = 2.0
-# Replies that have arrived are read within a few turns of the loop.
+# Time to read replies that have already arrived, which takes a few loop iterations.
 _UNREAD_S: Final = 0.1
-# Between two looks at whether the end of a connection is known.
+# Pause before retrying a unary call on a connection that is broken but has not been replaced yet.
 _UNTOLD_S: Final = 0.02
-# A busy machine holds a node up for a second or two: a call with little time must not cost the others their answers.
+# Minimum silence before the client abandons a stream. A busy machine can stall a node for a second or two, and one call
+# with a short timeout must not make the other calls lose their replies.
 _SILENT_S_MIN: Final = 3.0
 _REFUSED_BY_LEAVERS: Final = frozenset({"Actors.Invoke", "State.Update", "State.Delete"})
-"""The methods of which a node takes no call once it has refused one because it is shutting down."""
+"""Once a node has rejected a call of one of these methods because it is shutting down, it rejects all of them."""
 
 
 class NodeStream:
-    """A stream of calls to one of these nodes; belongs to the event loop in which it was started.
+    """A stream of calls to one of several nodes. Bound to the event loop in which it was started.
 
     Args:
-        addresses: of the nodes.
-        in_flight_max: calls that may be under way at once; further ones wait.
-        hint: advice for when there is no node, to be said behind the reason.
+        addresses: the nodes to try, in order.
+        in_flight_max: the limit on calls in flight. Further calls wait.
+        hint: advice that is appended to the error message if no node is reachable.
 
     Attributes:
-        address: of the node that is connected now.
-        channel: to it; None while there is none.
-        loop: that it was started in. To ask for the running one is a system call up to Python 3.11, and calls need it
-            several times.
+        address: the address of the connected node.
+        channel: the channel to that node, or None while disconnected.
+        loop: the event loop of this stream. It is cached because calls need it several times, and `get_running_loop`
+            makes a system call up to Python 3.11.
     """
 
     def __init__(self, addresses: Sequence[str], *, in_flight_max: int, hint: str = "") -> None:
@@ -63,10 +64,10 @@ class NodeStream:
         self._thread = 0
         self._addresses = addresses
         self._hint = hint
-        self._unary_calls: UnaryCalls | None = None  # of `channel`
+        self._unary_calls: UnaryCalls | None = None  # belongs to `channel`
         self._calls = Calls(in_flight_max=in_flight_max)
         self._stream: Any = None
-        # The same, as long as calls can be sent there without waiting.
+        # The same stream if it is a shortcut, on which calls can be sent without awaiting.
         self._direct: ShortCall | None = None
         self._is_flush_due = False
         self._reason = "not connected yet"
@@ -79,7 +80,7 @@ class NodeStream:
         self._is_closed = False
         self._is_leaving = False
         self._unary = 0
-        # The channel to a node that has refused one of `_REFUSED_BY_LEAVERS`.
+        # The channel to a node that has rejected a method in `_REFUSED_BY_LEAVERS`.
         self._leaver: Any = None
 
     def start(self) -> None:
@@ -90,7 +91,7 @@ class NodeStream:
         self._task = self.loop.create_task(self._keep_connected())
 
     async def close(self) -> None:
-        """Ends the connection; calls under way raise. Does nothing the second time."""
+        """Closes the connection; calls in flight raise. May be called twice."""
         self._is_closed = True
         self._reason = "the client was closed"
         if self._timer is not None:
@@ -98,7 +99,7 @@ class NodeStream:
         if self._task is not None:
             self._task.cancel()
             await asyncio.wait([self._task])
-        self._is_connected.set()  # a caller that waits for a connection is told that there will be none
+        self._is_connected.set()  # wakes callers that wait for a connection, so that they fail
         self._calls.close()
 
     def call(
@@ -112,11 +113,11 @@ class NodeStream:
         metadata: Mapping[str, str] | None,
         caller: ActorRef | None = None,
     ) -> Coroutine[Any, Any, tuple[str, bytes]]:
-        """One call, by an actor if it is one; the type URL and the bytes of its answer.
+        """Calls an action, and returns the type URL and bytes of the reply. `caller` is the calling actor, if any.
 
         Raises:
             CallError: one of its subclasses.
-            PayloadError: no message can carry it; nothing was sent.
+            PayloadError: the call is too large or cannot be encoded; nothing was sent.
         """
         call = self._traced if tracing.is_on() else self._call
         return call(actor, action, type_url, payload, deadline, metadata, caller)
@@ -177,10 +178,10 @@ class NodeStream:
             raise
 
     async def connected(self, deadline: float | None) -> None:
-        """Waits for a connection, without a deadline for as long as the client is open.
+        """Waits for a connection. Without a deadline, waits for as long as the client is open.
 
         Raises:
-            NotConnected: there was none by the deadline, or the client was closed.
+            NotConnected: the deadline passed, or the client was closed.
         """
         self._check_open()
         if self._is_connected.is_set():
@@ -193,7 +194,7 @@ class NodeStream:
         self._check_open()
 
     async def unary(self, method: str, request: Any, *, deadline: float, metadata: Metadata = ()) -> Any:
-        """One unary call.
+        """Makes a unary call and returns its response. A call that a node certainly did not accept is retried.
 
         Raises:
             CallError: one of its subclasses.
@@ -211,8 +212,8 @@ class NodeStream:
                     raise not_sent()
                 answer = await calls.call(method, request, timeout_s=left_s, metadata=metadata)
             except NotConnected:
-                # The connection has gone, and the stream that tells of it has not ended yet. A call about the node
-                # itself is not for the next one.
+                # The connection is broken, but the main stream has not reported that yet. `Cluster` calls concern one
+                # particular node, so they are not retried on another.
                 if method.startswith("Cluster.") or loop.time() + _UNTOLD_S >= deadline:
                     raise
                 await asyncio.sleep(_UNTOLD_S)
@@ -223,12 +224,12 @@ class NodeStream:
             except NodeDraining as error:
                 if method in _REFUSED_BY_LEAVERS and is_refused_by_leaver(error):
                     self._leaver = channel
-                # A call about the node itself is not for another one.
+                # `Cluster` calls concern one particular node, so they are not retried on another.
                 if method.startswith("Cluster.") or not is_refused_by_leaver(error) or not self._leave():
                     raise
             else:
                 if channel is self.channel:
-                    # The node lives, though all calls of the stream may wait for a majority that it doesn't reach.
+                    # The node is alive, even if all actor calls are waiting for an unreachable majority.
                     self._heard_at = loop.time()
                 return answer
             finally:
@@ -237,12 +238,12 @@ class NodeStream:
                     self._has_work.set()
 
     def leave(self, channel: Any) -> None:
-        """The node behind this channel has ended a streamed call since it is shutting down."""
+        """Fails over because the node on this channel has ended a streaming call to shut down."""
         if channel is not None and channel is self.channel:
             self._leave()
 
     def _leave(self) -> bool:
-        """The node is shutting down: goes on with the next one, if there may be one, behind the answers it owes."""
+        """Schedules a failover for when the draining node has replied. Returns False if there is no other node."""
         if has_others(self._addresses) and not self._is_leaving:
             self._is_leaving = True
             self._is_connected.clear()
@@ -258,7 +259,7 @@ class NodeStream:
         self._check_open()
 
     def _check_open(self) -> asyncio.AbstractEventLoop:
-        """Sees to it that calls can be made here; the event loop."""
+        """Checks that calls can be made from this process and thread, and returns the event loop."""
         check_process()
         if self._is_closed:
             raise NotConnected("the client is not open any more; make another one", outcome="not_applied")
@@ -274,7 +275,7 @@ class NodeStream:
         return loop
 
     async def _keep_connected(self) -> None:
-        """Holds a stream to one of the addresses, going on to the next whenever one fails."""
+        """Maintains a stream to one of the addresses, and moves to the next address whenever it fails."""
         backoff = Backoff()
         for attempt in itertools.count():
             address = self._addresses[attempt % len(self._addresses)]
@@ -284,7 +285,7 @@ class NodeStream:
                 self._reason = f"{error}{self._hint}"
             except Forbidden as error:
                 self._refusal = error
-                self._is_connected.set()  # nobody need wait
+                self._is_connected.set()  # wakes waiting callers, so that they fail
                 self._calls.refuse(error)
                 return
             else:
@@ -325,7 +326,7 @@ class NodeStream:
         except (KeyError, ValueError) as error:
             self._reason = f"the node broke the rules of the stream: {error!r:.128}"
         except asyncio.CancelledError:
-            # Either the client is closed, or `_expire` gave the stream up.
+            # Either the client was closed, or `_give_up` cancelled the stream.
             if (task := asyncio.current_task()) is not None and task.cancelling():
                 raise
         finally:
@@ -335,7 +336,7 @@ class NodeStream:
             await asyncio.wait([writer])
 
     def _receive(self, batch: actors_pb2.ReplyBatch) -> Awaitable[None] | None:
-        """Hands out replies; returns the coroutine that hands out the others of a large batch."""
+        """Delivers replies. For a large batch, returns a coroutine that delivers the remaining parts."""
         self._heard_at = asyncio.get_running_loop().time()
         parts = self._calls.receive(batch, self._leave)
         if next(parts, self) is not self:
@@ -352,7 +353,7 @@ class NodeStream:
             self._has_work.set()
 
     def _flush(self) -> None:
-        """Sends the calls of the last turn of the loop; those that have to wait are left to `_write`."""
+        """Sends the calls of the last loop iteration. Calls that cannot be sent immediately are left to `_write`."""
         self._is_flush_due = False
         stream, calls = self._direct, self._calls
         if stream is not None and not self._is_leaving:
@@ -366,7 +367,7 @@ class NodeStream:
         loop = asyncio.get_running_loop()
         try:
             while True:
-                # Only now is the next batch taken: the calls that gather during a write go out together.
+                # The batch is built as late as possible, so that calls made during a write share the next one.
                 while self._calls.has_work and not (self._is_leaving or is_ended(stream)):
                     await stream.write(self._calls.take_batch(loop.time()))
                 if self._is_leaving and not (self._unary or self._calls.are_awaited):
@@ -376,12 +377,12 @@ class NodeStream:
                 self._has_work.clear()
                 await self._has_work.wait()
         except (grpc.RpcError, asyncio.InvalidStateError):
-            stream.cancel()  # the reader has the reason, or gets it now
+            stream.cancel()  # the reader reports the error
 
     def _watch(self, deadline: float) -> None:
-        """Sees to it that `_expire` runs by the deadline.
+        """Ensures that `_expire` runs by the deadline.
 
-        One timer serves all calls, and is moved only to an earlier time: with equal timeouts hardly ever.
+        One timer serves all calls. It only moves earlier, which is rare with equal timeouts.
         """
         timer = self._timer
         if timer is None or timer.cancelled() or timer.when() > deadline:
@@ -398,12 +399,12 @@ class NodeStream:
             self._watch(again_at)
         self._has_work.set()
         if silent_since is not None and is_connected and self._heard_at <= silent_since:
-            # The node's replies may be here and unread, if something held up this loop.
+            # If this loop was blocked, the node's replies may have arrived and still be unread.
             patience_s = max(_UNREAD_S, silent_since + _SILENT_S_MIN - loop.time())
             loop.call_later(patience_s, self._give_up, self._stream, self._heard_at)
 
     def _give_up(self, stream: Any, heard_at: float) -> None:
-        """A node answers each call by its deadline, if only with a timeout. This one has said nothing for seconds."""
+        """Cancels the stream if the node is still silent. A healthy node replies by each call's deadline."""
         if self._stream is stream and self._heard_at == heard_at and self._is_connected.is_set():
             self._reason = "the node stopped answering"
             stream.cancel()

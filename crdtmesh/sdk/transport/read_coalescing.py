@@ -1,7 +1,7 @@
-"""Pace of a reader: messages that came while it was busy are read together, so that they can be joined.
+"""Reads together all messages that arrived while the reader was busy, so that they can be merged.
 
-A connection holds thousands of short messages before its node notices that nobody reads them. One after the other they
-would show a slow reader the state of minutes ago.
+A connection buffers thousands of small messages before the node notices that they are not being read. If they were
+delivered one at a time, a slow reader would see state that is minutes old.
 """
 
 from __future__ import annotations
@@ -13,30 +13,30 @@ from typing import Any, Final, Generic, TypeVar
 T = TypeVar("T")
 
 JOINED_MIN: Final = 16
-"""Of fewer messages that came while the reader was busy it sees each: it is soon done with them."""
+"""A backlog smaller than this is delivered message by message, because the reader will soon catch up."""
 
 BUSY_SHARE: Final = 0.1
-"""Of the time that the reader was busy, so much goes into the search for more: a quick one waits for nothing."""
+"""Time spent waiting for more messages, as a share of the time that the reader was busy. A fast reader hardly waits."""
 
 TAKEN_MAX: Final = 1_024
-"""Messages that are taken together. Later messages wait at the node, which joins them itself."""
+"""The most messages that are read together. Later messages wait at the node, which merges them itself."""
 
 
 class ReadCoalescer(Generic[T]):
-    """The messages of a stream, as many together as have come.
+    """Reads the messages of a stream in batches.
 
     Args:
-        read: gives the next message.
+        read: returns the next message.
     """
 
     def __init__(self, read: Callable[[], Coroutine[Any, Any, T]]) -> None:
         self._read = read
-        # The next one, where it did not come in time. A read can't be given up without its call.
+        # A read that did not finish in time. It is kept because cancelling it would cancel the whole call.
         self._next: asyncio.Task[T] | None = None
         self._given_s: float | None = None
 
     async def take(self) -> list[T]:
-        """The next message, and those that have come behind it.
+        """Returns the next message and any further messages that have already arrived.
 
         Raises:
             CallError: as the stream does.
@@ -60,6 +60,6 @@ class ReadCoalescer(Generic[T]):
         return message.result()
 
     def close(self) -> None:
-        """Gives up the read under way, before its stream is closed."""
+        """Cancels the pending read. Call this before closing the stream."""
         if self._next is not None and not self._next.cancel() and not self._next.cancelled():
-            self._next.exception()  # nobody is to be warned that it was not looked at
+            self._next.exception()  # avoids the warning "exception was never retrieved"

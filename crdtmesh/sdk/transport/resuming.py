@@ -1,7 +1,7 @@
-"""Resumption of streamed calls: a watch, answers or a subscription continue when their node or connection ends.
+"""Resumes streaming calls (watches, streamed replies, subscriptions) after their node or connection fails.
 
-A reader waits for its first node as long as a call may take, and so for the next one when that has gone, unless its
-`patience` says otherwise: a node that is restarted is back after seconds or after a night.
+A reader waits for its first node for one call timeout. After a failure it waits equally long, unless `patience` is set:
+a restarted node may be back after seconds or after hours.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from crdtmesh.sdk.transport.times import deadline_in
 from crdtmesh.sdk.transport.unary import call_error
 
 _HOSTLESS: Final = (HostLost, NoHost, PeerLost, UnknownActor)
-"""The errors that a node gives while the actor hosts beside it are still on their way back."""
+"""Errors that a restarted node returns until its actor hosts have reconnected."""
 
 
 class Dialer:
@@ -39,15 +39,15 @@ class Dialer:
 
     Args:
         nodes: the client's connection.
-        timeout_s: how long the first node may take to answer, in seconds.
-        patience_s: how long any later one may, `math.inf` for ever; None for as long as the first.
+        timeout_s: how long to wait for the first node, in seconds.
+        patience_s: how long to wait for a node after a failure; `math.inf` waits forever, None uses `timeout_s`.
 
     Raises:
         ValueError: the patience is negative.
     """
 
     def __init__(self, nodes: NodeStream, *, timeout_s: float, patience_s: float | None) -> None:
-        if patience_s is not None and not patience_s >= 0:  # NaN is no time either
+        if patience_s is not None and not patience_s >= 0:  # also rejects NaN
             raise ValueError(f"expected a patience of 0 seconds or more, got {patience_s}")
         self._nodes = nodes
         self._timeout_s = timeout_s
@@ -55,10 +55,10 @@ class Dialer:
         self._channel: Any = None
 
     async def channel(self, failure: CallError | None) -> Any:
-        """The channel to a node that is connected.
+        """Waits for a connection and returns its channel.
 
         Args:
-            failure: the error that ended the attempt before; None for the first one.
+            failure: the error that ended the previous attempt; None for the first attempt.
 
         Raises:
             NotConnected: there was no node in time, or the client was closed.
@@ -68,7 +68,7 @@ class Dialer:
         wait_s = self._timeout_s if self._channel is None else self._patience_s
         deadline = None if wait_s == math.inf else deadline_in(wait_s)
         await self._nodes.connected(deadline)
-        while self._nodes.channel is None:  # it broke before this task had its turn
+        while self._nodes.channel is None:  # the connection broke again before this task ran
             await asyncio.sleep(0)
             await self._nodes.connected(deadline)
         self._channel = self._nodes.channel
@@ -76,14 +76,15 @@ class Dialer:
 
 
 class Resumed:
-    """The messages of a streamed call, which is made again whenever its node or its connection ends.
+    """Iterates over the messages of a streaming call, and reopens the call whenever its node or connection fails.
 
-    An iterator with a plain `close`, not a generator: one that is dropped with its event loop has nothing to await.
+    This is an iterator with a synchronous `close` rather than a generator, so that it needs no awaiting if it is
+    dropped together with its event loop.
 
     Args:
-        open_call: makes the call; gets the error that ended the one before, None for the first.
+        open_call: opens the call. Receives the error that ended the previous call, or None the first time.
         what: the call's name in error messages.
-        hosts_timeout_s: how long a node that came back may lack the actor's host, in seconds.
+        hosts_timeout_s: how long to wait for the actor's host after reconnecting, in seconds.
     """
 
     def __init__(
@@ -95,7 +96,7 @@ class Resumed:
         self._backoff = Backoff()
         self._call: Any = None
         self._messages: Any = None
-        # The error that ended the last call, until the next one has brought a message.
+        # The error that ended the last call. Cleared when the next call delivers a message.
         self._failure: CallError | None = None
         self._hosts_until = 0.0
 
@@ -138,7 +139,7 @@ class Resumed:
         except grpc.aio.AioRpcError as error:
             raise call_error(error) from None
         except asyncio.CancelledError:
-            # A channel that is closed cancels its calls, which looks like a cancellation of ours.
+            # Closing a channel cancels its calls, which looks like a cancellation of this task.
             if (task := asyncio.current_task()) is not None and task.cancelling():
                 raise
             raise ConnectionLost("the connection broke", outcome="not_applied") from None

@@ -1,7 +1,7 @@
-"""Opens streams to a node; on the node's own machine their messages go past gRPC.
+"""Opens streams to a node. On the node's own machine, their messages bypass gRPC through a Unix socket.
 
-That is eight times cheaper at each end; `proto/crdtmesh/v1/shortcuts.proto` says how it goes. A node that is elsewhere,
-or knows no shortcuts, gets an ordinary stream.
+This shortcut is eight times cheaper at each end; `proto/crdtmesh/v1/shortcuts.proto` describes the protocol. A remote
+node, or a node that offers no shortcuts, gets an ordinary gRPC stream.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ _TIMEOUT_S: Final = 2.0
 
 
 async def open_stream(channel: Any, method: Callable[..., Any], parse: Callable[[bytes], Any]) -> Any:
-    """Calls a method with streams both ways; the call has `read`, `write`, `done_writing` and `cancel`, as gRPC's.
+    """Opens a bidirectional stream, which has gRPC's `read`, `write`, `done_writing` and `cancel`.
 
     Args:
-        channel: connected.
-        method: of a stub on this channel.
-        parse: reads one of its answers.
+        channel: a connected channel.
+        method: a method of a stub on this channel.
+        parse: parses one response message.
     """
     try:
         async with asyncio.timeout(_TIMEOUT_S):
@@ -39,7 +39,7 @@ async def open_stream(channel: Any, method: Callable[..., Any], parse: Callable[
 
 
 async def each(call: Any, take: Callable[[Any], Awaitable[None] | None]) -> None:
-    """Hands on each answer of a call from `open_stream` until it ends; a result of `take` is awaited in between.
+    """Passes each message of a stream from `open_stream` to `take`, and awaits any awaitable that it returns.
 
     Raises:
         grpc.RpcError: the call failed.
@@ -54,7 +54,7 @@ async def each(call: Any, take: Callable[[Any], Awaitable[None] | None]) -> None
 
 
 def is_ended(call: Any) -> bool:
-    """Whether it is known that a call from `open_stream` takes no more messages. Its status may come a little later."""
+    """Whether a stream from `open_stream` is known to have ended. Its status may arrive slightly later."""
     return isinstance(call, ShortCall) and call.is_ended
 
 
@@ -70,7 +70,7 @@ async def _connect(channel: Any) -> tuple[str, FramedConnection] | None:
     try:
         _, connection = await asyncio.get_running_loop().create_unix_connection(FramedConnection, offer.path)
     except OSError:
-        return None  # another machine's path, or another container's
+        return None  # the path belongs to another machine or container
     try:
         await connection.write(offer.key.encode())
         if await connection.read() is not None:
@@ -78,12 +78,12 @@ async def _connect(channel: Any) -> tuple[str, FramedConnection] | None:
     except BaseException:
         connection.abort()
         raise
-    connection.abort()  # another node's socket under the same path
+    connection.abort()  # another node listens at the same path
     return None
 
 
 class ShortCall:
-    """A gRPC call whose messages go by a connection of their own."""
+    """A gRPC call whose messages travel over a separate Unix socket."""
 
     def __init__(self, call: Any, connection: FramedConnection, parse: Callable[[bytes], Any]) -> None:
         self._call = call
@@ -91,19 +91,19 @@ class ShortCall:
         self._parse = parse
 
     async def read(self) -> Any:
-        """The next answer; at the end gRPC's EOF, or the error that ended the call."""
+        """Returns the next message. At the end, returns gRPC's EOF or raises the error that ended the call."""
         message = await self._connection.read()
         if message is None:
             self._connection.close()
-            return await self._call.read()  # how the call ended
+            return await self._call.read()  # the final status
         return self._parse(message)
 
     async def each(self, take: Callable[[Any], Awaitable[None] | None]) -> None:
-        """See `each`."""
+        """Implements the module's `each` for a shortcut."""
         parse = self._parse
         await self._connection.each(lambda data: take(parse(data)))
         self._connection.close()
-        await self._call.read()  # how the call ended
+        await self._call.read()  # the final status
 
     @property
     def has_room(self) -> bool:
@@ -112,7 +112,7 @@ class ShortCall:
 
     @property
     def is_ended(self) -> bool:
-        """Whether the node takes no more messages."""
+        """Whether the node accepts no more messages."""
         return self._connection.is_ended
 
     def send(self, message: Any) -> None:
@@ -120,11 +120,11 @@ class ShortCall:
         self._connection.send(message.SerializeToString())
 
     async def write(self, message: Any) -> None:
-        """Sends a message, and waits while the node takes none."""
+        """Sends a message, and waits while the socket's buffer is full."""
         await self._connection.write(message.SerializeToString())
 
     async def done_writing(self) -> None:
-        """Says that nothing more will be sent."""
+        """Half-closes the stream: nothing more will be sent."""
         self._connection.end()
 
     def cancel(self) -> None:

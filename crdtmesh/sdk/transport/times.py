@@ -1,4 +1,4 @@
-"""Lengths of time and times of the SDK's arguments, as they travel."""
+"""Validates the SDK's durations and times, and converts them to their wire format."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ from typing import Final
 TIMEOUT_S_MAX: Final = 4_000_000.0  # 46 days; the wire has 32 bits for the milliseconds
 
 DELAY_S_MAX: Final = 366 * 24 * 3_600.0
-"""The longest delay. On the wire a number below 10^11 ms is a delay, a greater one a time."""
+"""The longest delay. On the wire, a value below 10^11 ms is a delay, and a larger value is a Unix time."""
 
 
 def seconds(name: str, value: float) -> float:
-    """A length of time, as it is.
+    """Checks that a duration is a number, and returns it unchanged.
 
     Args:
-        name: of the argument, for the error.
-        value: in seconds.
+        name: the argument's name, for the error message.
+        value: the duration in seconds.
 
     Raises:
-        TypeError: it is no number.
+        TypeError: the value is not a number.
     """
     if not hasattr(value, "__float__"):
         raise TypeError(f"{name}: expected a number of seconds, got {value!r:.64}")
@@ -29,14 +29,14 @@ def seconds(name: str, value: float) -> float:
 
 
 def deadline_in(timeout: float, loop: asyncio.AbstractEventLoop | None = None) -> float:
-    """The event loop's time after so many seconds.
+    """Converts a timeout to a deadline on the event loop's clock.
 
     Args:
         timeout: in seconds.
-        loop: that should be running, if that is known: to ask for it is a system call up to Python 3.11.
+        loop: the running loop, if known. Looking it up makes a system call up to Python 3.11.
 
     Raises:
-        TypeError: they are no number.
+        TypeError: the timeout is not a number.
     """
     loop = loop if loop is not None and loop.is_running() else asyncio.get_running_loop()
     try:
@@ -55,7 +55,7 @@ def scheduled_ms(at: datetime | None, delay: float | None) -> int:
 
     Raises:
         ValueError: both are given, the time has no zone, or the delay is negative or longer than a year.
-        TypeError: one of them is no time.
+        TypeError: `at` is not a datetime, or `delay` is not a number.
     """
     if at is not None and delay is not None:
         raise ValueError("expected at or delay, got both")

@@ -1,5 +1,5 @@
 # ruff: noqa: ASYNC109 - a timeout here is the deadline that travels to the node, not only our patience
-"""Unary calls: by name, with their failures as the SDK's errors."""
+"""Makes unary calls by method name, and converts their failures to the SDK's errors."""
 
 from __future__ import annotations
 
@@ -40,28 +40,28 @@ Metadata: TypeAlias = Sequence[tuple[str, str]]
 class Unary(Protocol):
     """Calls a method ("State.Get") with a message and a timeout in seconds, None for the default.
 
-    The message may come in parts; `multiplex.whole` puts them together.
+    The message may be `multiplex.Parts`, which `multiplex.whole` joins.
     """
 
     def __call__(
         self, method: str, request: Any, timeout: float | None = None, *, metadata: Metadata = ()
     ) -> Coroutine[Any, Any, Any]:
-        """The method's answer."""
+        """Returns the method's response."""
 
 
 _CODE: Final = "crdtmesh-error"
 # The same as `?revision=` in Spawn's HTTP.
 REVISION_METADATA: Final = "crdtmesh-revision"
 
-# So begins gRPC's message for a call for which it had no connection. A node that shuts down takes none any more, and
-# still serves those that are open, so a client finds out by its next call.
+# The start of gRPC's error message for a call that had no connection. A node that is shutting down accepts no new
+# connections but still serves open calls, so a client finds out only at its next call.
 _UNSENT: Final = "failed to connect to all addresses"
 
 STREAMED_FROM: Final = 8
-"""The stream is opened beside so many calls; to open it takes as long as some of them."""
+"""The multiplexed stream is opened at this call number, because opening it costs as much as several calls."""
 
 STREAMED_BYTES_MAX: Final = 1024 * 1024
-"""Others would wait for a longer request. It goes by itself."""
+"""A larger request is sent as a separate gRPC call, because it would delay the other calls on the stream."""
 
 _CONNECT_S: Final = 2.0
 
@@ -74,17 +74,17 @@ _STUBS: Final[dict[str, Any]] = {
 
 
 class UnaryCalls:
-    """The unary calls of one channel. Once there were some, they go by a stream, for a fraction of the price.
+    """The unary calls of one channel. After the first few, calls share a stream, which is much cheaper.
 
     Args:
-        channel: to a node, connected.
-        is_lost: asks the system whether the node is gone, for calls that go by themselves.
+        channel: a connected channel to a node.
+        is_lost: checks whether the node's socket has closed. Used for calls that are not multiplexed.
     """
 
     def __init__(self, channel: Any, *, is_lost: Callable[[], bool] = lambda: False) -> None:
         self._channel = channel
         self._is_lost = is_lost
-        self._stubs: dict[str, Any] = {}  # by service; to make one takes a tenth of a call
+        self._stubs: dict[str, Any] = {}  # by service; creating a stub costs a tenth of a call
         self._count = 0
         self._stream: UnaryStream | None = None
         self._opening: asyncio.Task[None] | None = None
@@ -94,9 +94,9 @@ class UnaryCalls:
 
         Args:
             method: such as "State.Get".
-            request: its message, or the parts of one.
-            timeout_s: for the answer.
-            metadata: beside the message.
+            request: the request message, or its `Parts`.
+            timeout_s: how long to wait for the response, in seconds.
+            metadata: the gRPC metadata of the call.
 
         Raises:
             CallError: one of its subclasses.
@@ -126,7 +126,7 @@ class UnaryCalls:
         except grpc.aio.AioRpcError as error:
             raise call_error(error) from None
         except asyncio.CancelledError:
-            # A channel that is closed cancels its calls, which looks like a cancellation of ours.
+            # Closing a channel cancels its calls, which looks like a cancellation of this task.
             if (task := asyncio.current_task()) is not None and task.cancelling():
                 raise
             raise ConnectionLost("the connection broke with the call in flight", outcome="unknown") from None
@@ -134,7 +134,7 @@ class UnaryCalls:
         return response
 
     def close(self) -> None:
-        """Ends the stream, if there is one; the channel stays."""
+        """Closes the multiplexed stream, if any. The channel stays open."""
         if self._opening is not None:
             self._opening.cancel()
         if self._stream is not None:
@@ -144,7 +144,7 @@ class UnaryCalls:
         self._stream = await UnaryStream.open(self._channel)
 
     async def _opened(self, opening: asyncio.Task[None], timeout_s: float) -> float:
-        """Waits for the stream: that is shorter than many calls without it. Gives the rest of the timeout."""
+        """Waits for the stream to open, which is faster than many separate calls. Returns the remaining timeout."""
         now_s = asyncio.get_running_loop().time
         began_s = now_s()
         await asyncio.wait({opening}, timeout=timeout_s / 2)
@@ -162,11 +162,11 @@ class UnaryCalls:
 
 
 def at(address: str, timeout_s: float) -> Unary:
-    """Calls a node at an address, each time over a connection of its own: for the few that can't wait for the client's.
+    """Returns a `Unary` that opens a new connection for each call, for calls that can't wait for the client's.
 
     Args:
-        address: as `open_channel` takes it.
-        timeout_s: of a call that names none, its connection included.
+        address: in a format that `open_channel` accepts.
+        timeout_s: the default timeout of a call, including the time to connect.
     """
 
     async def unary(method: str, request: Any, timeout: float | None = None, *, metadata: Metadata = ()) -> Any:
@@ -191,7 +191,7 @@ def _path_and_parser(method: str) -> tuple[str, Callable[[bytes], Any]]:
 
 
 def require_success(response: Any, trailers: Mapping[str, Any]) -> None:
-    """Raises the failure that an answer tells, as Spawn's messages do, with the trailing metadata beside it."""
+    """Raises if the trailing metadata reports an error. Spawn's methods report errors with the gRPC status OK."""
     if _CODE in trailers:
         raise _failure(trailers, response.status.message)
 
@@ -205,7 +205,7 @@ def _failure(trailers: Mapping[str, Any], message: str) -> CallError:
 
 
 async def send(unary: Unary, request: protocol_pb2.InvocationRequest, timeout: float | None) -> None:
-    """Puts one call into an actor's queue, or keeps it for later, with Spawn's own messages.
+    """Sends a one-way or durable call through Spawn's `Invoke` method.
 
     Raises:
         CallError: the node refused it.
@@ -219,7 +219,7 @@ async def spawn(
     """Spawns instances of a template, from an earlier state if a revision is given.
 
     Raises:
-        CallError: the node refused; spawning twice is the same as once, so a retry is safe.
+        CallError: the request failed. Spawning is idempotent, so a retry is safe.
     """
     ids = [message_of(actor_pb2.ActorId, name=name, system=system, parent=parent) for name in names]
     metadata = ((REVISION_METADATA, str(revision)),) if revision else ()
@@ -229,10 +229,10 @@ async def spawn(
 
 
 async def delete(unary: Unary, system: str, parent: str, names: Sequence[str], timeout: float | None) -> list[bool]:
-    """Removes actors; whether there was something to remove, for each.
+    """Deletes actors. Returns, for each actor, whether it existed.
 
     Raises:
-        CallError: deleting twice is the same as once, so a retry is safe.
+        CallError: the request failed. Deleting is idempotent, so a retry is safe.
     """
     ids = [message_of(actor_pb2.ActorId, name=name, system=system, parent=parent) for name in names]
     response = await unary("Actors.Delete", actors_pb2.DeleteActorsRequest(actors=ids), timeout)
@@ -240,10 +240,10 @@ async def delete(unary: Unary, system: str, parent: str, names: Sequence[str], t
 
 
 async def stop(unary: Unary, system: str, parent: str, names: Sequence[str], timeout: float | None) -> list[bool]:
-    """Takes actors out of memory; whether each was there.
+    """Passivates actors. Returns, for each actor, whether it was active.
 
     Raises:
-        CallError: stopping twice does no harm, so a retry is safe.
+        CallError: the request failed. Stopping is idempotent, so a retry is safe.
     """
     ids = [message_of(actor_pb2.ActorId, name=name, system=system, parent=parent) for name in names]
     response = await unary("Actors.Stop", actors_pb2.StopActorsRequest(actors=ids), timeout)
@@ -251,7 +251,7 @@ async def stop(unary: Unary, system: str, parent: str, names: Sequence[str], tim
 
 
 def call_error(error: grpc.aio.AioRpcError) -> CallError:
-    """The error for a call that ended with a status."""
+    """Converts a gRPC error to the SDK's error."""
     trailers = dict(error.trailing_metadata() or ())
     message = error.details() or str(error.code())
     if _CODE in trailers:
@@ -260,7 +260,7 @@ def call_error(error: grpc.aio.AioRpcError) -> CallError:
         return CallTimeout("the node did not answer in time", outcome="unknown")
     if message.startswith(_UNSENT):
         return NotConnected(message, outcome="not_applied")
-    # Nobody cancels these calls but a connection that ends.
+    # These calls are only ever cancelled by a closing connection.
     if error.code() in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED):
         return ConnectionLost(message, outcome="unknown")
     if error.code() in (grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.INVALID_ARGUMENT):
