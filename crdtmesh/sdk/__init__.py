@@ -1,8 +1,12 @@
-"""The SDK for Python: actor definitions, live state, the host and the client. It talks to a node by gRPC only.
+"""The Python SDK: actor definitions, live state, the host and the client. It talks to a node only by gRPC.
 
     from crdtmesh.sdk import Client, Context, ORSet, System, action
 
-This module stays light: a name's module is imported when the name is first used, and gRPC only by `Client` and `Host`.
+Programs that define actors use `actors` and `live`, and `host` runs them; start with `actors.system`. Programs that
+call actors or use state directly use `client`, `state` and `handles`, which build on `transport`; start with
+`client.methods`.
+
+Importing this package is cheap: each name's module is imported on first use, and only `Client` and `Host` load gRPC.
 """
 
 from importlib import import_module
@@ -352,7 +356,7 @@ _MODULES: Final = {
 }
 
 
-if not TYPE_CHECKING:  # which would take every misspelt name for one that is there
+if not TYPE_CHECKING:  # otherwise type checkers would accept any misspelt name
 
     def __getattr__(name: str) -> object:
         if name not in _MODULES:

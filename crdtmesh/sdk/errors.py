@@ -2,20 +2,20 @@
 
     SdkError
     ├── DefinitionError        an actor system is declared wrongly, or can't be loaded; raised before anything runs
-    ├── RegistrationRefused    the node didn't take the host's actors
-    ├── LockTaken, LockLost    others hold a lock; a lock was lost while it was held
-    └── CallError              a call failed; `code` says why, `outcome` whether it may have had its effect
+    ├── RegistrationRefused    the node rejected the host's actors
+    ├── LockTaken, LockLost    another program holds a lock; a lock was lost while it was held
+    └── CallError              a call failed; `code` says why, and `outcome` whether it may have taken effect
         ├── UnknownActor, UnknownAction, NoHost, HandlerError, MailboxFull, CallTimeout, HostLost, PeerLost,
         │   StorageFailed, InvalidOperation, NodeDraining, InvalidRequest, LimitReached, Forbidden, Undone
-        │                      one for each code of the wire
-        ├── Refused            a HandlerError that the action means; `reason` says why, `values` more
-        │   └── InsufficientRights   an InvalidOperation as well: a bounded counter can't spend as much
+        │                      one class for each error code of the protocol
+        ├── Refused            a HandlerError that the action raised on purpose; see `reason` and `values`
+        │   └── InsufficientRights   also an InvalidOperation: a bounded counter can't be lowered that far
         ├── NotConnected       none of the addresses could be reached in time; the call was never sent
-        │   └── NotTrusted     nor will it be by waiting: a file for TLS can't be used, or doesn't fit the other side
+        │   └── NotTrusted     retrying won't help: a TLS file is unusable, or the two sides do not trust each other
         └── ConnectionLost     the stream broke with the call in flight
 
-`outcome` is "not_applied" (nothing was changed, a retry is safe) or "unknown" (the call may have had its effect, or
-still get it).
+`outcome` is "not_applied" (nothing was changed, so a retry is safe) or "unknown" (the call may have taken effect, or
+may still do so).
 """
 
 import json
@@ -67,7 +67,7 @@ class DefinitionError(SdkError):
 
 
 class RegistrationRefused(SdkError):
-    """The node didn't take the host's actors; the host runs no turn."""
+    """The node rejected the host's actors, so the host runs no turns."""
 
 
 class LockTaken(SdkError, TimeoutError):
@@ -75,7 +75,7 @@ class LockTaken(SdkError, TimeoutError):
 
 
 class LockLost(SdkError):
-    """A lock was lost while it was held: it could not be renewed in time, or somebody took it away."""
+    """A lock was lost while it was held: it could not be renewed in time, or its entry was changed."""
 
 
 class CallError(SdkError):
@@ -85,7 +85,7 @@ class CallError(SdkError):
         code: the error code in lower case, or "not_connected" or "connection_lost". A code that this version does not
             know is "unspecified".
         outcome: "not_applied", or "unknown" if the call may have taken effect.
-        token: of a change of state whose outcome is unknown: the token that a later read has to wait for to see the
+        token: for a state change whose outcome is unknown, the token that a later read has to wait for to see the
             change. A `Session` keeps the token.
     """
 
@@ -128,7 +128,7 @@ class MailboxFull(CallError):
 
 
 class CallTimeout(CallError, TimeoutError):
-    """The deadline passed; as a rule the outcome is unknown."""
+    """The deadline passed. The outcome is usually unknown."""
 
     code = "timeout"
 
@@ -172,16 +172,16 @@ class Refused(HandlerError):
     """
 
     def __init__(self, reason: str, message: str = "", /, **values: Any) -> None:
-        """Makes the error.
+        """Creates the error.
 
         Args:
-            reason: a word for programs.
-            message: for people; the reason if it is empty.
-            values: anything that JSON has, 900 characters in all.
+            reason: a short, machine-readable code.
+            message: the text for people; the reason by default.
+            values: JSON-serializable details, up to about 900 characters in total.
 
         Raises:
-            TypeError: the reason is no text, or a value is nothing that JSON has.
-            ValueError: the reason is empty, or there is too much.
+            TypeError: the reason is not a string, or a value is not JSON-serializable.
+            ValueError: the reason is empty, or the reason and values are too long.
         """
         if not isinstance(reason, str):
             raise TypeError(f"Refused: a word as the reason expected, got {reason!r:.64}")
@@ -192,7 +192,7 @@ class Refused(HandlerError):
 
     @classmethod
     def _told(cls, message: str, outcome: Outcome, refusal: str) -> Self:
-        """The error of a refusal that came: its text goes on as it is if nobody catches it."""
+        """Rebuilds a refusal that was received. If it is not caught, its serialized form is forwarded unchanged."""
         error = cls.__new__(cls, message)
         CallError.__init__(error, message, outcome=outcome)
         found = json.loads(refusal)
@@ -201,13 +201,13 @@ class Refused(HandlerError):
 
 
 class InsufficientRights(Refused, InvalidOperation):
-    """A bounded counter can't be lowered by as much here."""
+    """A bounded counter can't be lowered by this amount on this node."""
 
     code = "invalid_operation"
 
 
 class NodeDraining(CallError):
-    """The node is shutting down; another one may take the call."""
+    """The node is shutting down; another node may accept the call."""
 
     code = "draining"
 
@@ -229,7 +229,7 @@ class LimitReached(CallError):
 
 
 class Forbidden(CallError):
-    """The node doesn't let this client do that: no token or certificate, its role, or a policy."""
+    """The node rejected the request because of missing credentials, the client's role, or a policy."""
 
     code = "forbidden"
 
@@ -266,11 +266,11 @@ _CLASSES: Final[dict[str, type[CallError]]] = {
 
 
 _REFUSAL_CHARS_MAX: Final = 1_024
-"""The longest refusal that a node passes on."""
+"""The longest serialized refusal that a node forwards."""
 
 
 def _written(reason: str, values: Mapping[str, Any]) -> str:
-    """Reason and values as they travel."""
+    """Serializes the reason and values of a refusal."""
     if not reason:
         raise ValueError("Refused: a word as the reason expected, got none")
     for name, value in values.items():
@@ -285,10 +285,10 @@ def _written(reason: str, values: Mapping[str, Any]) -> str:
 
 
 def error_for(code: str, message: str, outcome: Outcome, refusal: str = "") -> CallError:
-    """The exception for a failure that a node reported.
+    """Returns the exception for a failure that a node reported.
 
     Args:
-        code: an `ErrorCode` name in lower case; one of a newer version gives a plain `CallError`.
+        code: an `ErrorCode` name in lower case; an unknown code gives a plain `CallError`.
         message: shown as it is.
         outcome: whether the call may have taken effect, as the node says.
         refusal: reason and values of a refusal, as JSON; empty for other failures.

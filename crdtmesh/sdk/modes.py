@@ -1,8 +1,8 @@
-"""How one method serves both clients, the asyncio one and the one for scripts.
+"""Lets one method definition serve both the asyncio client and the blocking client.
 
-It is written once, as a coroutine or an asynchronous generator. `method` and `stream` give it to the asyncio client as
-it is; to the client for scripts they give a function that runs it and waits, or an iterator. Type checkers tell the two
-apart by the mode of the object that has the method.
+A method is written once, as a coroutine or an asynchronous generator. The decorators `method` and `stream` expose it
+unchanged on the asyncio client. On the blocking client they expose a blocking function or an ordinary iterator. Type
+checkers tell the two apart by the object's mode, `Awaited` or `Blocking`.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, P
 if TYPE_CHECKING:
     from typing_extensions import TypeVar as DefaultTypeVar
 
-    # With a default, a caller who names no class of the answer gets Any.
+    # The default makes the result `Any` if the caller names no class.
     R = DefaultTypeVar("R", default=Any)
     # Lets users annotate with `Job` alone, for either client.
     AnyMode = DefaultTypeVar("AnyMode", default=Any)
@@ -22,7 +22,7 @@ else:
     AnyMode = TypeVar("AnyMode")
 
 ANY_CLASS: Final[Any] = Any
-"""As the class of an answer or a value: any class will do. Type checkers take `Any` itself for no class."""
+"""The default of `returns=` and `of=`: any class. Type checkers do not accept `Any` itself as a `type[T]`."""
 
 P = ParamSpec("P")
 Mode = TypeVar("Mode")
@@ -37,7 +37,7 @@ class Blocking:
 
 
 class Runner(Protocol):
-    """Runs a coroutine where a blocking client is, and waits for it."""
+    """Runs a coroutine on the blocking client's event loop, and waits for it."""
 
     def __call__(self, call: Coroutine[Any, Any, R], /) -> R:
         """The coroutine's result."""
@@ -45,12 +45,12 @@ class Runner(Protocol):
 
 
 class OfBoth(Generic[Mode]):
-    """A base of the classes that both clients share. A method must not call the other methods: they may block."""
+    """Base of classes that both clients share. Their methods must not call each other, because they may block."""
 
     __slots__ = ("_run",)
 
     _run: Runner | None
-    """None where callers await."""
+    """None for the asyncio client."""
 
 
 class method(Generic[P, R]):  # noqa: N801 - a decorator, as `property` is
@@ -110,7 +110,7 @@ class stream(Generic[P, R]):  # noqa: N801 - as above
 
 
 def _iterated(items: AsyncGenerator[R, None], run: Runner) -> Generator[R, None, None]:
-    """The items of an asynchronous generator, one after the other; it is closed with this one."""
+    """Iterates synchronously over an asynchronous generator, and closes it when this generator is closed."""
 
     async def following() -> tuple[R, ...]:
         async for item in items:

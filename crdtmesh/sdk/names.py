@@ -1,11 +1,11 @@
-"""Names in error messages."""
+"""Suggestions for misspelt names in error messages."""
 
 import difflib
 from collections.abc import Iterable
 
 
 def nearest(word: str, known: Iterable[str]) -> str:
-    """A clause that names the nearest known word, ignoring case, or else all known words."""
+    """Returns a hint that suggests the closest known word, ignoring case, or else lists all known words."""
     words = sorted(known)
     folded = {each.casefold(): each for each in words}
     close = difflib.get_close_matches(word.casefold(), folded, n=1, cutoff=0.5)

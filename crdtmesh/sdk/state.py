@@ -1,4 +1,4 @@
-# ruff: noqa: ASYNC109 - a timeout here is the deadline that travels to the node, not only our patience
+# ruff: noqa: ASYNC109 - timeouts here are sent to the node as deadlines
 """Replicated state by key, without an actor: `client.state`."""
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ Mode = TypeVar("Mode")
 _AGREED_TYPE: Final = "LWWRegister"
 
 HEADS_REMEMBERED_MAX: Final = 4_096
-"""Requests whose first part is remembered, of some 300 bytes each: clients change the same entries again and again."""
+"""Size of the cache of serialized request heads, about 300 bytes each. Clients often use the same entries again."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -195,7 +195,7 @@ class StateMethods(OfBoth[Mode]):
             without_value: do not return the new value, which is most of the cost for a large entry.
 
         Returns:
-            Whether anything changed, and the state's value afterwards; None `without_value`.
+            Whether anything changed, and the state's value afterwards; the value is None with `without_value`.
 
         Raises:
             CallError: one of its subclasses; `outcome` says whether the operations may have taken effect.
@@ -309,7 +309,7 @@ class StateMethods(OfBoth[Mode]):
             write: as in `update`.
             session: as in `update`.
             operation_id: as in `update`. It is stored with the first key, so keep that key first in a retry.
-            ttl: of each of them, as in `update`.
+            ttl: applies to each entry, as in `update`.
             timeout: in seconds; the client's default if None.
 
         Returns:
@@ -355,7 +355,7 @@ class StateClient(StateMethods[Awaited]):
     """The state client of the asyncio client.
 
     Args:
-        unary: by which it calls the node.
+        unary: makes the gRPC calls.
     """
 
     __slots__ = ()
@@ -382,7 +382,7 @@ class StateClient(StateMethods[Awaited]):
             system: the actor system.
             prefix: the prefix of the keys; empty for all.
             parent: list only the states of this template's instances; the prefix then applies to their names.
-            page_size: entries in one answer; at most 1,000.
+            page_size: entries per page; at most 1,000.
             read: the consistency level of each page, as in `get`.
             timeout: of each page, in seconds; the client's default if None.
 
@@ -402,10 +402,10 @@ class StateClient(StateMethods[Awaited]):
 
 
 def level_of(text: str | None) -> tuple[values_pb2.Level, values_pb2.LevelOptions]:
-    """The fields of a request for a level.
+    """Converts a consistency level to the fields of a request.
 
     Raises:
-        ValueError: the text names none.
+        ValueError: the text is not a consistency level.
     """
     try:
         return level_to_proto(text)
@@ -418,11 +418,11 @@ def _key(system: str, key: str, type_name: str) -> Any:
 
 
 def _remembered(make: Any, *what: Any) -> bytes:
-    """The head of a request; `make` remembers those of its last calls."""
+    """Returns the head of a request from the cached function `make`."""
     try:
         return cast("bytes", make(*what))
     except TypeError:
-        return cast("bytes", make.__wrapped__(*what))  # an argument that can't be remembered: `make` names the fault
+        return cast("bytes", make.__wrapped__(*what))  # unhashable argument; `make` reports which
 
 
 @functools.lru_cache(HEADS_REMEMBERED_MAX)
@@ -437,7 +437,7 @@ def _head(  # noqa: PLR0913, PLR0917 - the fields that the methods have in commo
     ttl: float | None = None,
     without_value: bool | None = None,
 ) -> bytes:
-    """The first bytes of all requests of a kind that name this entry and these options."""
+    """Serializes the prefix that is common to all requests of this kind for one entry and one set of options."""
     number, options = level_of(level)
     more = {} if without_value is None else {"ttl_ms": ttl_ms(ttl), "without_value": without_value}
     name = _key(system, entry_key(key, parent), type_name)

@@ -1,12 +1,13 @@
-"""The client for scripts: the same calls without `async`.
+"""The blocking client: the same calls without `async`.
 
     from crdtmesh.sdk.sync import Client
 
     with Client("127.0.0.1:9980") as client:
         print(client.invoke("shops", "shopping-list", "add", "milk"))
 
-Without `with`, as in a notebook, it opens with its first call, and stays open until `close` or the program's end. A
-thread of its own runs an event loop with the connection; any thread may call. Within an event loop it blocks that.
+Without `with`, as in a notebook, it connects at its first call, and stays open until `close` or the end of the program.
+The connection runs in a background thread, and any thread may make calls. A call from a coroutine blocks that
+coroutine's event loop.
 """
 
 from __future__ import annotations
@@ -36,16 +37,17 @@ A = TypeVar("A")
 
 
 class Client(ClientMethods[Blocking]):
-    """A client of the mesh whose methods block; the arguments, answers and errors are those of `crdtmesh.sdk.Client`.
+    """A client whose methods block. Arguments, results and errors are the same as for `crdtmesh.sdk.Client`.
 
     Args:
-        addresses: `HOST:PORT` or `unix:PATH` of one or more nodes; without any the node of this machine.
-        timeout: how long a call may take, in seconds, if it doesn't say.
-        in_flight_max: calls that may be under way at once; further ones wait.
+        addresses: `HOST:PORT`, `tls:HOST:PORT` or `unix:PATH` of one or more nodes. The default is `CRDTMESH_ENDPOINT`,
+            or else the local node.
+        timeout: the default timeout of a call, in seconds.
+        in_flight_max: the maximum number of calls in flight; further calls wait.
 
     Raises:
-        ValueError: a malformed address, or a limit that is not positive.
-        ConfigError: no address, and a setting of this machine can't be used.
+        ValueError: an address is malformed or a limit is not positive.
+        ConfigError: no address is given, and the local node's settings are invalid.
     """
 
     def __init__(self, *addresses: str, timeout: float = 10.0, in_flight_max: int = 1_024) -> None:
@@ -65,7 +67,7 @@ class Client(ClientMethods[Blocking]):
         self.close()
 
     def close(self) -> None:
-        """Ends the connection; calls of other threads raise. Does nothing the second time."""
+        """Closes the connection, so that calls of other threads raise an error. Closing twice does nothing."""
         with self._lock:
             is_open, self._is_open, self._is_closed = self._is_open, False, True
         if is_open and not is_cut_off():
@@ -84,10 +86,10 @@ class Client(ClientMethods[Blocking]):
         self._stream.start()
 
     def run(self, call: Coroutine[Any, Any, T]) -> T:
-        """Runs a coroutine where the client is, and waits for it; for this package's helpers.
+        """Runs a coroutine on the client's event loop, and waits for it. Intended for the SDK's own use.
 
         Raises:
-            NotConnected: the client was closed, or this process was forked too late.
+            NotConnected: the client was closed, or this process was forked after its parent had connected.
         """
         if not self._is_open or is_cut_off():
             try:
@@ -105,7 +107,7 @@ class Client(ClientMethods[Blocking]):
         try:
             return future.result()
         except BaseException:
-            future.cancel()  # Ctrl-C ends the wait here: the node is told that nobody waits any more
+            future.cancel()  # after Ctrl-C, cancel the call at the node too
             raise
 
     @overload
@@ -117,7 +119,7 @@ class Client(ClientMethods[Blocking]):
         self, system: type[A], name: str, *, parent: str = "", timeout: float | None = None, node: str = ""
     ) -> type[A]: ...
     def actor(self, system: Any, name: str, *, parent: str = "", timeout: float | None = None, node: str = "") -> Any:
-        """An actor whose actions are methods: `client.actor("shops", "shopping-list").add("milk")`.
+        """Returns a proxy whose methods call the actor's actions: `client.actor("shops", "shopping-list").add("milk")`.
 
         `client.actor(ShoppingList, "list-monday")` knows the actions of the class.
         """
@@ -127,7 +129,7 @@ class Client(ClientMethods[Blocking]):
 
 
 class StateClient(StateMethods[Blocking]):
-    """Replicated state by key: `client.state`; as `crdtmesh.sdk.state.StateClient`."""
+    """`client.state` of the blocking client; see `crdtmesh.sdk.state.StateClient`."""
 
     __slots__ = ()
 

@@ -1,4 +1,9 @@
-"""A test kit for replicated state: the laws, and random histories with partitions, duplicates and reordering.
+"""Test kits: `ActorTestKit` for actors, and property-based checks for replicated data types.
+
+`ActorTestKit(system)` runs actors without a node, and has no further dependencies.
+
+`check_laws` checks the lattice laws of a data type, and `check_convergence` runs random histories with partitions,
+duplicates and reordering:
 
     from hypothesis import strategies as st
     from crdtmesh.testing import check_convergence, check_laws, operation
@@ -9,10 +14,9 @@
         check_laws(BASKET, OPERATIONS)
         check_convergence(BASKET, OPERATIONS)
 
-`BASKET` is any `crdtmesh.crdts.DataType`, such as one of your own, or a `Product` of several under one context. Needs
-hypothesis, which the extra `testing` installs; importing this package does not load it. Our own tests use the same kit.
-
-`ActorTestKit(system)` runs actors without a node; it needs nothing else.
+`BASKET` is any `crdtmesh.crdts.DataType`, such as your own type or a `Product` of several. These checks need
+hypothesis, which the extra `testing` installs and which is imported on first use. The built-in types are tested with
+the same kit.
 """
 
 import importlib
@@ -55,7 +59,7 @@ _MODULES: Final = {
 }
 
 
-if not TYPE_CHECKING:  # which would take every misspelt name for one that is there
+if not TYPE_CHECKING:  # otherwise type checkers would accept any misspelt name
 
     def __getattr__(name: str) -> object:
         if name not in _MODULES:

@@ -1,11 +1,11 @@
-"""Actors in a test, without a node: the host runs their turns as it does for one.
+"""Runs actors in a test without a node, using the real host's code for turns.
 
     async def test_an_order_takes_from_the_stock() -> None:
         kit = ActorTestKit(system)
         await kit.actor(Stock, "milk").add(5)
         assert 3 == await kit.actor(Order, "anna").place("milk", 2)
 
-Each kit begins with nothing. Leaves out the features that only a node has: timers, levels, policies, other nodes.
+Each kit starts empty. It has no timers, consistency levels, policies or other nodes.
 Projections get the events of a call before that call returns.
 """
 
@@ -40,16 +40,16 @@ from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
 A = TypeVar("A")
 
 _HANDLE = 1
-"""Of every name: a batch has one turn, and binds its names anew."""
+"""The handle of every name. One is enough, because each batch has one turn and rebinds its names."""
 
 
 class Asked(NamedTuple):
-    """An effect that a turn asked for and a kit doesn't run: a call for later, or a broadcast, with an empty action.
+    """An effect that the kit records instead of running: a delayed call or a broadcast.
 
     Attributes:
         target: the actor, or the topic.
-        action: of the actor.
-        value: the value that the target gets.
+        action: the action to call; empty for a broadcast.
+        value: the payload.
     """
 
     target: str
@@ -75,10 +75,10 @@ class ActorTestKit:
     """The actors of one system, in this process and in the event loop of the test.
 
     Args:
-        system: whose actors are called. Calls to those of others fail as `UnknownActor`.
+        system: the system under test. Calls to other systems raise `UnknownActor`.
 
     Attributes:
-        asked: calls for later and broadcasts, in order.
+        asked: the delayed calls and broadcasts that turns have requested, in order.
     """
 
     def __init__(self, system: System) -> None:
@@ -88,7 +88,7 @@ class ActorTestKit:
         self._turns = Turns(system, users, _Calls(self), answered=self._hand_out)
         self._numbers = itertools.count(1)
         self._waiting: dict[int, asyncio.Future[tuple[str, bytes, pb.TurnEffects]]] = {}
-        self._actors: dict[int, ActorRef] = {}  # whose turns are under way
+        self._actors: dict[int, ActorRef] = {}  # the actor of each turn in flight
         self._type_urls = {0: ""}
         self._places: dict[ActorRef, int] = {}  # the sequence number of each actor's latest event
         self._undelivered: deque[_Delivery] = deque()
@@ -99,7 +99,7 @@ class ActorTestKit:
     @overload
     def actor(self, system: type[A], name: str, *, parent: str = "", timeout: float | None = None) -> A: ...
     def actor(self, system: Any, name: str, *, parent: str = "", timeout: float | None = None) -> Any:
-        """An actor whose actions are methods, as of `Client.actor`."""
+        """Returns a proxy whose methods call the actor's actions, like `Client.actor`."""
         return proxy_of(self, system, name, parent, timeout)
 
     async def invoke(
@@ -113,7 +113,7 @@ class ActorTestKit:
         timeout: float | None = None,  # noqa: ASYNC109 - as of `Client.invoke`
         returns: type[AnswerT] = ANY_CLASS,
     ) -> AnswerT:
-        """Calls an action and waits for its answer, as `Client.invoke` does.
+        """Calls an action and waits for its result, as `Client.invoke` does.
 
         Raises:
             CallError: one of its subclasses.
@@ -136,7 +136,7 @@ class ActorTestKit:
         metadata: Mapping[str, str] | None = None,
         caller: ActorRef | None = None,
     ) -> tuple[str, bytes]:
-        """One call as it travels; for `invoke`, and for the actors' own calls."""
+        """Makes one call with an encoded payload. Used by `invoke` and by calls between actors."""
         if actor.system != self._system.name or (actor.parent or actor.name) not in self._system.actors:
             raise error_for("unknown_actor", f"{actor} is none of {self._system.name!r}'s", "not_applied")
         if any(actor == self._actors.get(int(each.partition("/")[2])) for each in _waiting(metadata)):
@@ -221,7 +221,7 @@ class ActorTestKit:
             self._undelivered += [_Delivery(*handler, actor, value, metadata) for handler in handlers]
 
     async def _deliver(self) -> None:
-        """Runs the projections, in the order of the events. Waits for other turns, which a projection might be in.
+        """Delivers queued events in order. Does nothing while a turn is running, because it may be a projection's.
 
         Raises:
             ProjectionFailed: a handler raised.
@@ -250,7 +250,7 @@ class ActorTestKit:
             self._is_delivering = False
 
     async def _effect(self, request: protocol_pb2.InvocationRequest, caller: ActorRef) -> None:
-        """Makes a call that nobody waits for: its failure is told to nobody."""
+        """Runs a one-way call and ignores its failure. A delayed call is only recorded."""
         target, value = request.actor.id, request.value
         if request.scheduled_to:
             self.asked.append(Asked(target.name, request.action_name, payloads.decode(value.type_url, value.value)))
@@ -274,7 +274,7 @@ class ActorTestKit:
             await self._turns.finish(waiting)
 
     def _hand_out(self) -> None:
-        """Gives the answers that are there to their callers."""
+        """Delivers finished answers to their callers."""
         for batch in self._turns.answers.take_batches():
             self._type_urls |= {binding.handle: binding.type_url for binding in batch.bindings}
             effects = {each.turn: each for each in batch.effects}
@@ -288,7 +288,7 @@ class ActorTestKit:
 
 
 class _Calls(HostCalls):
-    """The calls of a kit's actors, which go to the kit."""
+    """Routes the calls between actors to the kit instead of a node."""
 
     def __init__(self, kit: ActorTestKit) -> None:
         super().__init__("127.0.0.1:1")
@@ -310,7 +310,7 @@ def _id(actor: ActorRef) -> actor_pb2.ActorId:
 
 
 def _error(failed: pb.TurnFailure) -> CallError:
-    """The error for the caller of a turn that left nothing."""
+    """Converts a turn's failure to the error that its caller gets."""
     code = ErrorCode.UNKNOWN_ACTION if failed.unknown_action else ErrorCode.HANDLER_ERROR
     words = with_refusal(failed.message, failed.refusal)
     failure = told(CallFailure(failed.turn, code, Outcome.NOT_APPLIED, words))

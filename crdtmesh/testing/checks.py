@@ -28,16 +28,16 @@ def check_laws(
     examples: int = EXAMPLES,
     shrink: bool = True,
 ) -> None:
-    """Assert every law of `crdtmesh.testing.laws` of reachable states, those with gaps in their contexts included.
+    """Assert every law in `crdtmesh.testing.laws` for reachable states, including states with gaps in their context.
 
     Args:
         data_type: the type.
         operations: draws the operations of replicas; see `operation`.
         examples: how many worlds to draw.
-        shrink: whether to look for the least example of a failure, which takes longer than finding one.
+        shrink: whether to minimize a failing example, which takes longer than finding it.
 
     Raises:
-        AssertionError: a law does not hold; hypothesis reports the least example that it found.
+        AssertionError: a law does not hold; hypothesis reports the smallest example that it found.
     """
 
     @_drawn(examples, shrink)
@@ -68,12 +68,12 @@ def check_convergence(
     Args:
         data_type: the type.
         operations: draws the operations of replicas; see `operation`.
-        specification: the value that a history should read as; replicas are then compared with it all along.
+        specification: returns the expected value for a history. Replicas are compared with it along the way.
         examples: how many histories to draw.
         shrink: as for `check_laws`.
 
     Raises:
-        AssertionError: the replicas disagree, or one reads something else than the history says.
+        AssertionError: the replicas disagree, or a value differs from the specification.
     """
 
     @_drawn(examples, shrink)
@@ -113,7 +113,7 @@ def converge(
 
 
 def _same(a: PlainValue, b: PlainValue) -> bool:
-    """Equal to the mesh, which tells `True`, `1` and `1.0` apart."""
+    """Compares values as the mesh does, for which `True`, `1` and `1.0` differ."""
     return values.encode(a) == values.encode(b)
 
 
@@ -122,7 +122,7 @@ def _drawn(examples: int, shrink: bool) -> settings:
         max_examples=examples,
         deadline=None,
         database=None,
-        report_multiple_bugs=False,  # the first one stays an AssertionError, not a group
+        report_multiple_bugs=False,  # raises an AssertionError instead of an exception group
         phases=(Phase.generate, Phase.shrink) if shrink else (Phase.generate,),
         suppress_health_check=list(HealthCheck),
     )

@@ -1,9 +1,9 @@
-"""Histories: the causal order of events, kept beside a world, for comparison with a specification.
+"""Records the causal order of a world's events, so that replicas can be compared with a specification.
 
-A specification is a function from a history to the expected value that knows nothing of dots, contexts or stores. A
-history is a set of events, each with the events that it had seen, closed under happened-before. Deltas arrive in any
-order, lost and repeated; a replica is compared when its applied events are causally closed, and operates only then, so
-that "seen" is well defined.
+A history is a set of events that is closed under happened-before; each event lists the events that it had seen. A
+specification maps a history to the expected value, without using dots, contexts or stores. Deltas may be reordered,
+lost or duplicated. A replica operates and is compared only when its applied events are causally closed, so that "seen"
+is well defined.
 
 Source of the idea: AntidoteDB's property tests; histories as in Burckhardt et al., POPL 2014.
 """
@@ -21,14 +21,14 @@ from crdtmesh.testing.worlds import REPLICA_IDS, Step, World
 
 @dataclass(frozen=True, eq=False)
 class Event:
-    """One operation with effect.
+    """One operation that had an effect.
 
     Attributes:
-        at: which replica did it.
-        operation: the operation that the replica did.
-        now_ms: when, by its wall clock.
-        seen: the events it had seen, transitively.
-        first_n: the number of its first primitive mutation among those of its replica; the two name it for good.
+        at: the index of the replica that ran it.
+        operation: the operation.
+        now_ms: the time on that replica's wall clock.
+        seen: the events that it had seen, transitively.
+        first_n: the number of its first primitive mutation at that replica. With `at`, it identifies the event.
     """
 
     at: int
@@ -65,7 +65,7 @@ class Recorder:
         return all(event.seen <= self.applied[at] for event in self.applied[at])
 
     def deliver(self, at: int, index: int) -> None:
-        """A replica takes in the delta of an event, perhaps again."""
+        """Deliver the delta of an event to a replica, which may have it already."""
         event, delta = self.events[index]
         self.world.replicas[at].join(delta)
         self.applied[at].add(event)
@@ -82,7 +82,7 @@ class Recorder:
 
         Args:
             step: an operation, or the arrival of some earlier delta.
-            isolated: a replica that a partition cuts off: nothing passes between it and the others.
+            isolated: a replica that is partitioned from the others.
         """
         if step.operation is None:
             if self.events:

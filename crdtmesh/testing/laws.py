@@ -1,4 +1,4 @@
-"""The laws of a data type, each as a function that asserts it of given states of a world.
+"""The laws of a data type, each as a function that asserts it for given states of a world.
 
 Source: Almeida, Shoker, Baquero 2018; decomposition and difference: Enes et al., ICDE 2019.
 """
@@ -23,10 +23,10 @@ def is_below(world: World, a: Delta[Any], b: Delta[Any]) -> bool:
 
 
 def mutate(world: World, state: Delta[Any], operation: Operation) -> tuple[Delta[Any] | None, LocalMutation]:
-    """The delta that the first replica would make of an operation on a state that holds all of its own dots.
+    """Run an operation as the first replica, on a state that holds all of its own dots.
 
     Returns:
-        The delta, None where the operation has no effect or is refused; and the mutation that gave out the dots.
+        The delta (None if the operation has no effect or is refused), and the mutation that allocated the dots.
     """
     replica = world.table.intern(REPLICA_IDS[0])
     last_n = world.everything().context.greatest(replica)
@@ -64,7 +64,7 @@ def absorb_is_join(world: World, a: Delta[Any], b: Delta[Any]) -> None:
 
 
 def mutation_inflates(world: World, operation: Operation) -> None:
-    """An operation makes the least delta, of fresh successive dots, and takes no dot when it has no effect."""
+    """An operation produces a minimal delta with fresh, consecutive dots, and uses no dot if it has no effect."""
     state = world.replicas[0].delta()
     before = world.encode(state)
     delta, mutation = mutate(world, state, operation)
@@ -83,7 +83,7 @@ def mutation_inflates(world: World, operation: Operation) -> None:
 
 
 def decomposition_is_irredundant(world: World, state: Delta[Any]) -> None:
-    """The parts of a state join to it, and none can be left out."""
+    """The join of a state's parts is the state, and no part can be left out."""
     parts = list(deltas.decompose(world.data_type, state))
     assert state == world.join(parts)
     for i in range(len(parts)):
@@ -92,7 +92,7 @@ def decomposition_is_irredundant(world: World, state: Delta[Any]) -> None:
 
 
 def difference_is_least(world: World, a: Delta[Any], b: Delta[Any], other: Delta[Any]) -> None:
-    """The difference brings b up to a, and is below everything that does."""
+    """Joining the difference into b gives the join of a and b, and no smaller delta does."""
     both = deltas.join(world.data_type, a, b)
     least = deltas.difference(world.data_type, a, b)
     assert both == deltas.join(world.data_type, least, b)
@@ -103,7 +103,7 @@ def difference_is_least(world: World, a: Delta[Any], b: Delta[Any], other: Delta
 
 
 def bytes_are_canonical(world: World, state: Delta[Any], order: list[bytes]) -> None:
-    """A state has the same bytes in a process that learnt the replicas in another order, and comes back from them."""
+    """A state's encoding does not depend on the order in which replicas were interned, and it round-trips."""
     elsewhere = ReplicaTable()
     for replica_id in (bytes(16), *order):
         elsewhere.intern(replica_id)

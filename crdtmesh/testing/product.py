@@ -1,9 +1,9 @@
-"""Several data types side by side under one context, as one data type: the composed state of an application.
+"""Composes several data types into one type with a shared causal context, such as an application's state.
 
     SHOP = Product("Shop", stock=PN_COUNTER, names=OR_SET)
 
-An operation of a part is named `part.operation`, such as `stock.increment`. Reads as a dict of the parts' values. The
-join is that of the parts; one context speaks for all, so no two parts share a dot.
+An operation of a part is named `part.operation`, such as `stock.increment`. The value is a dict of the parts' values.
+Parts are joined separately. Because they have one context, no two parts share a dot.
 """
 
 from __future__ import annotations

@@ -13,7 +13,7 @@ from crdtmesh.testing.worlds import Step, World
 
 
 def operation(name: str, *arguments: st.SearchStrategy[Any]) -> st.SearchStrategy[Operation]:
-    """Operations of a name, with drawn arguments. Let arguments be few, so that concurrent operations meet."""
+    """Operations with this name and drawn arguments. Use few distinct arguments, so that operations conflict."""
     return st.builds(Operation, st.just(name), st.tuples(*arguments))
 
 
@@ -44,7 +44,7 @@ def worlds(
 
 
 def states_of(world: World) -> st.SearchStrategy[Delta[Any]]:
-    """A state of a world: of a replica now or earlier, or the join of some deltas, with any gaps that leaves."""
+    """A state of a world: a replica's current or earlier state, or a join of some deltas, which may have gaps."""
     known = [replica.delta() for replica in world.replicas] + world.snapshots + world.deltas
     join: Callable[[list[Delta[Any]]], Delta[Any]] = world.join
     if not world.deltas:

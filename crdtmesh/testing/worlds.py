@@ -15,7 +15,7 @@ from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.crdts.state import State
 
 REPLICA_IDS: Final = tuple(bytes([byte]) * 16 for byte in (7, 200, 42))
-"""Not in order of interning: code that orders by the interned integer instead of these bytes is caught."""
+"""Deliberately unsorted, to catch code that orders replicas by their interned index instead of their id."""
 
 
 @dataclass(frozen=True)
@@ -23,10 +23,10 @@ class Step:
     """One step of a world.
 
     Attributes:
-        at: which replica takes it.
-        operation: the replica's operation; None to take in the delta or state that `source` names.
-        source: draws a delta or a replica.
-        now_ms: its wall clock.
+        at: the index of the replica that acts.
+        operation: the replica's operation; None to join the delta or state that `source` selects.
+        source: selects a delta or a replica.
+        now_ms: the time on the replica's wall clock.
     """
 
     at: int
@@ -44,7 +44,7 @@ class World:
         table: the replica table that all share.
         replicas: the replicas, under `REPLICA_IDS`.
         deltas: the deltas of their operations.
-        snapshots: whole states of theirs, of earlier times.
+        snapshots: earlier full states of the replicas.
     """
 
     data_type: DataType[Any]
@@ -72,7 +72,7 @@ class World:
             self.snapshots.append(replica.delta())
 
     def apply(self, step: Step) -> Delta[Any] | None:
-        """Carry out the operation of a step; None where it has no effect or is refused, as beyond one's rights."""
+        """Run the operation of a step. Returns None if it has no effect or is refused, as for lack of rights."""
         assert step.operation is not None
         try:
             return self.replicas[step.at].apply(step.operation, now_ms=step.now_ms)

@@ -1,7 +1,7 @@
-"""Events of an actor, and the change that each makes to its state: `ctx.emit(ItemPut("milk"))` and `@applies`.
+"""Event sourcing for actors: `ctx.emit(ItemPut("milk"))` records an event, and `@applies` changes the state.
 
-Decides which events a class takes, and that they alone change the state. Events travel as payloads do, so a method is
-given the same event that any reader gets back later: folded again, the same events lead to the same state.
+This module finds the events that a class accepts, and lets the host check that only events change the state. Each event
+is encoded and decoded before it is applied, so the method sees exactly what a later replay will see.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ F = TypeVar("F", bound=Callable[..., Any])
 _MARK: Final = "__crdtmesh_applies__"
 
 UNFOLDED: Final = object()
-"""In the place of a state."""
+"""Placeholder for `Journal.folded` before the first event is applied."""
 
 _SCALARS: Final = frozenset({str, int, float, bool, bytes, type(None)})
 
 EVENTS_MAX: Final = 1_024
-"""Events of one turn. Each write of the state carries the latest ones."""
+"""Limit on the events of one turn. It is needed because each write of the state includes the latest events."""
 
 
 def applies(method: F) -> F:
@@ -47,7 +47,7 @@ def applies(method: F) -> F:
 
 
 class Emitted(NamedTuple):
-    """An event as it travels: the name of its class, and the parts of an Any."""
+    """An encoded event: the name of its class, and the type URL and bytes of a protobuf `Any`."""
 
     name: str
     type_url: str
@@ -58,8 +58,8 @@ class Applier(NamedTuple):
     """The method that applies one kind of event.
 
     Attributes:
-        kind: of the event.
-        method: of the actor's class.
+        kind: the event's type.
+        method: the `@applies` method.
         reader: converts events that earlier versions of the class stored.
     """
 
@@ -82,30 +82,30 @@ class Applier(NamedTuple):
             ) from None
 
     def read(self, type_url: str, payload: bytes) -> Any:
-        """An event as it is kept.
+        """Decodes an event of the present class.
 
         Raises:
-            StateUnreadable: its class can't read it any more.
+            StateUnreadable: the bytes do not fit the class.
         """
         return self.kind.decode(type_url, payload, "an event")
 
     def apply(self, user: object, state: Any, event: Any) -> Any:
-        """The state after an event."""
+        """Applies an event and returns the new state."""
         after = self.method(user, state, event)
         return state if after is None else after
 
 
 Appliers = Mapping[str, Applier]
-"""By the present and the earlier names of the event classes."""
+"""Appliers, keyed by the present and the earlier names of the event classes."""
 
 NO_APPLIERS: Final[Appliers] = MappingProxyType({})
 
 
 def appliers_of(actor_class: type) -> Appliers:
-    """The events that a class takes.
+    """Returns the `@applies` methods of a class.
 
     Raises:
-        DefinitionError: a method has another form, or two of them take one event.
+        DefinitionError: a method has the wrong signature, or two methods apply the same event.
     """
     found: dict[str, Applier] = {}
     for attribute in dir(actor_class):
@@ -156,10 +156,10 @@ def _typed_dict_name(appliers: Appliers, event: dict[str, Any]) -> str:
 
 
 def fold(user: object, appliers: Appliers, state: Any, events: Iterable[Emitted]) -> Any:
-    """The state that events lead to, one after the other.
+    """Applies stored events in order, and returns the resulting state.
 
     Raises:
-        ValueError: there is one that no method takes, or that its class can't read any more.
+        ValueError: an event has no `@applies` method, or no longer fits its class.
     """
     for event in events:
         name, applier = event.name, appliers.get(event.name)
@@ -173,19 +173,19 @@ def fold(user: object, appliers: Appliers, state: Any, events: Iterable[Emitted]
 class Journal:
     """The events of one turn.
 
-    Each is applied twice: to the state that the handler sees, and to one that it never gets. If the two differ at the
-    end, the handler has changed its own in another way.
+    Each event is applied twice: to the state that the handler sees, and to a private copy. If the two differ at the end
+    of the turn, the handler has changed its state directly.
 
     Args:
         user: the actor's object.
-        appliers: of its class.
-        spare: gives the state before the turn once more, which is the taker's to change.
+        appliers: the `@applies` methods of its class.
+        spare: returns a separate, modifiable copy of the state from before the turn.
 
     Attributes:
-        emitted: by the turn so far.
-        folded: the state that these alone led to; UNFOLDED without any.
-        beginning: of which place the state was folded that the turn tells, and that state encoded.
-        is_rebuilt: the turn has made the state of its events anew.
+        emitted: the events that the turn has emitted so far.
+        folded: the private copy after these events; UNFOLDED if there are none.
+        beginning: a base snapshot that the turn computed: its sequence number, type URL and bytes.
+        is_rebuilt: the turn has rebuilt the state from the history.
     """
 
     __slots__ = ("_appliers", "_spare", "_user", "beginning", "emitted", "folded", "is_rebuilt")
@@ -201,14 +201,14 @@ class Journal:
 
     @property
     def is_silent(self) -> bool:
-        """Whether the node is to hear nothing of it."""
+        """Whether the turn has no events and no base snapshot to send to the node."""
         return not self.emitted and self.beginning is None
 
     def emit(self, state: Any, event: Any) -> Any:
-        """Takes an event; gives the state after it.
+        """Records and applies an event, and returns the new state.
 
         Raises:
-            TypeError, ValueError: no method takes it, or the turn has too many; the turn fails with that.
+            TypeError, ValueError: no method applies the event, or the turn has too many events.
         """
         kind = type(event)
         name = kind.DESCRIPTOR.full_name if hasattr(kind, "DESCRIPTOR") else kind.__name__

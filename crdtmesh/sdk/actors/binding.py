@@ -1,9 +1,13 @@
-"""Binding of a payload to the parameters of an action.
+"""Binds a payload to the parameters of an action.
 
-A JSON object is keyword arguments; any other value is the one argument of an action that has one; no payload is no
-argument, so defaults apply. An action whose only parameter takes objects (`dict`, `Any`) gets the payload whole:
-which of the two is meant must not depend on the caller's data. If all parameters after the first have defaults, a
-payload that is not keyword arguments is the first argument. Arguments are checked against the annotations (`checks`).
+A JSON object is used as keyword arguments. Any other value is the argument of an action with one parameter. Without a
+payload, the defaults apply. There are two exceptions:
+
+- If the only parameter accepts objects (`dict`, `Any`), it always receives the whole payload, so that the
+  interpretation does not depend on the caller's data.
+- If all parameters after the first have defaults, a payload that is not keyword arguments is the first argument.
+
+Arguments are checked against their annotations (`checks`).
 """
 
 from __future__ import annotations
@@ -24,7 +28,7 @@ MISSING: Final = inspect.Parameter.empty
 """No payload, or no default."""
 
 _PLAIN: Final = (str, int, float, bool, bytes, list, dict)
-"""The types that no context has: a method that forgot its own would get one in place of its argument."""
+"""If the context parameter has one of these types, the method has probably omitted `ctx`."""
 
 
 class BindingError(ValueError):
@@ -62,7 +66,7 @@ class Signature:
 
     @property
     def reads_requests(self) -> bool:
-        """Whether the argument is the stream of a call's requests; each is then bound on its own."""
+        """Whether the argument is a stream of requests. Each request is then bound separately."""
         return self._sole is not None and self._sole.is_stream
 
     @classmethod
@@ -87,7 +91,7 @@ class Signature:
         return cls(action, parameters)
 
     def bind(self, value: Any = MISSING) -> tuple[Any, ...]:
-        """The arguments for one call, defaults filled in, in the order of the parameters.
+        """Returns the arguments of one call in parameter order, with defaults filled in.
 
         Args:
             value: the payload as a plain value, or `MISSING`.
@@ -101,7 +105,7 @@ class Signature:
             return self._defaults
         sole = self._sole
         if not self.parameters and (value is None or _is_empty(value)):
-            return ()  # null for an action without parameters says as little as no payload
+            return ()  # for an action without parameters, null is the same as no payload
         if sole is not None and (sole.takes_objects or type(value) is not dict):
             return (self._checked(sole, value),)
         if self._rest is not None and self._is_first_argument(value):
@@ -163,7 +167,7 @@ def _fits(parameter: Parameter, value: Any) -> bool:
 
 
 def _is_empty(value: Any) -> bool:
-    """Whether a value is a `google.protobuf.Empty`, which is an Any where its class is not loaded."""
+    """Whether a value is a `google.protobuf.Empty`. It arrives as an `Any` if that class is not loaded."""
     descriptor = getattr(type(value), "DESCRIPTOR", None)
     name = "" if descriptor is None else descriptor.full_name
     return (value.TypeName() if name == "google.protobuf.Any" else name) == "google.protobuf.Empty"
@@ -194,7 +198,7 @@ def _parameter(declared: inspect.Parameter, hints: dict[str, Any], action: str) 
 
 def _hints(function: Callable[..., Any], action: str) -> dict[str, Any]:
     try:
-        # The name is given so that a module may import it under TYPE_CHECKING only.
+        # `Context` is supplied here, so that user modules may import it under TYPE_CHECKING only.
         return typing.get_type_hints(function, localns={"Context": Context})
     except NameError as error:
         raise DefinitionError(f"action {action!r}: an annotation names something unknown: {error}") from None

@@ -1,4 +1,4 @@
-"""The terms of a call, which travel in its metadata, and the class of its answer."""
+"""Encodes a call's options as metadata, and decodes its result."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from crdtmesh.wire import payloads
 def with_terms(
     metadata: Mapping[str, str] | None, write: str | None, operation_id: str, node: str = ""
 ) -> Mapping[str, str] | None:
-    """Metadata with the level of a call's writes, its operation id, and the node that is to run it.
+    """Returns the metadata with the call's write level, operation id and target node added.
 
     Raises:
-        ValueError: `write` names no level.
+        ValueError: `write` is not a consistency level.
     """
     terms: dict[str, str] = {NODE_METADATA: node} if node else {}
     if operation_id:
@@ -42,9 +42,10 @@ def _class_check(kind: Any) -> Check:
 
 
 def answer_as(type_url: str, payload: bytes, kind: type[AnswerT], action: str, *, may_repeat: bool = False) -> AnswerT:
-    """The answer of a call, as an object of the class that was asked for, if any.
+    """Decodes the result of a call, and converts it to `kind` unless that is `Any`.
 
-    With an operation id the call `may_repeat` an earlier one: then the answer is None, whatever the class.
+    `may_repeat` is for calls with an operation id. A deduplicated retry may have no stored result, and then returns
+    None regardless of `kind`.
     """
     if may_repeat and payloads.is_nothing(type_url):
         return cast("AnswerT", None)

@@ -28,7 +28,7 @@ __all__ = ["Check", "Mismatch", "check_for", "is_record", "required_keys", "take
 
 
 class _Scope(NamedTuple):
-    """The classes whose fields lead to an annotation, and whether the value is a result."""
+    """The enclosing classes of an annotation, to detect recursion, and whether the value is a result."""
 
     within: tuple[type, ...]
     is_result: bool
@@ -92,9 +92,10 @@ def _class_check(kind: type, scope: _Scope) -> Check | None:
 
 def _rank(annotation: Any) -> int:
     """The order in which a union tries its members: a value that fits as it is stays unconverted."""
-    if annotation is float:  # it takes an integer too
+    if annotation is float:  # also accepts an integer
         return 1
-    if annotation is dt.datetime or annotation is decimal.Decimal:  # they take a date and a number too
+    # these also accept a date and a number, respectively
+    if annotation is dt.datetime or annotation is decimal.Decimal:
         return 3
     return (
         2 if isinstance(annotation, type) and (annotation in TEXT_FORMATS or issubclass(annotation, enum.Enum)) else 0
@@ -149,7 +150,7 @@ def _anything(value: Any) -> Any:
 
 def _exactly(kind: type, name: str) -> Check:
     def check(value: Any) -> Any:
-        if type(value) is kind:  # not isinstance: True is an int to Python and not to anyone who counts apples
+        if type(value) is kind:  # not isinstance, because `True` must not pass as an int
             return value
         raise _mismatch(name, value)
 
@@ -168,7 +169,7 @@ def _float(value: Any) -> float:
 
 
 def _one_of(choices: tuple[Any, ...]) -> Check:
-    # By type and value: Literal[1] doesn't take True.
+    # Compare both type and value, so that `Literal[1]` rejects `True`.
     known = {(type(each.value), each.value): each for each in choices if isinstance(each, enum.Enum)}
     known |= {(type(choice), choice): choice for choice in choices}
 
@@ -271,18 +272,18 @@ def _dataclass_of(kind: type, scope: _Scope) -> Check:
 
 
 def _message_of(kind: Any) -> Check:
-    # Loaded already by a program that has such a class; others do without.
+    # Imported late. A program with message classes has loaded protobuf already, and others do not need it.
     from google.protobuf.json_format import Error, ParseDict
     from google.protobuf.message import Message
 
-    # Only protobuf's own have a JSON that is no object, such as the "90s" of a Duration.
+    # Only protobuf's well-known types map to JSON that is not an object, such as "90s" for a Duration.
     is_object = not kind.DESCRIPTOR.full_name.startswith("google.protobuf.")
 
     def check(value: Any) -> Any:
         if type(value) is kind:
             return value
         if type(value) is bytes and kind.DESCRIPTOR.full_name == "google.protobuf.BytesValue":
-            return kind(value=value)  # which travels as plain bytes
+            return kind(value=value)  # a BytesValue is decoded as plain bytes
         if value is None or isinstance(value, Message | bytes) or (is_object and type(value) is not dict):
             raise _mismatch(kind.__name__, value)
         try:
@@ -314,7 +315,7 @@ def _field(kind: type, name: str, check: Check, value: Any) -> Any:
 def _made(kind: type, values: dict[str, Any]) -> Any:
     try:
         return kind(**values)
-    except (TypeError, ValueError) as error:  # of a `__post_init__` that checks more
+    except (TypeError, ValueError) as error:  # raised by validation in `__post_init__`
         raise Mismatch(f"{kind.__name__}: {error}") from None
 
 

@@ -1,4 +1,4 @@
-"""The context of a turn: the state, caller and metadata that a handler sees, and the effects that it may ask for."""
+"""The context of a turn: the state, caller and metadata that a handler sees, and the effects that it may request."""
 
 from __future__ import annotations
 
@@ -117,7 +117,7 @@ class Context(Generic[StateT]):
         Repeated headers are joined with commas, and values of names that end with `-bin` are base64. Credentials are
         not included.
         """
-        if isinstance(self._headers, str):  # as the node wrote them: few actions ask
+        if isinstance(self._headers, str):  # still JSON; parsed lazily because few actions read headers
             from crdtmesh.sdk.actors.responses import read_headers
 
             self._headers = read_headers(self._headers)
@@ -373,7 +373,7 @@ class Context(Generic[StateT]):
 
     def _asked(self) -> RequestedEffects:
         if self.asks is None:
-            # Declaring actors loads no protobuf; a turn that asks for something does.
+            # Imported late, so that declaring actors does not load protobuf.
             from crdtmesh.sdk.actors.effects import RequestedEffects
 
             self.asks = RequestedEffects()

@@ -1,4 +1,4 @@
-"""The decorators that make a method an action, and that have it called by timers and channels."""
+"""The decorators that make a method an action, a timer, a subscriber or a projection."""
 
 from __future__ import annotations
 
@@ -28,18 +28,18 @@ PERIOD_S_MAX: Final = 2_147_483.0  # the wire has 31 bits for milliseconds
 
 @dataclass(slots=True)
 class Marks:
-    """The marks that decorators put on one method.
+    """The options that decorators have set on one method.
 
     Attributes:
-        name: of the action; None for the method's.
-        limit: how many jobs of it one host has at once; None for the node's default.
-        retry: its retry policy; None for the default.
-        timer_ms: how often the node calls it; None for not.
-        crons: the times at which the action is called, once in the mesh.
-        topics: whose messages run it.
-        follows: whose events it gets, and whether from the start.
+        name: the action's name; None for the method's name.
+        limit: how many jobs of the action one host runs at once; None for the node's default.
+        retry: the retry policy; None for the default.
+        timer_ms: the period of its timer; None if it has no timer.
+        crons: its cron schedules. Each occurrence runs once in the mesh.
+        topics: the topics to which it subscribes.
+        follows: the sources of the projection, each with its `from_start` flag.
         followed_as: the earlier names that `follows` was given.
-        is_in_order: kept ones come one after the other.
+        is_in_order: durable messages are delivered one at a time, in order.
     """
 
     name: str | None = None
@@ -213,18 +213,18 @@ class Declaration(NamedTuple):
 
 
 def mark_declared(actor_class: type, declaration: Declaration) -> None:
-    """Remembers with a class an actor that it was declared as, so that callers can name the class."""
+    """Records on a class that it was declared as this actor, so that callers can refer to the actor by class."""
     setattr(actor_class, _DECLARATIONS, (*declarations_of(actor_class), declaration))
 
 
 def declarations_of(actor_class: type) -> tuple[Declaration, ...]:
-    """The actors that a class was declared as; its base classes don't count."""
+    """Returns the actors that a class was declared as, ignoring declarations of its base classes."""
     found: tuple[Declaration, ...] = vars(actor_class).get(_DECLARATIONS, ())
     return found
 
 
 def marks_of(method: Any) -> Marks | None:
-    """The marks of a method; None for one that is no action."""
+    """Returns the marks of a method, or None if it is not an action."""
     return getattr(method, _MARKS, None)
 
 

@@ -1,4 +1,4 @@
-"""Effects that a turn asks for, such as calls and broadcasts, in Spawn's messages. `Context` documents each."""
+"""Builds Spawn's messages for the effects that a turn requests. `Context` documents each effect."""
 
 from __future__ import annotations
 
@@ -28,11 +28,12 @@ from crdtmesh.wire.tags import EFFECTS_MAX
 
 
 class RequestedEffects:
-    """Effects, a broadcast, and a pipe or a forward.
+    """The effects of one turn: one-way calls, a broadcast, and a pipe or a forward.
 
     Attributes:
-        workflow: all of it.
-        keeps_broadcast, answers: of `Context.broadcast`.
+        workflow: all of these, as Spawn's `Workflow` message.
+        keeps_broadcast: whether the broadcast is durable.
+        answers: the broadcast's reply action, followed by its message id if it has one.
     """
 
     __slots__ = ("answers", "keeps_broadcast", "workflow")
@@ -44,7 +45,7 @@ class RequestedEffects:
 
     @property
     def hands_on(self) -> bool:
-        """Whether another actor is to answer."""
+        """Whether the call is piped or forwarded to another actor."""
         return self.workflow.HasField("pipe") or self.workflow.HasField("forward")
 
     def effect(
@@ -80,12 +81,12 @@ class RequestedEffects:
         self.workflow.broadcast.CopyFrom(message)
 
     def pipe(self, actor: str, action: str, parent: str) -> None:
-        """See `Context.pipe`; takes the place of an earlier forward."""
+        """See `Context.pipe`. Replaces an earlier forward."""
         _check_target(actor, action)
         self.workflow.pipe.CopyFrom(protocol_pb2.Pipe(actor=actor, action_name=action, register_ref=parent))
 
     def forward(self, actor: str, action: str, parent: str) -> None:
-        """See `Context.forward`; takes the place of an earlier pipe."""
+        """See `Context.forward`. Replaces an earlier pipe."""
         _check_target(actor, action)
         self.workflow.forward.CopyFrom(protocol_pb2.Forward(actor=actor, action_name=action, register_ref=parent))
 
@@ -100,11 +101,11 @@ def invocation(
     metadata: Mapping[str, str] | None,
     call_id: str = "",
 ) -> protocol_pb2.InvocationRequest:
-    """A call whose answer nobody waits for, now or later.
+    """Builds the request for a one-way call, which may be delayed.
 
     Raises:
-        PayloadError: the payload can't travel.
-        ValueError: the time is none.
+        PayloadError: the payload can't be serialized.
+        ValueError: the time or the call id is invalid.
     """
     if call_id != "":
         if not isinstance(call_id, str) or len(call_id) > CALL_ID_CHARS_MAX or not call_id.isprintable():

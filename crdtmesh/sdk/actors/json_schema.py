@@ -1,7 +1,7 @@
-"""JSON Schemas of actions: the argument and the answer of each, from its annotations.
+"""Generates JSON Schemas for the argument and result of each action from its annotations.
 
-A host sends them with its registration, for forms and for programs that ask; OpenAPI and TypeScript are written from
-them. Calls are checked by `binding`, as ever.
+A host sends the schemas with its registration. They are used for input forms, OpenAPI and TypeScript types. They do not
+validate calls; `binding` does that.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from crdtmesh.sdk.actors.system import ActionSpec, System
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 from crdtmesh.wire.payloads import is_model
 
-# Of a system in one message to the node; further actions come without a schema.
+# Limit on the schemas of one system, which share a message to the node. Further actions get no schema.
 _SIZE_BYTES_MAX: Final = 512 * 1024
 
 _PLAIN: Final[Mapping[Any, dict[str, Any]]] = {
@@ -39,7 +39,7 @@ _LISTS: Final = (list, set, frozenset, tuple)
 
 
 def action_schemas(system: System) -> list[actors_pb2.ActionSchema]:
-    """The schemas of all actions of a system that can be called, as far as there is room."""
+    """Returns the schemas of a system's actions, up to the size limit."""
     found: list[actors_pb2.ActionSchema] = []
     size_bytes = 0
     for spec in system.actors.values():
@@ -72,7 +72,7 @@ def summary_of(documented: object) -> str:
 
 
 def argument_of(action: ActionSpec, found: Definitions) -> dict[str, Any] | None:
-    """The schema of a call's argument: that of a sole parameter, whose name is the title; an object for several."""
+    """Returns the argument's schema: that of a sole parameter, titled with its name, or an object for several."""
     hints = _hints(action)
 
     def field(parameter: inspect.Parameter) -> dict[str, Any]:
@@ -94,7 +94,7 @@ def argument_of(action: ActionSpec, found: Definitions) -> dict[str, Any] | None
 
 
 def answer_of(action: ActionSpec, found: Definitions) -> dict[str, Any] | None:
-    """The schema of an action's answer, or of each answer if it streams; None for no answer."""
+    """Returns the schema of an action's result, or of each item if it streams. Returns None for `-> None`."""
     answer = _hints(action).get("return", Any)
     if action.is_stream:
         answer = next(iter(typing.get_args(answer)), Any)
@@ -113,10 +113,10 @@ def _default(value: Any) -> dict[str, Any]:
 
 
 class Definitions:
-    """Makes schemas of annotations.
+    """Converts annotations to schemas, and collects the class definitions that they refer to.
 
     Args:
-        place: where `found` stands in the document, as references begin.
+        place: the prefix of references, which is the location of `found` in the document.
 
     Attributes:
         found: the classes that the schemas mention, by name.
@@ -128,14 +128,14 @@ class Definitions:
         self.found: dict[str, dict[str, Any]] = {}
 
     def text(self, make: Callable[[Definitions], dict[str, Any] | None]) -> str:
-        """A schema with its definitions; empty for none."""
+        """Returns the schema from `make` with its definitions as JSON text, or "" if there is no schema."""
         schema = make(self)
         if schema is None:
             return ""
         return json.dumps({**schema, "$defs": self.found} if self.found else schema, allow_nan=False)
 
     def of(self, hint: Any) -> dict[str, Any]:
-        """The schema of an annotation; for a type without a certain form in JSON, one that lets all values pass."""
+        """Returns the schema of an annotation. For a type without a known JSON format, it accepts anything."""
         if isinstance(hint, type | None) and hint in _PLAIN:
             return dict(_PLAIN[hint])
         origin, arguments = typing.get_origin(hint), typing.get_args(hint)

@@ -1,4 +1,4 @@
-"""Import of an actor system by its `MODULE:SYSTEM`."""
+"""Imports an actor system from a `MODULE:SYSTEM` reference."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ _FORM: Final = re.compile(r"(?P<module>[A-Za-z_]\w*(?:\.[A-Za-z_]\w*)*):(?P<attr
 
 
 def load_system(text: str) -> System:
-    """Imports the module, with the current directory on the path, and takes its attribute.
+    """Imports the module, with the current directory on the path, and returns the named system.
 
     Args:
         text: such as "examples.shops:system".
 
     Raises:
-        DefinitionError: the text has another form, the module is missing or fails at import, or the attribute is no
-            `System`; the message names file and line of the failure, or the nearest system.
+        DefinitionError: the text is malformed, the module is missing or fails at import, or the attribute is not a
+            `System`. The message gives the file and line, or suggests a similar name.
     """
     match = _FORM.fullmatch(text)
     if match is None:
@@ -41,7 +41,7 @@ def load_system(text: str) -> System:
     name = match["module"]
     module = _imported(name, directory)
     if getattr(module, "__file__", None) is None and not vars(module).get(match["attribute"]):
-        # Any folder of that name counts as a package to Python, such as /home.
+        # Python imports any folder of that name as a namespace package, even /home.
         folders = ", ".join(map(str, getattr(module, "__path__", ())))
         raise DefinitionError(f"no module {name!r} in {directory}, only a folder of that name: {folders}")
     systems = [key for key, value in vars(module).items() if isinstance(value, System)]
@@ -68,20 +68,20 @@ def _imported(name: str, directory: str) -> ModuleType:
     except DefinitionError as error:
         raise DefinitionError(f"{_place(error, directory)}{error}") from error
     except SyntaxError as error:
-        # Of a file in UTF-16, which PowerShell writes, Python says no more than that it has null bytes.
+        # PowerShell writes files in UTF-16, for which Python only reports null bytes.
         is_encoding = any(sign in error.msg for sign in ("null bytes", "codec", "Non-UTF-8"))
         hint = "; save the file as UTF-8" if is_encoding else ""
         raise DefinitionError(
             f"module {name!r} can't be imported: {_place(error, directory)}{type(error).__name__}: {error.msg}{hint}"
         ) from error
-    except (Exception, SystemExit) as error:  # a module that ends its process would do so at each new start
+    except (Exception, SystemExit) as error:  # a module that calls `sys.exit` would do so at every restart
         raise DefinitionError(
             f"module {name!r} can't be imported: {_place(error, directory)}{type(error).__name__}: {error}"
         ) from error
 
 
 def _place(error: BaseException, directory: str) -> str:
-    """File and line in the user's own code where an import failed, as the beginning of a message."""
+    """Returns the file and line in the user's code at which an import failed, as a message prefix."""
     if isinstance(error, SyntaxError) and error.filename:
         return f"{_short(error.filename, directory)}, line {error.lineno}: "
     package = str(Path(__file__).parents[1])
@@ -90,7 +90,7 @@ def _place(error: BaseException, directory: str) -> str:
         for frame in traceback.extract_tb(error.__traceback__)
         if not frame.filename.startswith(("<frozen", package)) and frame.filename != importlib.__file__
     ]
-    # Library code that fails was called from somewhere in the user's folder.
+    # If library code failed, point to the line in the user's folder that called it.
     own = [frame for frame in frames if frame[0].startswith(directory + os.sep) and "site-packages" not in frame[0]]
     if not frames:
         return ""

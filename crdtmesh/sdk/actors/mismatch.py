@@ -7,7 +7,7 @@ from typing import Any, TypeAlias
 
 
 class Mismatch(ValueError):
-    """A value doesn't fit an annotation; the text names the expected type and the value that came."""
+    """A value doesn't fit an annotation; the text names the expected type and the actual value."""
 
 
 Check: TypeAlias = Callable[[Any], Any]

@@ -1,7 +1,7 @@
-"""Opaque states: nodes keep them whole and unread, and handlers see a dataclass, a protobuf message or a dict.
+"""Opaque states, which nodes store as uninterpreted bytes, and handlers see as a dataclass, message or dict.
 
-Decides how such a state travels (a message as itself, the others as JSON) and which state an actor begins with. Leaves
-out the host's copy of one (`opaque_copy`).
+This module defines their encoding (protobuf for messages, JSON for the rest) and an actor's initial state. The host's
+copy of a state is in `host.opaque_copy`.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ _UNSET: Final = object()
 
 
 class StateUnreadable(ValueError):
-    """A state that was written by other code than this doesn't fit the declared class; the turn left nothing."""
+    """A state that other code wrote doesn't fit the declared class. The turn changed nothing."""
 
 
 class OpaqueType:
@@ -35,7 +35,7 @@ class OpaqueType:
         """Takes a dataclass, a TypedDict, a Pydantic model, a protobuf message class, `dict` or `dict[str, X]`.
 
         Raises:
-            DefinitionError: it is none of these, or a field has an annotation without check.
+            DefinitionError: the annotation is something else, or a field has an unsupported annotation.
         """
         kind: Any = typing.get_origin(annotation) or annotation
         is_message = isinstance(kind, type) and hasattr(kind, "DESCRIPTOR")
@@ -51,10 +51,10 @@ class OpaqueType:
         self.name: str = kind.DESCRIPTOR.full_name if is_message else kind.__name__
 
     def initial(self, value: Any = _UNSET) -> tuple[str, bytes]:
-        """The initial state of an actor, encoded: the given state, else an object made without arguments.
+        """Returns the encoded initial state: the given value, or else an object created without arguments.
 
         Raises:
-            DefinitionError: the state is none of this type, or the class needs arguments.
+            DefinitionError: the value has the wrong type, or the class needs arguments.
         """
         try:
             encoded = self.encode(self._kind() if value is _UNSET or value is None else value)
@@ -73,10 +73,10 @@ class OpaqueType:
         return True
 
     def encode(self, value: Any) -> tuple[str, bytes]:
-        """The two parts of an Any.
+        """Encodes a state as the type URL and bytes of a protobuf `Any`.
 
         Raises:
-            PayloadError: the value is no state of this type.
+            PayloadError: the value is not of this type.
         """
         if not isinstance(value, self._kind):
             raise payloads.PayloadError(f"ctx.state: expected {self.name}, got {type(value).__name__}")
@@ -85,10 +85,10 @@ class OpaqueType:
         return payloads.encode_object(value)
 
     def decode(self, type_url: str, data: bytes, what: str = "the state") -> Any:
-        """The state as the handler sees it.
+        """Decodes a stored state for a handler.
 
         Raises:
-            StateUnreadable: the bytes are no state of this type.
+            StateUnreadable: the bytes do not fit this type.
         """
         try:
             return self._check(payloads.decode(type_url, data))
@@ -98,10 +98,10 @@ class OpaqueType:
             ) from None
 
     def copy(self, type_url: str, data: bytes) -> Any:
-        """The state that a handler left, as the next one sees it.
+        """Decodes a state that a handler has just produced, as the next turn would see it.
 
         Raises:
-            PayloadError: nobody could read it back.
+            PayloadError: the state cannot be read back.
         """
         try:
             return self._check(payloads.decode(type_url, data))

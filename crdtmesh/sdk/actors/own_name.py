@@ -1,6 +1,6 @@
-"""`ctx.actor`: the name of the actor that runs, by which it also calls others.
+"""`ctx.actor`: the running actor's name, which is also callable to reach other actors.
 
-`ctx.actor` was a text before `ctx.actor(Stock, "milk")` came, and is one for everybody who only reads it.
+It is a subclass of `str`, so that programs that use `ctx.actor` as a string keep working.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ A = TypeVar("A")
 
 
 class Others(Protocol):
-    """By which a turn calls other actors."""
+    """The interface through which a turn calls other actors."""
 
     def actor(self, system: Any, name: str, *, parent: str, timeout: float | None) -> Any:
-        """One of them, whose actions are methods."""
+        """Returns a proxy for another actor."""
         ...
 
     def history(self) -> AsyncGenerator[Any, None]:
@@ -29,7 +29,7 @@ class Others(Protocol):
 class OwnName(str):
     """The name of the actor.
 
-    Called, it gives another actor, whose answers this turn waits for: `left = await ctx.actor(Stock, "milk").take(2)`.
+    Calling it returns a proxy for another actor: `left = await ctx.actor(Stock, "milk").take(2)`.
     """
 
     __slots__ = ("_action", "_calls")
@@ -39,12 +39,12 @@ class OwnName(str):
 
     @classmethod
     def of(cls, name: str, action: str, calls: Others | None) -> Self:
-        """Makes one.
+        """Creates the name for one turn.
 
         Args:
-            name: of the actor.
-            action: that runs.
-            calls: the means to call other actors; None where the action can't wait for them.
+            name: the actor's name.
+            action: the running action, for error messages.
+            calls: makes calls to other actors; None if the action cannot await them.
         """
         made = cls(name)
         made._action, made._calls = action, calls
@@ -55,17 +55,17 @@ class OwnName(str):
     @overload
     def __call__(self, system: type[A], name: str, *, parent: str = "", timeout: float | None = None) -> A: ...
     def __call__(self, system: Any, name: str, *, parent: str = "", timeout: float | None = None) -> Any:
-        """Another actor, whose actions are methods, as of `client.actor`.
+        """Returns a proxy whose methods call another actor's actions, like `client.actor`.
 
-        The other actor's changes stay when this turn fails later. A call has the time that is left of this turn. A
-        refusal that isn't caught goes on to the caller. When this turn is repeated under its operation id, the calls
-        that it made are not done again; short answers come again, else None.
+        The other actor's changes remain if this turn fails later. A call inherits this turn's deadline, and an uncaught
+        `Refused` propagates to this turn's caller. If this turn is retried with the same operation id, its calls are
+        deduplicated: they return their first result if it was small, and otherwise None.
 
         Args:
             system: name of the actor system, or the class that declares the actor.
-            name: of the actor.
-            parent: the template that it is an instance of; it is spawned if need be. A class knows its own.
-            timeout: of each call, in seconds, within the time that is left.
+            name: the actor's name.
+            parent: the actor's template; the instance is spawned if necessary. Not needed with a class.
+            timeout: the timeout of each call in seconds, which cannot extend this turn's deadline.
 
         Raises:
             DefinitionError: the class declares no such actor, or several.

@@ -1,4 +1,4 @@
-"""Progress of a job: the steps that its handler reports, from any thread, for the host to pass on."""
+"""Collects the progress reports of a job's handler, from any thread, and rate-limits them."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ from collections.abc import Callable
 from typing import Final
 
 PERIOD_S: Final = 0.25
-"""How often a node is told. A handler may tell a million times."""
+"""The minimum time between two reports to the node. A handler may report far more often."""
 
 
 class Progress:
     """The steps that the handler of one job reports, from any thread.
 
     Args:
-        tell: takes fraction and text, in the event loop.
+        tell: called on the event loop with the latest fraction and text.
     """
 
     __slots__ = ("_is_due", "_last", "_loop", "_tell", "is_over")
@@ -27,7 +27,7 @@ class Progress:
         self.is_over = False
 
     def __call__(self, fraction: float, text: str) -> None:
-        """Takes a step, which is sent unless a later one comes first."""
+        """Records a step, which replaces any unsent step. Raises `CancelledError` if the job is over."""
         if self.is_over:
             raise asyncio.CancelledError("the job was cancelled")
         self._last = fraction, text

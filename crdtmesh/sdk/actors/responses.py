@@ -1,4 +1,4 @@
-"""Response metadata: headers, trailers and a status, which an action gives its contract's callers beside answers."""
+"""Response headers, trailers and gRPC statuses that an action sends to the callers of its contract."""
 
 from __future__ import annotations
 
@@ -15,16 +15,16 @@ from crdtmesh.wire.gen.crdtmesh.v1 import values_pb2
 from crdtmesh.wire.response_fields import BINARY_SUFFIX, FIELDS_SIZE_BYTES_MAX, check_field, size_of
 
 MESSAGE_CHARS_MAX: Final = 2_000
-"""Of a status, as of every failure."""
+"""Limit on the message of a status; the same as for other failures."""
 
 
 class Response:
     """Headers and trailers of one call.
 
     Attributes:
-        is_heard: whether the caller takes them: it called a contract.
-        headers: to be sent with the next answer.
-        trailers: to be sent behind the last one.
+        is_heard: whether the caller receives them, which is the case if it called through a contract.
+        headers: sent with the next answer.
+        trailers: sent after the last answer.
     """
 
     __slots__ = ("headers", "is_heard", "trailers")
@@ -36,14 +36,14 @@ class Response:
 
     @property
     def says_something(self) -> bool:
-        """Whether there is any."""
+        """Whether any header or trailer is set."""
         return bool(self.headers or self.trailers)
 
     def put(self, fields: dict[str, str], name: str, value: str | bytes) -> None:
         """Sets a field.
 
         Raises:
-            ValueError: there can be no such field, or there are too many.
+            ValueError: the name or value is invalid, or the fields exceed the size limit.
         """
         name = name.lower()
         if isinstance(value, bytes):
@@ -57,7 +57,7 @@ class Response:
         fields[name] = value
 
     def write(self, item: pb.StreamItem, *, is_last: bool) -> None:
-        """Has an answer carry the headers that are not sent yet, and the last answer the trailers."""
+        """Adds the unsent headers to an item, and also the trailers if it is the last item."""
         if self.headers:
             item.headers.update(self.headers)
             self.headers = {}
@@ -66,7 +66,7 @@ class Response:
 
 
 def read_headers(text: str) -> Mapping[str, str]:
-    """The headers of a request, as its node wrote them; none for a text that no node would write."""
+    """Parses the request headers that the node sent as JSON. Malformed text gives no headers."""
     try:
         found = json.loads(text)
     except (RecursionError, ValueError):
@@ -75,11 +75,11 @@ def read_headers(text: str) -> Mapping[str, str]:
 
 
 def put(item: pb.StreamItem, answer: Any, response: Response | None) -> None:
-    """Puts an answer into an item, or the status that the action gave in its place.
+    """Stores an answer in an item, or a `StatusError` that the action returned or yielded instead.
 
     Raises:
-        PayloadError: it can't travel.
-        StatusError: the caller takes none.
+        PayloadError: the answer can't be serialized.
+        StatusError: the answer is a status, and the caller did not use a contract.
     """
     if not isinstance(answer, StatusError):
         item.value.type_url, item.value.value = payloads.encode(answer)
@@ -90,15 +90,15 @@ def put(item: pb.StreamItem, answer: Any, response: Response | None) -> None:
 
 
 def answered(response: Response | None, result: Any, *, is_handed_on: bool) -> Any:
-    """The caller's answer for a result: the result itself, if the action gave no header, trailer or status.
+    """Wraps a result in a `StreamItem` if the caller needs its headers, trailers or status, or else returns it.
 
     Args:
-        response: of the turn.
-        result: of the turn.
-        is_handed_on: whether another actor answers in its place.
+        response: the turn's headers and trailers.
+        result: the value that the handler returned.
+        is_handed_on: whether the call is piped or forwarded to another actor.
 
     Raises:
-        StatusError: the result is one, and its caller takes none.
+        StatusError: the result is a status that cannot be delivered as such.
     """
     is_status = isinstance(result, StatusError)
     if type(result) is pb.StreamItem or not (is_status or (response is not None and response.says_something)):
@@ -114,7 +114,7 @@ def answered(response: Response | None, result: Any, *, is_handed_on: bool) -> A
 
 
 def refused(response: Response | None, error: BaseException) -> pb.StreamItem | None:
-    """The caller's answer for a turn that was undone; None if the error is to be told as every failure is."""
+    """Returns the item for a `StatusError` raised in a call through a contract, or None for an ordinary failure."""
     if response is None or not response.is_heard or not isinstance(error, StatusError):
         return None
     item = pb.StreamItem(is_end=True)

@@ -1,4 +1,4 @@
-"""The error by which an action tells the callers of its contract a status of gRPC."""
+"""`StatusError`, with which an action returns a gRPC status to the callers of its contract."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ StatusCode: TypeAlias = Literal[
     "data_loss",
     "unauthenticated",
 ]
-"""The codes of gRPC, in the order of their numbers from 1 on."""
+"""The gRPC status codes in numeric order, starting at 1."""
 
 STATUS_NUMBERS: Final = {name: number for number, name in enumerate(get_args(StatusCode), 1)}
 
 DETAILS_SIZE_BYTES_MAX: Final = 2 * 1024
-"""They travel as base64 in trailers, of which gRPC's clients take 8 KiB."""
+"""Details are sent as base64 in trailers, and gRPC clients accept only 8 KiB of trailers."""
 
 
 class StatusError(Exception):
@@ -53,7 +53,7 @@ class StatusError(Exception):
     """
 
     def __init__(self, code: StatusCode, message: str = "", *, details: Iterable[Message] = ()) -> None:
-        """Makes the error.
+        """Creates the error.
 
         Args:
             code: one of the codes of gRPC, in lower case.

@@ -9,9 +9,9 @@
             ctx.state.add(item)
             return sorted(ctx.state)
 
-Decides whether a declaration is valid, and says so when it is made. Leaves out running the actors (`host`). One object
-of the class is made for each actor name in each host process, and for each active instance of a template; its
-attributes on `self` are neither replicated nor kept: state is `ctx.state`.
+Declarations are validated when they are made; `host` runs them. Each host process creates one object of the class for
+each named actor and for each active instance of a template. Attributes on `self` are neither replicated nor stored; use
+`ctx.state` for state.
 """
 
 from __future__ import annotations
@@ -51,21 +51,21 @@ class ActionSpec:
     """One action of an actor class.
 
     Attributes:
-        name: the name that callers ask for.
+        name: the name that callers use.
         signature: its parameters.
         call: takes the object, the context and the bound arguments in the signature's order.
-        is_async: whether `call` gives a coroutine.
-        is_stream: whether `call` gives a generator: each value that it yields is an answer.
-        reads_requests: whether its argument is the stream of a call's requests.
-        timer_ms: the node calls it so often while the actor is active; None for not.
-        limit: how many jobs of it one host has at once; None for the node's default.
-        retry: its retry policy; None for the default.
-        crons: the times at which the action is called, once in the mesh.
-        topics: whose messages run it.
-        follows: whose events it gets, and whether from the start.
-        events: the names of the event classes that it takes; empty for all.
-        followed_as: its earlier names.
-        is_in_order: kept ones come one after the other.
+        is_async: whether `call` returns a coroutine.
+        is_stream: whether `call` returns a generator, which yields the answers.
+        reads_requests: whether its argument is a stream of requests.
+        timer_ms: the period of its timer; None if it has no timer.
+        limit: how many jobs of the action one host runs at once; None for the node's default.
+        retry: the retry policy; None for the default.
+        crons: its cron schedules. Each occurrence runs once in the mesh.
+        topics: the topics to which it subscribes.
+        follows: the sources of the projection, each with its `from_start` flag.
+        events: the names of the event classes that the projection accepts; empty for all.
+        followed_as: the projection's earlier names.
+        is_in_order: durable messages are delivered one at a time, in order.
     """
 
     name: str
@@ -86,7 +86,7 @@ class ActionSpec:
 
     @property
     def is_timed(self) -> bool:
-        """Whether the node calls it by itself."""
+        """Whether the action has a timer or a cron schedule."""
         return self.timer_ms is not None or bool(self.crons)
 
     @property
@@ -101,16 +101,16 @@ class ActorSpec:
 
     Attributes:
         name: unique in its system.
-        actor_class: made once per host process, without arguments.
+        actor_class: instantiated in each host process, without arguments.
         state: the class of its live state, or the type of its opaque state; None for a stateless actor.
         actions: by name.
         is_template: instances are spawned from it.
-        initial: the first value of an opaque state, as the two parts of an Any.
-        tags: that stand beside an opaque state when it begins.
+        initial: the type URL and bytes of the initial opaque state.
+        tags: the initial tags of an opaque state.
         settings: tags that tell the node how to run it.
         channels: topics whose messages run the action `receive`.
-        idle_timeout_ms: after which an activation without calls is put out; 0 for the node's default.
-        appliers: the method that applies each kind of event to the state; none where the events are the calls.
+        idle_timeout_ms: the idle time after which the actor is passivated; 0 for the node's default.
+        appliers: the `@applies` methods; empty if the actor has none.
         folding: the actions that rebuild the state from the events.
     """
 
@@ -129,7 +129,7 @@ class ActorSpec:
 
     @property
     def has_history(self) -> bool:
-        """Whether the actor's events are kept."""
+        """Whether the actor has an event history."""
         return HISTORY_TAG in self.settings
 
 
@@ -139,13 +139,13 @@ class System:
     __slots__ = ("_actors", "name")
 
     def __init__(self, name: str) -> None:
-        """Starts an empty system.
+        """Creates an empty system.
 
         Args:
             name: the actor system's name in the mesh; 1 to 255 characters.
 
         Raises:
-            DefinitionError: the name can't be one.
+            DefinitionError: the name is invalid.
         """
         self.name = _checked_name("system", name)
         self._actors: dict[str, ActorSpec] = {}
@@ -334,7 +334,7 @@ def _state_class(state: Any) -> type[LiveState] | OpaqueType | None:
 
 
 def _following_state(actor_class: type, options: _Options) -> tuple[OpaqueType, tuple[str, bytes]]:
-    """The state of a follower, and how it begins; one that declares none has a dict, with which its places are kept."""
+    """Returns a projection's state type and initial state. A stateless one gets a dict, which carries its offsets."""
     if options.state is None:
         return (kind := OpaqueType(dict)), kind.initial()
     if isinstance(options.state, OpaqueType) and PLACEMENT_TAG not in options.settings:

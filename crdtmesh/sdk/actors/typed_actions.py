@@ -1,9 +1,9 @@
-"""The types of actions, by which mypy and editors know those of `client.actor(ShoppingCart, "mary")`.
+"""Types that let type checkers and editors know the actions of `client.actor(ShoppingCart, "mary")`.
 
-At run time an action is the method that was marked, and an actor that is called is an `ActorProxy`. To type checkers
-both are the class itself, whose actions can be called in two ways: with a context, as the host does and tests do, and
-without, as clients do. The asyncio client gives an object of the class, whose actions are awaited; the client for
-scripts gives the class, whose actions return their answers.
+At run time, an action is an ordinary method, and `client.actor` returns a proxy. Type checkers see the actor's class
+instead of the proxy. Its actions have two overloads: with a context, for hosts and tests, and without, for clients. The
+asyncio client is typed as returning an instance of the class, whose actions are awaited. The blocking client is typed
+as returning the class itself, whose actions return their results directly.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ A = TypeVar("A")
 
 
 class Action(Protocol[P, R_co, Answer_co]):
-    """A method that was marked as an action, as it stands in its class."""
+    """The type of a method that is marked as an action."""
 
     @property
     def __name__(self) -> str:
@@ -41,7 +41,7 @@ class Action(Protocol[P, R_co, Answer_co]):
 
 
 class OfObject(Protocol[P, R_co, Answer_co]):
-    """An action of an object: of the actor in its host, or of the proxy of the asyncio client."""
+    """An action accessed on an instance: the actor in its host, or the proxy of the asyncio client."""
 
     @overload
     def __call__(self, ctx: Context[Any], /, *arguments: P.args, **named: P.kwargs) -> R_co: ...
@@ -50,7 +50,7 @@ class OfObject(Protocol[P, R_co, Answer_co]):
 
 
 class OfClass(Protocol[P, R_co, Answer_co]):
-    """An action of a class: the method, or an action of the proxy of the client for scripts."""
+    """An action accessed on the class: the unbound method, or the proxy of the blocking client."""
 
     @property
     def __name__(self) -> str:
@@ -64,7 +64,7 @@ class OfClass(Protocol[P, R_co, Answer_co]):
 
 
 class NamedAction(Protocol):
-    """The decorator that `action(name=...)` gives: it marks a method."""
+    """The type of the decorator that `action(name=...)` returns."""
 
     @overload
     def __call__(

@@ -1,4 +1,4 @@
-"""Calls of an actor by its class: which actor is meant, and how the arguments and the answer of each action travel."""
+"""Proxies that call an actor through its class: they find the actor, bind arguments and convert results."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from crdtmesh.wire import payloads
 
 
 def proxy_of(client: Invoker, system: Any, name: str, parent: str, timeout: float | None) -> Any:
-    """An actor as an object: by the class that declares it in place of the system, or by its names; see `Client.actor`.
+    """Returns a proxy for an actor. `system` is a system's name or the actor's class; see `Client.actor`.
 
     Raises:
         DefinitionError: as `declared_ref`.
@@ -30,10 +30,10 @@ def proxy_of(client: Invoker, system: Any, name: str, parent: str, timeout: floa
 
 
 def declared_ref(actor_class: type, name: str, parent: str = "") -> ActorRef:
-    """The actor of a name that a class was declared as, or the instance of that name of its template.
+    """Resolves a name to the actor that a class declares, or else to an instance of the class's template.
 
     Raises:
-        DefinitionError: the class was declared as no such actor, or as several.
+        DefinitionError: the class declares no such actor, or several.
     """
     declared = declarations_of(actor_class)
     found = {ActorRef(each.system, name) for each in declared if not each.is_template and each.name == name}
@@ -49,7 +49,7 @@ def declared_ref(actor_class: type, name: str, parent: str = "") -> ActorRef:
 
 
 class Caller(Protocol):
-    """The part of either client that calls an action: to wait for its answer, or with it."""
+    """The part of either client that a proxy needs."""
 
     @property
     def invoke(self) -> Callable[..., Any]:
@@ -91,10 +91,10 @@ class _Action(NamedTuple):
     returns: Any
 
     def argument(self, values: tuple[Any, ...], named: dict[str, Any]) -> Any:
-        """The payload of a call: the value of an action's only parameter, else an object of all that are given.
+        """Returns a call's payload: the value of the sole parameter, or else an object of the given arguments.
 
         Raises:
-            TypeError: as Python says it of a call.
+            TypeError: the arguments do not match the signature.
         """
         given = self.signature.bind(*values, **named).arguments
         if len(self.signature.parameters) != 1 or not given:
@@ -103,7 +103,7 @@ class _Action(NamedTuple):
         return payloads.NULL if value is None else value
 
 
-@functools.lru_cache(maxsize=4_096)  # of the classes of a program, each with its actions
+@functools.lru_cache(maxsize=4_096)  # one entry per class and action
 def _action_of(actor_class: type, attribute: str) -> _Action:
     method = inspect.getattr_static(actor_class, attribute, None)
     marks = marks_of(method)
@@ -117,7 +117,7 @@ def _action_of(actor_class: type, attribute: str) -> _Action:
 
 
 def _readable(annotation: Any) -> Any:
-    """The class that the answer is made of; Any where the annotation says nothing of the payload."""
+    """Returns the type to which results are converted, or `Any` if the annotation is None or unsupported."""
     if annotation in (None, type(None)):
         return Any
     try:

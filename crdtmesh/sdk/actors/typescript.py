@@ -15,15 +15,15 @@ _NAME: Final = re.compile(r"[A-Za-z_$][\w$]*", re.ASCII)
 
 
 def declarations(system: System) -> str:
-    """A module with an interface of the system: its actors by name, with a method for each action.
+    """Returns a TypeScript module with an interface for the system: its actors by name, with a method per action.
 
-    A method has the argument that a call carries: the value itself for an action with one parameter, an object with the
-    names of several. An instance of a template is `TEMPLATE/NAME`.
+    A method takes the call's payload: the value itself if the action has one parameter, or an object if it has several.
+    An instance of a template is named `TEMPLATE/NAME`.
     """
     words = "".join(word[:1].upper() + word[1:] for word in re.findall(r"[A-Za-z0-9]+", system.name))
     name = words if words[:1].isalpha() else f"System{words}"
     found = Definitions(place="")
-    found.found[name] = {}  # no dataclass gets this name
+    found.found[name] = {}  # reserves the name, so that no dataclass gets it
     actors = [line for spec in system.actors.values() for line in _actor(spec, found)]
     del found.found[name]
     head = f"// The actors of the system {json.dumps(system.name)}, as `crdtmesh types` found them in Python.\n"
@@ -53,7 +53,7 @@ def _actor(spec: ActorSpec, found: Definitions) -> Iterator[str]:
 
 
 def _argument(action: ActionSpec, found: Definitions) -> str:
-    """The one argument of a call, or none."""
+    """Returns the TypeScript parameter of an action, or "" if it has none."""
     schema = argument_of(action, found)
     if schema is None:
         return ""
@@ -69,7 +69,7 @@ def _members(schema: Mapping[str, Any]) -> Iterator[str]:
 
 
 def _type(schema: Mapping[str, Any] | bool | None) -> str:  # noqa: PLR0911 - one case for each keyword
-    """A schema in TypeScript; `unknown` for one that lets all pass."""
+    """Converts a schema to a TypeScript type. A schema that accepts anything becomes `unknown`."""
     if schema is None:
         return "null"
     if isinstance(schema, bool):
@@ -96,11 +96,11 @@ def _key(name: str) -> str:
 
 
 def _template(text: str) -> str:
-    """A text within backquotes."""
+    """Escapes text for a template literal."""
     return re.sub(r"([`\\$])", r"\\\1", text)
 
 
 def _comment(documented: object, indent: str) -> Iterator[str]:
-    """The first line of a docstring, which must not end the comment that it stands in."""
+    """Yields the first line of a docstring as a comment, with any `*/` escaped."""
     if first := summary_of(documented):
         yield f"{indent}/** {first.replace('*/', '* /')} */"

@@ -1,1 +1,4 @@
-"""The clients of the mesh: calls, watches, subscriptions, tickets, views of the cluster."""
+"""The client API: calls, jobs, watches, subscriptions, access tickets and cluster status.
+
+`methods` has the methods that the asyncio client (`client`) and the blocking client (`sdk.sync`) share. Read it first.
+"""

@@ -1,4 +1,4 @@
-"""Watches of answers: the stream behind `client.answers`."""
+"""Implements `client.answers`, which watches the result of an action."""
 
 from __future__ import annotations
 
@@ -16,20 +16,20 @@ from crdtmesh.wire.tags import ON_CANCEL_METADATA, ON_OPEN_METADATA
 async def watched(
     nodes: Dialer, request: protocol_pb2.InvocationRequest, *, on_open: str, on_cancel: str, hosts_timeout_s: float
 ) -> AsyncGenerator[tuple[str, bytes], None]:
-    """The answers of a watch, as type URL and bytes; equal ones never follow each other, and a slow reader lacks some.
+    """Yields an action's results as type URL and bytes. Repeats are dropped, and a slow reader skips results.
 
     Args:
-        nodes: where to ask.
-        request: the call to make again and again.
-        on_open: an action that says that somebody watches; empty for none.
-        on_cancel: one that says that the reader has gone, likewise.
-        hosts_timeout_s: how long a node that came back may lack the actor's host, in seconds.
+        nodes: finds a node for each attempt.
+        request: the call that the node repeats whenever the state changes.
+        on_open: an action to call when the watch starts; empty for none.
+        on_cancel: an action to call when the reader has gone; empty for none.
+        hosts_timeout_s: how long to wait for the actor's host after reconnecting, in seconds.
 
     Raises:
-        CallError: a call was refused, or there was no node for too long.
+        CallError: a call was refused, or no node was reachable for too long.
     """
-    # A node that stops in good order makes no call of `on_cancel`, so the state still says that somebody watches.
-    # A connection that breaks looks the same whether its node died or lives on and has made that call.
+    # A node that shuts down cleanly does not call `on_cancel`, so `on_open` need not be repeated. After a broken
+    # connection it must be repeated, because the node may have survived and called `on_cancel`.
     is_announced = False
 
     async def open_call(failure: CallError | None) -> Any:

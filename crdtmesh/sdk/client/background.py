@@ -1,7 +1,7 @@
-"""An event loop in a thread of its own, one for all blocking clients of a process.
+"""The background event loop that all blocking clients of a process share.
 
-The loop is never closed. gRPC's asyncio calls leave callbacks behind that run after their end, and gRPC wakes every
-loop that it has seen: with a closed loop both print tracebacks on standard error.
+The loop is never closed. gRPC runs callbacks after its calls have ended, and it wakes every loop that it has seen. With
+a closed loop, both would print tracebacks.
 """
 
 from __future__ import annotations
@@ -13,28 +13,28 @@ import os
 import threading
 from typing import Final
 
-# A connection's last steps take milliseconds; a program's end is not to hang on one that goes on.
+# Closing a connection takes milliseconds. The limit keeps a program from hanging at exit.
 _END_TIMEOUT_S: Final = 1.0
 
 _lock: Final = threading.Lock()
 _loops: Final[dict[int, asyncio.AbstractEventLoop]] = {}
-"""By process: a fork has the dictionary, and not the thread."""
+"""Keyed by process id, because a forked process inherits this dictionary but not the thread."""
 
 
 def background_loop() -> asyncio.AbstractEventLoop:
-    """The loop of this process; started with the first call."""
+    """Returns this process's loop, and starts it on first use."""
     with _lock:
         loop = _loops.get(os.getpid())
         if loop is None:
             loop = _loops[os.getpid()] = asyncio.new_event_loop()
-            # A script that forgets to close its client can still end.
+            # A daemon thread, so that a script can exit without closing its client.
             threading.Thread(target=loop.run_forever, name="crdtmesh-client", daemon=True).start()
             atexit.register(_end, loop)
         return loop
 
 
 def _end(loop: asyncio.AbstractEventLoop) -> None:
-    """Lets the tasks that are still under way end, or cancels them; then the loop stands still."""
+    """At exit, waits briefly for the remaining tasks, cancels those that are late, and stops the loop."""
     if _loops.get(os.getpid()) is loop:
         with contextlib.suppress(TimeoutError):
             asyncio.run_coroutine_threadsafe(_finish(), loop).result(3 * _END_TIMEOUT_S)

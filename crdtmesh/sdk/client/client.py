@@ -3,7 +3,7 @@
     async with Client("127.0.0.1:9980", "127.0.0.1:9981") as client:
         await client.invoke("shops", "shopping-list", "add", "milk", timeout=2.0)
 
-Its methods stand in `methods`; here is how it opens and ends.
+Most of its methods are defined in `methods`.
 """
 
 from __future__ import annotations

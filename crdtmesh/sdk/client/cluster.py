@@ -1,4 +1,4 @@
-# ruff: noqa: ASYNC109 - a timeout here is the deadline that travels to the node, not only our patience
+# ruff: noqa: ASYNC109 - timeouts here are sent to the node as deadlines
 """A node's answers about the mesh and about itself, as plain dataclasses."""
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ class OpenCall:
         phase: "waiting" for its turn, "running" in a host, "passed on" (forwarded) to another node, or "confirming"
             until its changes are on disk.
         node: the node that it was forwarded to, if any.
-        caller: role and name, an actor, or `node/NAME` for a call that was passed on; empty for nobody.
+        caller: role and name, an actor, or `node/NAME` for a call that was forwarded; empty if there is none.
         left_ms: the time until its deadline.
     """
 
@@ -90,7 +90,7 @@ class Member:
         is_linked: whether a peer link to it is up; true for the queried node.
         start_id: hex; fresh each time its process starts.
         state_ms: for how long it has been in this state, as the queried node saw it; 0 from older nodes.
-        heard_at_ms: when that node last heard it, in milliseconds since 1970; 0 for never, and from older nodes.
+        heard_at_ms: when that node last heard from it, in milliseconds since 1970; 0 for never, and from older nodes.
     """
 
     name: str
@@ -185,7 +185,7 @@ class MajorityStatus:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StorageStatus:
-    """Where a node keeps its state, and how far its encryption has come.
+    """Where a node stores its state, and the status of its encryption.
 
     Attributes:
         store: the SQLite file, or the URL of the database without a password; empty for older nodes.
@@ -299,14 +299,14 @@ class EntryWriter:
     """The dots that a node knows of one replica id, which is one run of one node.
 
     Attributes:
-        replica_id: hex.
-        node: name of that node; empty unless known: only the one that was asked knows its own.
-        live: numbers of its dots in the store part, as closed intervals; 100 at most, as in the others.
-        live_count: how many there are.
-        last: the last dot that is known to have touched the entry, removals included; 0 if none is.
-        applied: of the shard: events that are applied (E).
-        known: of the shard: dots that its entries speak for (C).
-        low: of the shard: which entries were touched is forgotten up to here (L).
+        replica_id: in hex.
+        node: the name of that node; empty unless it is the queried node.
+        live: the replica's dots in the entry's store, as closed intervals. Each list has at most 100 intervals.
+        live_count: the number of these dots.
+        last: the last dot that is known to have touched the entry, including removals; 0 if there is none.
+        applied: the shard's applied set: the replication events that it has applied.
+        known: the shard's known set: the dots that its entries account for.
+        low: the shard's trim point. Up to this dot, it no longer records which entries were touched.
     """
 
     replica_id: str
@@ -321,19 +321,19 @@ class EntryWriter:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Explanation:
-    """One entry, as a node has it.
+    """The CRDT metadata of one entry on one node.
 
     Attributes:
-        system, key, type_name: which entry.
-        shard: number of its shard.
-        found: whether it has state.
+        system, key, type_name: identify the entry.
+        shard: the number of its shard.
+        found: whether the entry has state.
         version: grows with every change in this run of the node; 0 if there never was such an entry.
-        value: the value that the entry reads as.
-        size_bytes: of the store part, canonically encoded.
-        fingerprint: hex, of the same; equal on nodes that hold the same.
-        writers: replicas of the shard; those that wrote the entry stand before the others.
-        node: whose knowledge this is.
-        peer: the same entry as the named peer has it; its value is left out when it is larger than 3 MiB.
+        value: the entry's value.
+        size_bytes: the size of the entry's canonically encoded store.
+        fingerprint: a hash of that encoding in hex; equal on nodes that hold the same state.
+        writers: the replicas of the shard, starting with those that wrote the entry.
+        node: the node that this explanation comes from.
+        peer: the same entry on the named peer. Its value is omitted if it is larger than 3 MiB.
     """
 
     system: str
@@ -351,7 +351,7 @@ class Explanation:
 
 
 async def explanation_of(unary: Unary, key: tuple[str, str, str], peer: str, timeout: float | None) -> Explanation:
-    """Asks the node, and a peer if one is named, to explain an entry: system, key and type."""
+    """Asks the node, and a peer if one is named, to explain an entry. `key` is its system, key and type."""
     system, name, type_name = key
     request = message_of(
         cluster_pb2.ExplainRequest,
@@ -391,7 +391,7 @@ def _intervals(intervals: Iterable[cluster_pb2.DotInterval]) -> tuple[tuple[int,
 
 
 async def actors_of(unary: Unary, system: str, timeout: float | None) -> list[ActorInfo]:
-    """Asks for the actors on offer."""
+    """Lists the actors that have a host."""
     response = await unary("Actors.List", message_of(actors_pb2.ListActorsRequest, system=system), timeout)
     return [read(ActorInfo, actor, system=actor.id.system, name=actor.id.name) for actor in response.actors]
 

@@ -1,4 +1,4 @@
-"""The instances of templates, as the mesh remembers them."""
+"""Lists the spawned instances of templates."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from crdtmesh.sdk.transport.unary import Unary
 
 
 async def instances_of(unary: Unary, system: str, parent: str, timeout: float | None) -> list[ActorRef]:  # noqa: ASYNC109 - travels to the node
-    """Asks for the instances of one system or of all, and of one template or of all."""
+    """Returns the instances that match `system` and `parent`. An empty string matches all."""
     prefix = f"{SPAWNED_PREFIX}{system}{INSTANCE_SEPARATOR}" if system else SPAWNED_PREFIX
     found = []
     async for entry in StateClient(unary).list(MESH_SYSTEM, prefix, page_size=1_000, timeout=timeout):

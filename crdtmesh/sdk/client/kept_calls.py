@@ -1,5 +1,5 @@
-# ruff: noqa: ASYNC109 - a timeout here is the deadline that travels to the node, not only our patience
-"""Kept calls, for both clients: those that wait for their time, those that come again, and those that were given up."""
+# ruff: noqa: ASYNC109 - timeouts here are sent to the node as deadlines
+"""Methods of both clients for durable calls: listing, retrying, dropping, cancelling and scheduling."""
 
 from __future__ import annotations
 
@@ -56,12 +56,12 @@ class KeptCall:
 
 
 class KeptCalls(NamedTuple):
-    """A list of kept calls.
+    """A list of durable calls.
 
     Attributes:
-        calls: as many as were asked for, and have room.
-        total: how many there are.
-        may_change: whether the client that asked may retry and drop them.
+        calls: the listed calls, up to the requested limit and the size limit of the response.
+        total: the number of calls, including those that are not listed.
+        may_change: whether this client may retry and drop them.
     """
 
     calls: list[KeptCall]
@@ -70,7 +70,7 @@ class KeptCalls(NamedTuple):
 
 
 class KeptCallMethods(OfBoth[Mode]):
-    """The methods of both clients about kept calls."""
+    """The methods for durable calls that both clients have."""
 
     @method
     async def kept_calls(self: Any, *, limit: int = 0, timeout: float | None = None) -> list[KeptCall]:
@@ -178,7 +178,7 @@ class KeptCallMethods(OfBoth[Mode]):
 
 
 async def kept_calls_of(unary: Unary, limit: int, timeout: float | None) -> KeptCalls:
-    """Asks for kept calls."""
+    """Lists the durable calls."""
     response = await unary("Actors.KeptCalls", pb.ListKeptCallsRequest(limit=limit), timeout)
     return KeptCalls([read_call(call) for call in response.calls], response.count, response.may_change)
 

@@ -1,8 +1,9 @@
-# ruff: noqa: ASYNC109 - a timeout here is the deadline that travels to the node, not only our patience
-"""Methods of both clients: calls of actors, state, members, over one connection.
+# ruff: noqa: ASYNC109 - timeouts here are sent to the node as deadlines
+"""The methods that both clients share: actor calls, topics, watches, jobs and cluster status.
 
-All calls share one stream (`node_stream`). When it breaks, the client goes on with the next address.
-Most lines of this long module are the manual of its methods.
+All calls share one connection (`node_stream`). If it breaks, the client fails over to the next address.
+
+The module is long because its docstrings are the reference documentation.
 """
 
 from __future__ import annotations
@@ -63,7 +64,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
     def __init__(self, *addresses: str, timeout: float = 10.0, in_flight_max: int = 1_024) -> None:
         hint = ""
         if not addresses:
-            # Here, since a caller who names an address has no settings to load.
+            # Imported late, because a caller who names an address needs no settings.
             from crdtmesh.config.sources import own_endpoint
 
             addresses, hint = (
@@ -72,7 +73,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             )
         for address in addresses:
             target_of(address)
-        if not seconds("timeout", timeout) > 0:  # NaN is no time either
+        if not seconds("timeout", timeout) > 0:  # also rejects NaN
             raise ValueError(f"expected a positive timeout, got {timeout}")
         if in_flight_max < 1:
             raise ValueError(f"expected a positive in_flight_max, got {in_flight_max}")
@@ -82,7 +83,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
 
     @property
     def address(self) -> str | None:
-        """The node that is connected now."""
+        """The address of the connected node, or None while disconnected."""
         return self._stream.address
 
     @method
@@ -108,7 +109,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             actor: name of the actor.
             action: name of the action.
             argument: a plain value, a dataclass or a protobuf message; a dict is passed as keyword arguments, and None
-                means no argument. For an argument that is null call by `actor`: `client.actor("shops",
+                means no argument. To pass null, use a proxy: `client.actor("shops",
                 "till").set(None)`.
             parent: the template that the actor is an instance of; it is spawned if necessary.
             timeout: in seconds; the client's default if None.
@@ -141,7 +142,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         return answer_as(type_url, payload, returns, action, may_repeat=bool(operation_id))
 
     def _at(self, node: str) -> Any:
-        """This client, or an object that makes its calls at a node that is named."""
+        """Returns this client, or if `node` is given, a wrapper whose `invoke` runs calls on that node."""
         client: Any = self
         return SimpleNamespace(invoke=partial(client.invoke, node=node)) if node else client
 
@@ -203,7 +204,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             timeout: in seconds; the client's default if None.
 
         Raises:
-            CallError: one of its subclasses; spawning twice is the same as once, so a retry is safe.
+            CallError: one of its subclasses; spawning is idempotent, so a retry is safe.
         """
         await spawn(self.unary, system, parent, names, timeout, revision=revision)
 
@@ -223,7 +224,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             For each actor, whether there was anything to delete.
 
         Raises:
-            CallError: one of its subclasses; deleting twice is the same as once, so a retry is safe.
+            CallError: one of its subclasses; deleting is idempotent, so a retry is safe.
         """
         return await delete(self.unary, system, parent, names, timeout)
 
@@ -241,7 +242,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             For each actor, whether it was active on some node.
 
         Raises:
-            CallError: one of its subclasses; stopping twice does no harm, so a retry is safe.
+            CallError: one of its subclasses; stopping is idempotent, so a retry is safe.
         """
         return await stop(self.unary, system, parent, names, timeout)
 
@@ -532,7 +533,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
 
     @method
     async def ticket(self, *keys: str, timeout: float | None = None, **terms: Unpack[TicketTerms]) -> str:
-        """Issues a short-lived bearer token for a web page, valid on every node: `ticket("shop/*", call=True)`.
+        """Issues a short-lived bearer token for a browser client, valid on every node: `ticket("shop/*", call=True)`.
 
         Args:
             keys: patterns of `SYSTEM/KEY`; the key of an actor is its name, that of an instance `TEMPLATE/NAME`.

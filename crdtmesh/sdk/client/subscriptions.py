@@ -88,7 +88,7 @@ class ChannelMessage(_Sent):
 
 
 class _AtOnce:
-    """An awaitable that is done already; to await it lets other tasks go on."""
+    """An awaitable without a result. Awaiting it only lets other tasks run."""
 
     def __await__(self) -> Generator[Any, None, None]:
         yield from asyncio.sleep(0).__await__()

@@ -1,5 +1,5 @@
-# ruff: noqa: ASYNC109 - a timeout here is the deadline that travels to the node, not only our patience
-"""Tickets for web pages: the rights that an application gives a page for some minutes."""
+# ruff: noqa: ASYNC109 - timeouts here are sent to the node as deadlines
+"""Access tickets: short-lived permissions that an application grants to a browser client."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class TicketTerms(TypedDict, total=False):
 
 
 async def ticket_for(unary: Unary, keys: Sequence[str], terms: TicketTerms, timeout: float | None) -> str:
-    """A ticket; see `Client.ticket`."""
+    """Issues an access ticket; see `Client.ticket`."""
     request = tickets_pb2.IssueTicketRequest(
         keys=keys,
         call=terms.get("call", False),

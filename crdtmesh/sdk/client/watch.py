@@ -119,15 +119,15 @@ async def watch_events(
     open_call: Callable[[state_pb2.WatchStateRequest, CallError | None], Awaitable[Any]],
     request: state_pb2.WatchStateRequest,
 ) -> AsyncGenerator[WatchEvent, None]:
-    """The events of a watch, which goes on when its connection breaks.
+    """Yields the events of a watch, and resumes the watch if its connection breaks.
 
     Args:
-        open_call: starts the call at a node that is connected; gets the error that ended the call before, None for the
-            first.
-        request: the first one; its token follows the responses that were received.
+        open_call: opens the call at a connected node. Receives the error that ended the previous call, or None the
+            first time.
+        request: the initial request. Its resume token is updated as responses arrive.
 
     Raises:
-        CallError: the node refused or ended the watch, or there was none for too long.
+        CallError: the node refused or ended the watch, or no node was reachable for too long.
     """
 
     def open_again(failure: CallError | None) -> Awaitable[Any]:
@@ -155,16 +155,16 @@ async def watch_events(
 
 
 class _Shown:
-    """Sets and maps as a watch has shown them, so that a change can be told with the whole value."""
+    """The last values of watched sets and maps, so that an incremental change can be reported with the full value."""
 
     def __init__(self) -> None:
         self._values: dict[tuple[str, str, str], PlainValue] = {}
         self._sets: dict[tuple[str, str, str], WatchedSet] = {}
-        # Before a snapshot an entry may have been shown by an earlier watch.
+        # Until a snapshot is seen, an unknown entry may have a value that only an earlier watch delivered.
         self._is_snapshot_seen = False
 
     def complete(self, event: WatchEvent) -> WatchEvent:
-        """An event with its values, where they are known."""
+        """Returns the event with `value` and `old_value` filled in, if they are known."""
         entry = (event.system, event.key, event.type_name)
         if event.kind == "snapshot":
             self._values.clear()
@@ -173,7 +173,7 @@ class _Shown:
         elif event.change is None:
             self._sets.pop(entry, None)
             self._values.pop(entry, None)
-            if type(event.value) in (tuple, dict):  # an opaque state is told whole
+            if type(event.value) in (tuple, dict):  # opaque states are always sent in full
                 self._values[entry] = event.value
         elif entry in self._values or self._is_snapshot_seen:
             before = self._values.get(entry)
@@ -192,13 +192,13 @@ class _Shown:
 
 
 def _events(responses: Sequence[state_pb2.WatchStateResponse], before: str) -> Iterator[WatchEvent]:
-    """The events of messages that came together. Only with the last one the reader has all, so that has their token."""
+    """Coalesces responses into events. Only the last event has the new resume token; the others have `before`."""
     runs: list[list[WatchEvent]] = []
-    # The last changes of each entry, which a later one may join.
+    # For each entry, the latest run of changes, to which a further change can be added.
     open_runs: dict[tuple[str, str, str], list[WatchEvent]] = {}
     for response in responses:
         if response.snapshot_begins:
-            open_runs.clear()  # the reader forgets the entries shown before
+            open_runs.clear()  # a new snapshot replaces all earlier entries
             runs.append([WatchEvent(kind="snapshot", reason=_REASONS.get(response.snapshot_begins, "expired"))])
         for change in response.changes:
             event = _event(change, before)
@@ -218,9 +218,9 @@ def _events(responses: Sequence[state_pb2.WatchStateResponse], before: str) -> I
 
 
 def _fewest(run: list[WatchEvent]) -> list[WatchEvent]:
-    """Changes of one entry as one event; as two if the last one undoes the others.
+    """Merges the changes of one entry into one event, or into two events if the last change undoes the others.
 
-    One would be a change of nothing, and none would hide an entry that these changes have made.
+    In that case a single event would be an empty change, and no event would hide an entry that the changes created.
     """
     if len(run) == 1:
         return run
@@ -234,12 +234,12 @@ def _fewest(run: list[WatchEvent]) -> list[WatchEvent]:
 
 
 def _is_same(a: PlainValue, b: PlainValue) -> bool:
-    """`True`, `1` and `1.0` are equal, and three values."""
+    """Compares values, but treats `True`, `1` and `1.0` as different."""
     return a == b and repr(a) == repr(b)
 
 
 def _joined(first: WatchEvent, then: WatchEvent) -> WatchEvent:
-    """Two changes of one entry as one."""
+    """Merges two consecutive changes of one entry."""
     change = then.change
     if isinstance(first.change, SetChange) and isinstance(change, SetChange):
         change = _joined_sets(first.change, change)
@@ -277,7 +277,7 @@ def _joined_maps(first: MapChange, then: MapChange) -> MapChange:
 def _event(change: state_pb2.StateChange, token: str) -> WatchEvent:
     key, kind = change.key, _KINDS[change.kind]
     value = readable(values.plain_from_value(change.value)[1]) if change.HasField("value") else None
-    if kind == "present":  # a snapshot may have a million of them, and nothing else is said of one
+    if kind == "present":  # fast path, because a snapshot may have a million entries
         return WatchEvent(kind=kind, system=key.system, key=key.key, type_name=key.type, value=value, token=token)
     return WatchEvent(
         kind=kind,

@@ -1,1 +1,1 @@
-"""Requests and answers about entries of the replicated state: values, swaps, sessions, their last changes."""
+"""Client-side support for entries of replicated state: values, swaps, sessions, histories and recent changes."""

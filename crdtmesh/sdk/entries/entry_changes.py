@@ -1,5 +1,5 @@
-# ruff: noqa: ASYNC109 - a timeout here is the deadline that travels to the node, not only our patience
-"""The last changes of an entry, as a node tells them."""
+# ruff: noqa: ASYNC109 - timeouts here are sent to the node as deadlines
+"""Reads the recent changes of an entry from a node."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ class EntryChange:
     """One change.
 
     Attributes:
-        at_ms: when it came to the node that was asked, in milliseconds since 1970.
-        nodes: the nodes that made the change; of a run of a node that is over, the first digits of its replica id.
-        was_there, is_there: whether there was an entry before it, and after it.
-        before, after: the entry's value; None where there was none.
-        is_known: whether the node knows the four above.
-        action: that did it, for a turn of an actor on that node.
-        caller: the caller of that action: role and name, an actor, or `node/NAME` for a call that was passed on.
+        at_ms: when it reached the queried node, in milliseconds since 1970.
+        nodes: the nodes that made the change. A run that has ended is shown by the first digits of its replica id.
+        was_there, is_there: whether the entry existed before and after the change.
+        before, after: the entry's values; None if it did not exist.
+        is_known: whether the node knows the four fields above.
+        action: the action that made the change, if it was a turn on the queried node.
+        caller: the caller of that action: role and name, an actor, or `node/NAME` for a forwarded call.
     """
 
     at_ms: int
@@ -48,7 +48,7 @@ class EntryChanges:
 
 
 async def changes_of(unary: Unary, key: tuple[str, str, str], limit: int, timeout: float | None) -> EntryChanges:
-    """Asks for the last changes of an entry: system, key and type."""
+    """Returns the recent changes of an entry. `key` is its system, key and type."""
     system, name, type_name = key
     request = cluster_pb2.ChangesRequest(key=state_pb2.StateKey(system=system, key=name, type=type_name), limit=limit)
     response = await unary("Cluster.Changes", request, timeout)

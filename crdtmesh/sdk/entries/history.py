@@ -1,4 +1,4 @@
-"""Histories of actors, read page by page: their events, in order."""
+"""Reads the event history of an actor, page by page."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from crdtmesh.wire.gen.spawn.actors import actor_pb2
 
 _PAGE: Final = 1_024
 _WAIT_S: Final = 20.0
-"""A node answers a reader that follows at least so often, also when nothing happens: so a dead one is noticed."""
+"""With `follow`, the node responds at least this often even without events, so that a dead node is noticed."""
 
 _TRANSIENT: Final = (CallTimeout, ConnectionLost, NodeDraining, NotConnected, PeerLost)
 
@@ -31,7 +31,7 @@ class HistoryEvent(NamedTuple):
         caller: the action's caller: an actor, a user as `role/name`, `local` for this machine, or `node/NAME` for a
             caller at another node.
         action: the action that ran.
-        name: of the event's class; empty where the call itself is the event.
+        name: the name of the event's class; empty if the call itself is the event.
         value: the event, or the argument of the call: a plain value, or a message.
     """
 
@@ -46,10 +46,10 @@ class HistoryEvent(NamedTuple):
 async def history_pages(
     unary: Unary, actor: ActorRef, after: int, *, follow: bool, timeout_s: float, is_own: bool = False
 ) -> AsyncGenerator[actors_pb2.HistoryResponse, None]:
-    """The pages of a history behind a place; `is_own`: of the actor whose turn reads it.
+    """Yields the pages of a history after a sequence number. `is_own` means that the actor itself is reading.
 
     Raises:
-        CallError: a node refused, or none answered in time.
+        CallError: a node refused the request, or no node responded in time.
     """
     name = actor_pb2.ActorId(system=actor.system, name=actor.name, parent=actor.parent)
     request = actors_pb2.HistoryRequest(actor=name, after=after, limit=_PAGE, is_own=is_own)
@@ -68,7 +68,7 @@ async def history_pages(
         backoff.reset()
         answered_at = asyncio.get_running_loop().time()
         if life not in (0, page.life):
-            # The actor was deleted, and did something since: that is another history.
+            # The actor was deleted and recreated, so read the new generation from its start.
             life, request.after = page.life, 0
             continue
         life = page.life

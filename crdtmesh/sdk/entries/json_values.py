@@ -1,6 +1,6 @@
-"""Values as JSON: of the mesh in the form of `crdts.json_form`, and payloads, which may be protobuf messages.
+"""Converts state values (in the format of `crdts.json_form`) and payloads, including protobuf messages, to JSON.
 
-The modules that make the JSON are loaded when there is a value to show.
+The modules that do the conversion are imported on first use.
 """
 
 from __future__ import annotations
@@ -22,10 +22,11 @@ def shown(value: Any) -> str:
 
 
 def plain_json(value: Any) -> Any:
-    """The value of a state as `json` would read it back: for a place within a larger JSON object.
+    """Converts the value of a state to data that `json.dumps` accepts.
 
-    An opaque state, kept as type URL, bytes and tags, is shown as `payload_json` shows a message, with
-    JSON as the `value` beside its `@type`, and `@tags` if it has any. A map of them, such as revisions, likewise.
+    An opaque state (type URL, bytes and tags) is shown like a message in `payload_json`. If it is JSON, it appears as
+    `value` next to `@type`. Its tags appear as `@tags`. Maps of opaque states, such as revisions, are converted
+    recursively.
     """
     from crdtmesh.crdts.json_form import json_form
     from crdtmesh.sdk.entries.read_values import JsonState
@@ -43,17 +44,16 @@ def plain_json(value: Any) -> Any:
 
 
 def unknown_type(value: Any) -> str:
-    """The type URL of an answer that is a message of a type that this process doesn't know; empty for all others."""
+    """Returns the type URL of a result if it is a message whose type this process doesn't know, and otherwise ""."""
     is_packed = hasattr(value, "SerializeToString") and value.DESCRIPTOR.full_name == "google.protobuf.Any"
     return str(value.type_url) if is_packed and "base64" in _any_json(value) else ""
 
 
 def payload_json(value: Any, types: DescriptorPool | None = None) -> Any:
-    """An answer or a channel's message as `json` would read it back.
+    """Converts a result or a topic's message to data that `json.dumps` accepts.
 
-    A message is as protobuf's JSON mapping has it within an Any: its fields, and its type URL as `@type`. A message of
-    a type that this process does not know, or with one in it, is its type URL and its bytes, as `base64`; so is one
-    that is damaged, or nested too deep.
+    A protobuf message uses the JSON mapping of `Any`: its fields, and its type URL as `@type`. If the message is
+    damaged, is nested too deeply or involves an unknown type, its bytes are shown as `base64` instead of its fields.
     """
     if not hasattr(value, "SerializeToString"):
         from crdtmesh.crdts.json_form import json_form
@@ -83,7 +83,7 @@ def _opaque_json(type_url: str, data: bytes) -> dict[str, Any]:
 
 
 def _any_json(packed: AnyMessage, types: DescriptorPool | None = None) -> dict[str, Any]:
-    # Protobuf's own types are known to a process that has loaded them.
+    # Importing protobuf's well-known types registers them.
     from google.protobuf import duration_pb2, empty_pb2, struct_pb2, timestamp_pb2, wrappers_pb2  # noqa: F401
     from google.protobuf.json_format import MessageToDict, SerializeToJsonError
     from google.protobuf.message import DecodeError

@@ -1,7 +1,7 @@
-"""Values of replicated state as a Python user reads them: opaque states decoded, and watched sets and maps whole.
+"""Converts replicated state for Python users: decodes opaque states, and reassembles watched sets and maps.
 
-A node keeps an opaque state as the parts of a protobuf `Any`, and a watch tells of a large set only how it changed.
-This module puts both together again. Wire messages are left to `wire.values`.
+A node stores an opaque state as the parts of a protobuf `Any`, and a watch reports only the changes of a large set.
+This module restores the full value in both cases. `wire.values` handles the wire messages.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ class JsonState(dict[str, Any]):
     """An opaque state that is a JSON object; equal to the plain dict.
 
     Attributes:
-        type_url: of the state, as its SDK wrote it.
-        tags: kept with the state; see `Context.tags`.
+        type_url: the type URL with which the state was written.
+        tags: stored with the state; see `Context.tags`.
     """
 
     __slots__ = ("tags", "type_url")
@@ -34,9 +34,9 @@ class JsonState(dict[str, Any]):
 
 
 def readable(value: PlainValue) -> Any:
-    """The value of an entry; an opaque state as a `JsonState` or as its protobuf message.
+    """Returns an entry's value, with an opaque state decoded as a `JsonState` or a protobuf message.
 
-    A message whose class this process has not loaded stays type URL, bytes and tags.
+    A message whose class this process has not loaded is returned as type URL, bytes and tags.
     """
     match value:
         case [str(type_url), bytes(data), Mapping() as tags] if _TYPE_URL.fullmatch(type_url):
@@ -51,10 +51,10 @@ def readable(value: PlainValue) -> Any:
 
 
 class WatchedSet:
-    """The elements of one watched set, in the order in which the set reads.
+    """The elements of one watched set, sorted by their canonical bytes.
 
     Args:
-        elements: as they were shown, in order.
+        elements: the initial elements, already sorted.
     """
 
     __slots__ = ("_elements", "_keys")
@@ -64,7 +64,7 @@ class WatchedSet:
         self._keys = [encode(element) for element in self._elements]
 
     def change(self, added: Iterable[PlainValue], removed: Iterable[PlainValue]) -> tuple[PlainValue, ...]:
-        """The elements after a change. O(elements), most of it copying."""
+        """Applies a change and returns all elements. Takes O(elements), mostly for copying."""
         for element in removed:
             at = self._find(encode(element))
             if at is not None:
@@ -88,7 +88,7 @@ def with_changes(
     removed: Iterable[str],
     changed: Mapping[str, tuple[Any, Any]],
 ) -> dict[str, Any]:
-    """A map or document after a change, its keys in order."""
+    """Returns a map or document with a change applied and its keys sorted."""
     after = {**before, **added, **{key: new for key, (_, new) in changed.items()}}
     for key in removed:
         after.pop(key, None)

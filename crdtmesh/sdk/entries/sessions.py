@@ -1,4 +1,4 @@
-"""Sessions: a client's reads and updates so far, by the tokens of the answers that it got."""
+"""Session guarantees: tracks a client's reads and updates by the tokens in their responses."""
 
 from __future__ import annotations
 
@@ -23,18 +23,18 @@ class Session:
         self._tokens: dict[str, list[str]] = {}
 
     def tokens(self, system: str) -> list[str]:
-        """The tokens that a read of this system has to wait for; that of the last answer is the last."""
+        """Returns the tokens that a read of this system must wait for, oldest first."""
         return list(self._tokens.get(system, ()))
 
     def saw(self, system: str, token: str, *, before: Collection[str] | None = None, has_awaited: bool = False) -> None:
-        """Takes the token of an answer, which replaces those that it includes.
+        """Records the token of a response, and drops the older tokens that it covers.
 
         Args:
-            system: that was asked.
-            token: SHARD-DISK.TOKEN. It includes the tokens of the same shard and disk that were there when its call
-                began.
-            before: the tokens that were there then; None for all that are there now.
-            has_awaited: the call has waited for those, so the token includes the ones of other disks, too.
+            system: the system that was queried.
+            token: in the format SHARD-DISK.TOKEN. It covers the tokens of the same shard and disk that the session had
+                when the call began.
+            before: the session's tokens when the call began; None for its current tokens.
+            has_awaited: the call waited for those tokens, so the new token also covers the shard's other disks.
         """
         if not token:
             return
@@ -48,7 +48,7 @@ class Session:
 def in_session(
     unary: Unary, method: str, request: Any, timeout: float | None, *, session: Session | None, system: str
 ) -> Coroutine[Any, Any, Any]:
-    """Calls a method of `State` that changes something; the session keeps the token of its answer.
+    """Calls a mutating method of `State`, and records the response's token in the session.
 
     The session also keeps the token of an error that leaves the outcome of the change unknown.
 
@@ -71,5 +71,5 @@ async def _seen(call: Coroutine[Any, Any, Any], session: Session, system: str) -
 
 
 def _shard_of(token: str) -> str:
-    """The part of a token that names its shard; nodes of 0.1.0 name nothing else before the full stop."""
+    """Returns the shard part of a token. Tokens from version 0.1.0 have no disk part."""
     return token.partition(".")[0].partition("-")[0]

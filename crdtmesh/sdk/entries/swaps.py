@@ -1,5 +1,5 @@
-# ruff: noqa: ASYNC109 - a timeout here is the deadline that travels to the node, not only our patience
-"""Changes of values that all voters agree on: requests and answers of `client.state.compare_and_set` and `swap`."""
+# ruff: noqa: ASYNC109 - timeouts here are sent to the node as deadlines
+"""Writes of linearizable registers: implements `client.state.compare_and_set` and `swap`."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2
 T = TypeVar("T")
 
 ANYTHING: Final[Any] = object()
-"""As the value that is expected: matches any current value, or none."""
+"""An `expected` value that matches any current value, including none."""
 
 
 class SwapOptions(TypedDict, total=False):
@@ -30,7 +30,7 @@ class SwapOptions(TypedDict, total=False):
             any node, within 10 minutes.
         ttl: the time to live in seconds; 0 for no expiry. None uses the node's setting for the key, or else that of the
             previous value.
-        session: later reads in it show a value at least as new as this answer's, at whichever node.
+        session: later reads in this session, on any node, see this result's value or a newer value.
         timeout: in seconds; the client's default if None.
     """
 
@@ -58,14 +58,14 @@ class Swapped(Generic[T]):
 
 
 def ttl_ms(ttl: float | None) -> int | None:
-    """The field of a request for a ttl in seconds.
+    """Converts a ttl in seconds to the milliseconds of a request.
 
     Raises:
-        TypeError, ValueError: it is none.
+        TypeError, ValueError: the ttl is not a finite number of 0 or more.
     """
     if ttl is None:
         return None
-    if not 0 <= seconds("ttl", ttl) < math.inf:  # NaN is no time either
+    if not 0 <= seconds("ttl", ttl) < math.inf:  # also rejects NaN
         raise ValueError(f"ttl: expected 0 or more seconds, got {ttl!r:.64}; 0 is for ever")
     return 0 if ttl == 0 else max(1, round(ttl * 1000))
 

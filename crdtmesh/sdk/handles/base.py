@@ -26,8 +26,8 @@ class HandleOptions(TypedDict, total=False):
         write: the level of changes, as in `client.state.update`.
         session: reads include all changes that this session has seen or made.
         timeout: of each call, in seconds; the client's default if None.
-        ttl: seconds that the entry lives from each change on, as in `client.state.update`.
-        without_value: changes return None in place of the state's value, and cost the same however large that is.
+        ttl: the time to live in seconds after each change, as in `client.state.update`.
+        without_value: changes return None instead of the new value, so that their cost does not depend on its size.
     """
 
     parent: str
@@ -40,21 +40,21 @@ class HandleOptions(TypedDict, total=False):
 
 
 class Handle(OfBoth[Mode], Generic[Mode, Value]):
-    """One entry of replicated state. A method that changes it returns the entry's new value, if anything.
+    """One entry of replicated state. Methods that change it return its new value, unless `without_value` is set.
 
-    Values have the form of `ctx.state.value` in a handler.
+    Values have the same format as `ctx.state.value` in a handler.
     """
 
     def __init__(
         self, state: StateClient, run: Runner | None, names: tuple[str, str, str], options: HandleOptions
     ) -> None:
-        """A handle; nothing is sent.
+        """Creates a handle; nothing is sent.
 
         Args:
-            state: by which it reads and changes.
-            run: of a blocking client; None for the asyncio client.
+            state: the client that makes the calls.
+            run: the runner of a blocking client; None for the asyncio client.
             names: system, key and data type.
-            options: of all its calls.
+            options: apply to all calls of the handle.
 
         Raises:
             DefinitionError: there is no such type.

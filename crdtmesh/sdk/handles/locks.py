@@ -1,12 +1,12 @@
-"""Locks over the mesh: `async with client.lock("shops", "stocktaking") as token:`.
+"""Distributed locks with leases and fencing tokens: `async with client.lock("shops", "stocktaking") as token:`.
 
-A lock is an agreed value that names its holder and expires when nobody renews it. The clock decides only how long the
-others wait: no lock keeps two programs apart that stand still and go on. The *token* does, at a resource that refuses
-tokens below the highest one that it has seen. It is the version of the value that the holder wrote, so it grows with
-each holder, also when the entry was deleted or has expired.
+A lock is a linearizable register that names its holder and expires unless it is renewed. The lease only decides how
+long other programs wait. It cannot guarantee mutual exclusion, because a holder may pause and continue after its lease
+has expired. The fencing token does guarantee it, if the resource rejects tokens below the highest that it has seen. The
+token is the version of the holder's write, so it grows with each holder, even after deletion or expiry.
 
-A node may go without a word, and leave its connections open. So a renewal that got no answer in a third of the lock's
-time is made at the next address.
+A node may vanish without closing its connections. If a renewal gets no response within a third of the ttl, it is
+therefore retried at the next address.
 """
 
 from __future__ import annotations
@@ -38,23 +38,23 @@ if TYPE_CHECKING:
     from crdtmesh.sdk.state import StateClient
 
 KEY_PREFIX: Final = "lock/"
-"""So begin the keys of locks, so that an actor of the same name is another entry."""
+"""Prefix of the keys of locks, so that they do not collide with actors of the same name."""
 
 TTL_S: Final = 15.0
 
 TTL_S_MIN: Final = 1.0
-"""Three renewals fit in, each with a round trip and the disks of a majority."""
+"""The shortest ttl that fits three renewals, each with a round trip and a disk write on a majority."""
 
-# A holder renews so often within its ttl: two tries may fail.
+# Renewals per ttl. The lock survives a failed renewal, because there is time for another attempt.
 _RENEWALS: Final = 3
 
-# A waiting client looks again after an eighth of the time that it has waited, within these bounds.
+# A waiting client polls again after an eighth of the time that it has waited so far, within these bounds.
 _LOOK_PART: Final = 8
 _LOOK_S_MIN: Final = 0.05
 _LOOK_S_MAX: Final = 0.5
 
 _MOVE_S: Final = 0.05
-"""Between two renewals at different addresses: none of them may be there."""
+"""Pause before a renewal is retried at the next address. It avoids a busy loop if all nodes are down."""
 
 _RELEASE_S: Final = 2.0
 
@@ -65,10 +65,10 @@ class Lock:
     """A distributed lock that can be acquired once. Create it with `client.lock`.
 
     Args:
-        state: by which it is taken.
+        state: the client through which the lock is acquired.
         run: how a blocking client waits; None for an asyncio client.
-        names: of the system and the lock.
-        others: gives clients of the other addresses, in turn and for ever.
+        names: the names of the system and the lock.
+        others: returns an endless iterator of clients that cycles through the addresses.
 
     Attributes:
         token: the fencing token; 0 until the lock is acquired.
@@ -95,10 +95,10 @@ class Lock:
         self._ttl, self._wait = ttl, None if wait is None else seconds("wait", wait)
         self._me = f"{place or f'{socket.gethostname()}/{os.getpid()}'}/{rng.getrandbits(64):016x}"
         self._until = 0.0
-        # A try is under way, or its outcome is unknown.
+        # An attempt is in flight, or its outcome is unknown.
         self._may_have_it = False
         self._renewal: asyncio.Task[None] | None = None
-        # Whose code runs under the lock, and how often it had been cancelled before.
+        # The task that runs under the lock, and its count of cancellation requests when it entered.
         self._holder: asyncio.Task[object] | None = None
         self._cancelled = 0
         self._lost = ""
@@ -115,7 +115,7 @@ class Lock:
     def __str__(self) -> str:
         return f"{self._system}/{self._name}"
 
-    # --- as a context
+    # --- context manager
 
     async def __aenter__(self) -> int:
         self._holder = asyncio.current_task()
@@ -145,21 +145,21 @@ class Lock:
         if kind is None and self._lost:
             raise LockLost(self._lost)
 
-    # --- taking
+    # --- acquiring
 
     async def _take(self) -> int:
-        """Waits until the lock is free, and takes it.
+        """Waits until the lock is free, acquires it, and returns the fencing token.
 
         Raises:
-            LockTaken: others had it all the time.
-            CallError: the mesh could not be asked.
+            LockTaken: the lock did not become free in time.
+            CallError: the mesh could not be reached.
         """
         if self.token:
             raise RuntimeError("a lock is taken once; make another one by client.lock")
         try:
             return await self._try()
         except asyncio.CancelledError:
-            # Nobody will renew it, nor give it back: others would wait for all of its ttl.
+            # Release it, because otherwise other programs would wait for the whole ttl.
             if self._may_have_it:
                 await self._give_back()
             raise
@@ -167,7 +167,7 @@ class Lock:
     async def _try(self) -> int:
         clock = asyncio.get_running_loop().time
         came_at = clock()
-        maybe_since: float | None = None  # the first try that may have taken it
+        maybe_since: float | None = None  # start of the first attempt that may have acquired the lock
         while True:
             began_at, self._may_have_it = clock(), True
             try:
@@ -187,7 +187,7 @@ class Lock:
                 self._until = (began_at if maybe_since is None else maybe_since) + self._ttl
                 self._renewal = asyncio.create_task(self._renew())
                 return self.token
-            if written.applied:  # by an earlier try, and it has expired since
+            if written.applied:  # an earlier attempt acquired it, and it has expired since
                 self._me = f"{self._me.rpartition('/')[0]}/{self._rng.getrandbits(64):016x}"
             if self._is_late(clock() - came_at):
                 raise LockTaken(f"lock {self} is held by {written.value or 'others'}")
@@ -198,7 +198,7 @@ class Lock:
         return self._wait is not None and waited_s >= self._wait
 
     async def _look(self, came_at: float) -> None:
-        """Waits until the lock seems to be free, or the time is over; the first client to try gets the lock."""
+        """Polls until the lock appears free or the waiting time is over. Waiters are not served in order."""
         clock = asyncio.get_running_loop().time
         while True:
             waited_s = clock() - came_at
@@ -221,7 +221,7 @@ class Lock:
     # --- holding
 
     async def _renew(self) -> None:
-        """Prolongs the lock's life until it is cancelled; or tells the holder that it has lost the lock."""
+        """Renews the lease until cancelled. If the lock is lost, records why and cancels the holder's task."""
         clock = asyncio.get_running_loop().time
         why = "nobody answered in time"
         others: Iterator[StateClient] | None = None
@@ -250,7 +250,7 @@ class Lock:
             self._holder.cancel()
 
     async def _leave(self) -> None:
-        """Ends the renewal, and gives the lock back unless it was lost."""
+        """Stops renewing, and releases the lock unless it was lost."""
         if self._renewal is not None and not self._lost:
             self._renewal.cancel()
             await asyncio.wait([self._renewal])
@@ -258,7 +258,7 @@ class Lock:
             await self._give_back()
 
     async def _give_back(self) -> None:
-        """Removes this holder; where that fails the lock is free when its ttl is over."""
+        """Releases the lock. If that fails, the lock becomes free when its ttl expires."""
         with contextlib.suppress(CallError, TimeoutError):
             async with asyncio.timeout(_RELEASE_S):
                 await self._write(self._me, None)

@@ -34,18 +34,18 @@ class Handles(abc.ABC, Generic[Mode]):
 
     @abc.abstractmethod
     def _means(self) -> tuple[StateClient, Runner | None]:
-        """The state client by which handles read and change, and the runner by which they wait."""
+        """Returns the state client that handles use, and the runner if the client is blocking."""
 
     @abc.abstractmethod
     def _others(self) -> Iterator[StateClient]:
-        """State clients of the other addresses, in turn and for ever, with connections of their own."""
+        """Cycles endlessly through the addresses, starting at the next. Each client opens its own connections."""
 
     def lock(self, system: str, name: str, *, ttl: float = TTL_S, wait: float | None = None) -> Lock:
         """Returns a lock for one use: `async with client.lock("shops", "stocktaking") as token:`, or `with`.
 
-        While it is held it is renewed. When it is lost, a task of the asyncio client is cancelled under it, and the
-        `with` raises `LockLost`; a thread asks by `check`. Only a resource that refuses lower tokens than the highest
-        one that it has seen is safe from the lock's earlier holders: docs/guides/locks.md.
+        The lock is renewed while it is held. If it is lost, the `with` raises `LockLost`. The asyncio client also
+        cancels the block; with the blocking client, call `check`. A resource is safe from earlier holders only if it
+        rejects tokens below the highest that it has seen; see docs/guides/locks.md.
 
         Args:
             system: the actor system.
@@ -145,7 +145,7 @@ class Handles(abc.ABC, Generic[Mode]):
         return types.MixedMapHandle(*self._means(), (system, key, kind), options)
 
     def text(self, system: str, key: str, **options: Unpack[HandleOptions]) -> types.TextHandle[Mode]:
-        """A text that many write at once."""
+        """A `Text`, which supports concurrent edits."""
         return types.TextHandle(*self._means(), (system, key, "Text"), options)
 
     def document(self, system: str, key: str, **options: Unpack[HandleOptions]) -> types.DocumentHandle[Mode]:
@@ -157,5 +157,5 @@ class Handles(abc.ABC, Generic[Mode]):
         return types.VoteHandle(*self._means(), (system, key, "Vote"), options)
 
     def ydocument(self, system: str, key: str, **options: Unpack[HandleOptions]) -> types.YDocumentHandle[Mode]:
-        """A whole Yjs document, which editors write, a `YDocument`."""
+        """A `YDocument`: a Yjs document, which editors can also connect to."""
         return types.YDocumentHandle(*self._means(), (system, key, "YDocument"), options)

@@ -41,20 +41,20 @@ Path: TypeAlias = Sequence[str | int]
 """Keys and indices, from the root of a document."""
 
 _RESET: Final = frozenset({"RWSet", "GSet", "TwoPhaseSet", "RWMap"})
-"""Types that call it so, since it forgets removals, too."""
+"""Types whose operation for clearing is called `reset`, because it also forgets removals."""
 
 
 class Clearable(Handle[Mode, Value]):
-    """Any set, register, map, text or document; they have further methods below."""
+    """Base of the handles of sets, registers, maps, texts and documents."""
 
     @method
     async def clear(self) -> Value:
-        """Removes all that the node has seen."""
+        """Removes all content that the node has seen."""
         return await self._do("reset" if self._names[2] in _RESET else "clear")
 
 
 class Keyed(Clearable[Mode, Value]):
-    """Any map."""
+    """Base of the handles of maps."""
 
     @method
     async def remove(self, key: str) -> Value:
@@ -77,7 +77,7 @@ class CounterHandle(Handle[Mode, int]):
 
     @method
     async def reset(self) -> int:
-        """Sets the count to zero, as far as the node has seen it."""
+        """Resets the count to zero. Concurrent updates survive."""
         return await self._do("reset")
 
 
@@ -112,7 +112,7 @@ class RegisterHandle(Clearable[Mode, T | None]):
 
     @method
     async def swap(self, value: T | None, *, operation_id: str = "", ttl: float | None = None) -> Swapped[T]:
-        """As `compare_and_set`, but over any current value, which is the answer's `previous`."""
+        """Like `compare_and_set`, but replaces any current value and returns it as `previous`."""
         return await self._swap(value, operation_id=operation_id, ttl=ttl)
 
     async def _swap(self, value: Any, **options: Any) -> Swapped[T]:
@@ -132,7 +132,7 @@ class MultiValueHandle(Clearable[Mode, tuple[T, ...]]):
 
     @method
     async def set(self, value: T) -> tuple[T, ...]:
-        """Writes a value over all that the node has seen."""
+        """Writes a value that replaces all values that the node has seen."""
         return await self._do("set", value)
 
 
@@ -141,12 +141,12 @@ class FlagHandle(Handle[Mode, bool]):
 
     @method
     async def enable(self) -> bool:
-        """Turns the flag on, over the changes that the node has seen."""
+        """Turns the flag on, overriding the changes that the node has seen."""
         return await self._do("enable")
 
     @method
     async def disable(self) -> bool:
-        """Turns the flag off, over the changes that the node has seen."""
+        """Turns the flag off, overriding the changes that the node has seen."""
         return await self._do("disable")
 
 
@@ -202,7 +202,7 @@ class MixedMapHandle(Keyed[Mode, dict[str, dict[str, Any]]]):
 
 
 class TextHandle(Clearable[Mode, str]):
-    """A `Text`. Indices are code points, of the text as the node has it."""
+    """A `Text`. Indices count code points in the node's current text."""
 
     @method
     async def insert(self, index: int, text: str) -> str:
@@ -211,12 +211,12 @@ class TextHandle(Clearable[Mode, str]):
 
     @method
     async def delete_text(self, index: int, count: int = 1) -> str:
-        """Deletes characters from an index on; `delete` removes the entry."""
+        """Deletes `count` characters, starting at an index. `delete` removes the whole entry."""
         return await self._do("delete", index, count)
 
     @method
     async def set(self, text: str) -> str:
-        """Begins a new text in place of this one."""
+        """Replaces the whole text."""
         return await self._do("set", text)
 
 
@@ -225,7 +225,7 @@ class DocumentHandle(Clearable[Mode, dict[str, Any]]):
 
     @method
     async def set(self, path: Path, value: PlainValue) -> dict[str, Any]:
-        """Puts a value at a path, in place of all that is there."""
+        """Sets the value at a path, replacing everything there."""
         return await self._do("set", tuple(path), value)
 
     @method
@@ -235,17 +235,17 @@ class DocumentHandle(Clearable[Mode, dict[str, Any]]):
 
     @method
     async def insert(self, path: Path, index: int, value: PlainValue) -> dict[str, Any]:
-        """Puts an element into the list at a path, before the one at the index; -1 is the end."""
+        """Inserts an element before an index of the list at a path; -1 appends."""
         return await self._do("insert", tuple(path), index, value)
 
     @method
     async def extend(self, path: Path, items: Iterable[PlainValue]) -> dict[str, Any]:
-        """Puts elements at the end of the list at a path."""
+        """Appends elements to the list at a path."""
         return await self._do("extend", tuple(path), tuple(items))
 
     @method
     async def move(self, path: Path, index: int, to: int) -> dict[str, Any]:
-        """Takes an element of the list at a path elsewhere; `to` is its index afterwards."""
+        """Moves an element of the list at a path; `to` is its index afterwards."""
         return await self._do("move", tuple(path), index, to)
 
     @method
@@ -255,11 +255,11 @@ class DocumentHandle(Clearable[Mode, dict[str, Any]]):
 
 
 class VoteHandle(Handle[Mode, dict[str, int]]):
-    """A `Vote`: one ballot for each start of a node."""
+    """A `Vote`: one ballot per run of a node."""
 
     @method
     async def vote(self, ballot: bool) -> dict[str, int]:
-        """Casts the node's ballot, in place of its last one."""
+        """Casts the node's ballot, replacing its previous ballot."""
         return await self._do("vote", ballot)
 
     @method
@@ -274,9 +274,9 @@ class VoteHandle(Handle[Mode, dict[str, int]]):
 
 
 class YDocumentHandle(Clearable[Mode, bytes]):
-    """A `YDocument`: it reads as one update of Yjs with the whole document, which any library of Yjs applies."""
+    """A `YDocument`. Its value is the whole document as one Yjs update, which any Yjs library can apply."""
 
     @method
     async def merge(self, update: bytes) -> bytes:
-        """Takes in an update of Yjs, version 1; changes that the document has already do no harm."""
+        """Applies a Yjs update (version 1). Applying a change twice has no effect."""
         return await self._do("merge", update)

@@ -1,4 +1,4 @@
-# ruff: noqa: ASYNC109 - a timeout here is the deadline that travels to the node, not only our patience
+# ruff: noqa: ASYNC109 - timeouts here are sent to the node as deadlines
 """Makes unary calls by method name, and converts their failures to the SDK's errors."""
 
 from __future__ import annotations
