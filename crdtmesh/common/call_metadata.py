@@ -32,6 +32,13 @@ FOLD_METADATA: Final = "crdtmesh.fold"
 UPCAST_ACTION: Final = "crdtmesh.upcast"
 """The action by which a host converts stored events to their present classes: a `HistoryResponse` in and out."""
 
+CHECK_EVENTS_ACTION: Final = "crdtmesh.check-events"
+"""The action by which a projection's host tries its upcasters before a rebuild.
+
+Its argument is a `HistoryResponse` in which each event has the handler as `action` and the source as `caller`. It
+returns the first failure as text, or an empty string.
+"""
+
 FORCE_METADATA: Final = "crdtmesh.force"
 """Makes a rebuild proceed although it loses changes that no event accounts for."""
 

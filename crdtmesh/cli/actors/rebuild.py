@@ -29,6 +29,9 @@ _LOG_S: Final = 5.0
 # A projection that makes no progress for so long, and reports a failing event, has failed to rebuild.
 _STUCK_S: Final = 3.0
 
+# The timeout of the first request for a projection, which tries the upcasters on all events.
+_START_S: Final = 3_600.0
+
 
 class _Progress:
     """Shows on standard error how far a rebuild is, once it has taken a while."""
@@ -109,7 +112,7 @@ async def _rebuild_projection(client: Client, ref: ActorRef, *, force: bool, out
     from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
     request = actors_pb2.RebuildRequest(actor={"system": ref.system, "name": ref.name}, force=force)
-    found: actors_pb2.RebuildProgress = await client.unary("Actors.RebuildProjection", request)
+    found: actors_pb2.RebuildProgress = await client.unary("Actors.RebuildProjection", request, _START_S)
     if not found.is_projection:
         fail(f"{ref} has no @applies and no @follows, so its state is not built from events", output=output)
     request.until_ms, total = found.until_ms, found.pending

@@ -244,7 +244,9 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
         (actor,) = self._named((request.actor,))
         offers = self._announcements.actors(self._engine.runtime.offers())
         is_offered = any(offer.address == actor for offer, _ in offers)
-        return await rebuild_projection(self._engine, self._removal, request, actor, is_offered=is_offered)
+        return await rebuild_projection(
+            self._engine, self._pending, self._removal, request, actor, is_offered=is_offered
+        )
 
     async def Job(  # noqa: N802
         self, request: actors_pb2.JobRequest, context: Context

@@ -6,24 +6,39 @@ import asyncio
 from collections.abc import AsyncIterator, Sequence
 from typing import Final
 
+from crdtmesh.common.call_metadata import CHECK_EVENTS_ACTION
 from crdtmesh.edge.deletion import Removal
 from crdtmesh.edge.grpc_api.failures import Failed
+from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress, address_of
 from crdtmesh.runtime.durable.projection_lag import start_of, unapplied
 from crdtmesh.runtime.durable.projection_tracks import ProjectionSource
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.state.history.reading import place_before, tail_in
+from crdtmesh.runtime.messages import CallFailure
+from crdtmesh.runtime.state.history.reading import events_after, place_before, tail_in
 from crdtmesh.runtime.state.linearizable_registers import standing_history
+from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
 # Sources that are examined in one loop iteration: about 5 ms.
 _SLICE: Final = 64
 
+# The events in one call that tries the upcasters. The host's other actors wait for that call.
+_BATCH_BYTES: Final = 256 * 1024
+_BATCH_URL: Final = "type.googleapis.com/crdtmesh.v1.HistoryResponse"
+_CHECK_TIMEOUT_MS: Final = 30_000
+
 
 async def rebuild_projection(
-    engine: Engine, removal: Removal, request: actors_pb2.RebuildRequest, actor: ActorAddress, *, is_offered: bool
+    engine: Engine,
+    pending: PendingCalls,
+    removal: Removal,
+    request: actors_pb2.RebuildRequest,
+    actor: ActorAddress,
+    *,
+    is_offered: bool,
 ) -> actors_pb2.RebuildProgress:
     """Resets a projection if `request.until_ms` is 0, and returns how many events up to that time it still lacks."""
     tracks = engine.runtime.projections.followings.tracks
@@ -38,6 +53,7 @@ async def rebuild_projection(
     if not until_ms:
         if not request.force:
             await _require_whole_histories(engine, tracks.active(actor))
+            await _require_working_upcasters(engine, pending, actor, tracks.active(actor))
         until_ms = engine.woken().projections.now_ms + 1
         if (failure := await removal.reset_projection(actor)) is not None:
             raise Failed(failure.code, f"actor {actor}: {failure.message}", Outcome.UNKNOWN)
@@ -62,6 +78,55 @@ async def _require_whole_histories(engine: Engine, followings: Sequence[Projecti
                     f"events of {address_of(source.system, source.key)} have expired, so the rebuilt projection would "
                     "lack them; --force rebuilds it from the remaining events",
                 )
+
+
+async def _require_working_upcasters(
+    engine: Engine, pending: PendingCalls, actor: ActorAddress, followings: Sequence[ProjectionSource]
+) -> None:
+    """Has the projection's host try its upcasters on all events, because the reset that follows cannot be undone."""
+    instances = engine.runtime.instances
+    offer = instances.hosts.definition(actor) or instances.remote_offers.offer(actor)
+    if offer is None or CHECK_EVENTS_ACTION not in offer.actions:
+        return
+    async for batch in _batches(engine, followings):
+        reply = await pending.invoke(
+            actor,
+            CHECK_EVENTS_ACTION,
+            type_url=_BATCH_URL,
+            payload=batch.SerializeToString(),
+            timeout_ms=_CHECK_TIMEOUT_MS,
+            extra=None,
+        )
+        if isinstance(reply, CallFailure):
+            if reply.code is ErrorCode.HANDLER_ERROR:  # the state no longer fits its class, which a rebuild repairs
+                return
+            raise Failed(reply.code, f"the host of {actor} did not check its events: {reply.message}")
+        if problem := payloads.decode(reply[0], reply[1]):
+            raise Failed(ErrorCode.INVALID_REQUEST, f"{actor} was not rebuilt and is unchanged: {problem}")
+
+
+async def _batches(engine: Engine, followings: Sequence[ProjectionSource]) -> AsyncIterator[actors_pb2.HistoryResponse]:
+    """Yields the emitted events that a rebuild would deliver, in the format of `CHECK_EVENTS_ACTION`."""
+    batch, size = actors_pb2.HistoryResponse(), 0
+    async for following, sources in _slices(engine, followings):
+        for source in sources:
+            caller = str(address_of(source.system, source.key))
+            after = start_of(engine.replica, following, source)
+            while events := events_after(engine.replica, source, after).events:
+                after = events[-1][0]
+                for place, event in events:
+                    if event.name:
+                        added = batch.events.add(
+                            place=place, name=event.name, action=following.follow.action, caller=caller
+                        )
+                        added.value.type_url, added.value.value = event.type_url, event.payload
+                        size += added.ByteSize()
+                    if size >= _BATCH_BYTES:
+                        yield batch
+                        batch, size = actors_pb2.HistoryResponse(), 0
+                await asyncio.sleep(0)
+    if batch.events:
+        yield batch
 
 
 async def _slices(

@@ -76,6 +76,7 @@ class EventReader:
         name: the name under which its events are stored now.
         names: that name and the earlier ones.
         has_evolved: the class is declared with `evolves`.
+        has_upcaster: that declaration has `upcast=`.
     """
 
     def __init__(self, kind: type) -> None:
@@ -85,6 +86,7 @@ class EventReader:
         self._upcast = evolution.upcast
         self.name = OpaqueType(kind).name
         self.names = self.names_of(kind)
+        self.has_upcaster = evolution.upcast is not None
         self.has_evolved = _MARK in vars(kind)
 
     @staticmethod

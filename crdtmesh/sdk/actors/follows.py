@@ -13,15 +13,16 @@ import dataclasses
 import functools
 import types
 import typing
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
-from crdtmesh.common.call_metadata import EVENT_METADATA
+from crdtmesh.common.call_metadata import CHECK_EVENTS_ACTION, EVENT_METADATA
 from crdtmesh.sdk.actors.binding import BindingError, Signature
 from crdtmesh.sdk.actors.checks import Mismatch, is_record
 from crdtmesh.sdk.actors.context import Context
-from crdtmesh.sdk.actors.evolution import EventReader
+from crdtmesh.sdk.actors.evolution import EventReader, UpcastFailed
 from crdtmesh.sdk.errors import DefinitionError
+from crdtmesh.wire import payloads
 
 _NAME: Final = f"{EVENT_METADATA}.name"
 
@@ -50,6 +51,21 @@ class _EventClasses:
                 self._ignored.add(name)
         return self._readers.get(name)
 
+    def has_upcaster(self) -> bool:
+        """Returns whether one of the classes, or of the subclasses defined so far, has an upcaster."""
+        kinds = list(self._kinds)
+        for kind in kinds:
+            kinds += kind.__subclasses__()
+        return any(EventReader(kind).has_upcaster for kind in kinds)
+
+
+def _classes_of(method: Callable[..., Any], parameter: str) -> _EventClasses | None:
+    """Returns the event classes in a parameter's annotation, or None if the handler takes events as they are stored."""
+    annotation = typing.get_type_hints(method, localns={"Context": Context}).get(parameter, Any)
+    is_union = typing.get_origin(annotation) in (typing.Union, types.UnionType)
+    kinds = typing.get_args(annotation) if is_union else (annotation,)
+    return _EventClasses(kinds) if all(map(is_record, kinds)) else None
+
 
 def taking_events(
     method: Callable[..., Any], signature: Signature
@@ -65,12 +81,9 @@ def taking_events(
     if len(signature.parameters) != 1 or signature.reads_requests:
         raise DefinitionError(f"action {signature.action!r}: a method with @follows takes (self, ctx, event)")
     (parameter,) = signature.parameters
-    annotation = typing.get_type_hints(method, localns={"Context": Context}).get(parameter.name, Any)
-    is_union = typing.get_origin(annotation) in (typing.Union, types.UnionType)
-    kinds = typing.get_args(annotation) if is_union else (annotation,)
-    if not all(map(is_record, kinds)):
+    classes = _classes_of(method, parameter.name)
+    if classes is None:
         return signature, method, ()
-    classes = _EventClasses(kinds)
 
     @functools.wraps(method)  # its annotations are read for schemas
     def call(user: Any, ctx: Context[Any], stored: Any) -> Any:
@@ -86,3 +99,27 @@ def taking_events(
 
     whole = dataclasses.replace(parameter, check=lambda value: value, takes_objects=True)
     return Signature(signature.action, (whole,)), call, classes.names
+
+
+def checking_methods(handlers: Mapping[str, tuple[Signature, Callable[..., Any]]]) -> dict[str, Callable[..., Any]]:
+    """Returns the built-in action `CHECK_EVENTS_ACTION` by its name, or nothing if no handler's events have upcasters.
+
+    Args:
+        handlers: the signature and the method of each `@follows` handler, by name.
+    """
+    found = {name: _classes_of(method, each.parameters[0].name) for name, (each, method) in handlers.items()}
+    checked = {name: classes for name, classes in found.items() if classes is not None and classes.has_upcaster()}
+
+    def check(self: object, ctx: Context[Any], page: Any) -> str:
+        """Returns the first failure of an upcaster on these events, or an empty string."""
+        del self, ctx
+        for event in page.events:
+            reader = checked[event.action].reader(event.name) if event.action in checked else None
+            if reader is not None and reader.has_upcaster:
+                try:
+                    reader.read(event.name, payloads.decode(event.value.type_url, event.value.value))
+                except (UpcastFailed, Mismatch, payloads.PayloadError) as error:
+                    return f"event {event.place} of {event.caller}: {error}"
+        return ""
+
+    return {CHECK_EVENTS_ACTION: check} if checked else {}

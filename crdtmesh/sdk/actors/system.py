@@ -31,7 +31,7 @@ from crdtmesh.sdk.actors.applies import NO_APPLIERS, Appliers, appliers_of
 from crdtmesh.sdk.actors.binding import MISSING, Signature
 from crdtmesh.sdk.actors.decorators import Declaration, Marks, mark_declared, marks_of
 from crdtmesh.sdk.actors.folding import folding_methods
-from crdtmesh.sdk.actors.follows import taking_events
+from crdtmesh.sdk.actors.follows import checking_methods, taking_events
 from crdtmesh.sdk.actors.opaque import OpaqueType
 from crdtmesh.sdk.actors.retry import Retry
 from crdtmesh.sdk.errors import DefinitionError
@@ -219,10 +219,12 @@ class System:
             state, initial = options.state, options.initial
             if any(action.follows for action in actions.values()):
                 state, initial = _following_state(actor_class, options)
-            folding: dict[str, ActionSpec] = {}
+            methods = checking_methods(
+                {name: (each.signature, each.call) for name, each in actions.items() if each.follows}
+            )
             if appliers and isinstance(state, OpaqueType):
-                methods = folding_methods(state, initial, appliers)
-                folding = {name: _action_spec(name, method, Marks()) for name, method in methods.items()}
+                methods.update(folding_methods(state, initial, appliers))
+            folding = {name: _action_spec(name, method, Marks()) for name, method in methods.items()}
             for name in names:
                 mark_declared(actor_class, Declaration(self.name, name, is_template))
                 self._actors[name] = ActorSpec(
