@@ -46,7 +46,7 @@ class ActionTimes:
         self._open: dict[int, tuple[ActionKey, float]] = {}
         self._spent: dict[ActionKey, ActionTotals] = {}
 
-    def look(self) -> dict[ActionKey, ActionTotals]:
+    def totals(self) -> dict[ActionKey, ActionTotals]:
         """Returns the totals so far, and keeps measuring for another `MEASURE_FOR_S`."""
         self._until_s = self._clock_s() + MEASURE_FOR_S
         return dict(self._spent)
@@ -61,7 +61,7 @@ class ActionTimes:
             if len(self._open) < OPEN_MAX:
                 self._open[turn] = (actor.system, actor.parent or actor.name, action), now_s
 
-    def noted(
+    def record_results(
         self, answers: Iterable[tuple[Any, ...]], failures: Iterable[tuple[Any, ...]]
     ) -> Iterable[tuple[Any, ...]]:
         """Records the end of turns and returns `answers` unchanged. Each result is recorded when it is iterated."""
@@ -69,9 +69,9 @@ class ActionTimes:
             return answers
         for failure in failures:
             self._end(failure[0], has_failed=True)
-        return self._noted(answers)
+        return self._record_each(answers)
 
-    def _noted(self, answers: Answers) -> Iterator[tuple[Any, ...]]:
+    def _record_each(self, answers: Answers) -> Iterator[tuple[Any, ...]]:
         for answer in answers:
             self._end(answer[0], has_failed=False)
             yield answer

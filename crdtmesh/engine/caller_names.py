@@ -33,6 +33,6 @@ class CallerNames:
         if caller is None or caller.is_node:
             return ""
         if caller.id is None:
-            told = "" if cause.extra is None else cause.extra.metadata.get(CALLER_METADATA, "")
-            return told or f"node/{caller.peer}"
+            forwarded = "" if cause.extra is None else cause.extra.metadata.get(CALLER_METADATA, "")
+            return forwarded or f"node/{caller.peer}"
         return self._names.get((caller.id, cause.call)) or self._names.get((caller.id, 0), LOCAL_CALLER)

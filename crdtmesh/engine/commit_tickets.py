@@ -45,7 +45,7 @@ class CommitTickets:
 
         Raises:
             CommitLost: this node's disk failed.
-            LevelUnreached: too few voters answered in time.
+            LevelUnreached: too few voters responded in time.
         """
         try:
             return await self._waiting[ticket]

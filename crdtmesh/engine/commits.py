@@ -26,7 +26,7 @@ class Commits:
         self._take = take
         self._is_awaited = True
         self._counters = counters
-        self._on_disk = self._noted = 0
+        self._on_disk = self._reported = 0
 
     def finished(self, seq: int, error: str | None) -> None:
         """The store's completion callback, called on the store's thread. An error always wakes the loop."""
@@ -38,9 +38,9 @@ class Commits:
             if not self._is_awaited:
                 return
         with contextlib.suppress(RuntimeError):  # the loop is closed, so nothing is waiting
-            self._loop.call_soon_threadsafe(self._tell, seq, error)
+            self._loop.call_soon_threadsafe(self._report, seq, error)
 
-    def _tell(self, seq: int, error: str | None) -> None:
+    def _report(self, seq: int, error: str | None) -> None:
         """Reports a completion on the loop, unless a pass of the engine has already picked it up."""
         if error is not None:
             self._take(seq, error)
@@ -50,12 +50,12 @@ class Commits:
     def news(self) -> int:
         """Returns the number of the latest commit group on disk, or 0 if that number was returned before."""
         on_disk = self._on_disk
-        if on_disk <= self._noted:
+        if on_disk <= self._reported:
             return 0
-        self._noted = on_disk
+        self._reported = on_disk
         return on_disk
 
     def await_them(self, *, is_awaited: bool) -> bool:
         """Sets whether commits must wake the loop. Returns True if they must and an unreported commit is on disk."""
         self._is_awaited = is_awaited
-        return is_awaited and self._on_disk > self._noted
+        return is_awaited and self._on_disk > self._reported

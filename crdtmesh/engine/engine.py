@@ -102,7 +102,7 @@ class Engine:
         # A single thread, so that a peer's large messages are processed in order.
         self._worker = ThreadPoolExecutor(1, thread_name_prefix="long")
         self.questions = ReplicaRequests(
-            replica, self._tickets, wake=self.wake, apart=self._apart, clock_ns=clock_ns, wall_ms=wall_ms
+            replica, self._tickets, wake=self.wake, offload=self._offload, clock_ns=clock_ns, wall_ms=wall_ms
         )
         self.hooks = Hooks()
         self.counters = Counters()
@@ -116,11 +116,11 @@ class Engine:
         self._write = write
         self._send = send
         self._sinks = Sinks(self.counters)
-        self.action_times = self._sinks.times.look
+        self.action_times = self._sinks.times.totals
         self._loop = asyncio.get_running_loop()
-        self._is_awake = self._is_closed = self._is_telling = False
+        self._is_awake = self._is_closed = self._is_dispatching = False
         self._timer = DeadlineTimer(self._loop, self.wake)
-        self._gathering: asyncio.TimerHandle | None = None
+        self._batching_timer: asyncio.TimerHandle | None = None
         self.single_calls = 0
         self.caller_names = CallerNames()
         runtime.name_callers(self.caller_names.of)
@@ -199,7 +199,7 @@ class Engine:
 
     def host_answered(self, host: HostId, answers: Answers, failures: Answers) -> None:
         """Passes a host's results and failures to the runtime; see `Runtime.host_answered`."""
-        self.woken().host_answered(host, self._sinks.times.noted(answers, failures), failures)
+        self.woken().host_answered(host, self._sinks.times.record_results(answers, failures), failures)
 
     async def take_long(self, host: HostId, answer: tuple[int, str, bytes, Operations]) -> None:
         """Passes one result of a host to the runtime. A large state update is first computed in a worker thread."""
@@ -253,9 +253,9 @@ class Engine:
             self.replica.receive(payload, peer, now_ns=self._clock_ns(), wall_ms=self._wall_ms())
             self.wake()
 
-    def _worked_out(self, aside: OffloadedWork, done: asyncio.Future[None]) -> None:
+    def _offload_done(self, offloaded: OffloadedWork, done: asyncio.Future[None]) -> None:
         """Returns offloaded work to the replica. If the work raised an exception, asyncio logs it."""
-        self.replica.worked(aside, now_ns=self._clock_ns(), wall_ms=self._wall_ms())
+        self.replica.worked(offloaded, now_ns=self._clock_ns(), wall_ms=self._wall_ms())
         self.wake()
 
     def persisted(self, seq: int, error: str | None) -> None:
@@ -267,7 +267,7 @@ class Engine:
             self.replica.persist_failed(seq, error)
             self.wake()
 
-    def _apart(self, work: Callable[[], None]) -> asyncio.Future[None]:
+    def _offload(self, work: Callable[[], None]) -> asyncio.Future[None]:
         """Runs `work` in the worker thread, so that it does not block the loop."""
         return self._loop.run_in_executor(self._worker, work)
 
@@ -276,7 +276,7 @@ class Engine:
     @property
     def is_settled(self) -> bool:
         """Whether every change that a reader could have seen so far is on disk."""
-        self._note_commits()
+        self._collect_commits()
         return self.replica.is_settled
 
     async def committed(self) -> None:
@@ -331,9 +331,9 @@ class Engine:
             return
         self._is_awake = True
         if self.single_calls > BATCHING_ABOVE:
-            self._gathering = self._loop.call_later(BATCHING_DELAY_S, self._turn)
+            self._batching_timer = self._loop.call_later(BATCHING_DELAY_S, self._run_pass)
         else:
-            self._loop.call_soon(self._turn)
+            self._loop.call_soon(self._run_pass)
 
     def settle(self) -> None:
         """Gives the store all updates whose write was deferred. Call it before `close`."""
@@ -347,10 +347,10 @@ class Engine:
         self._is_awake = self._is_closed = True
         self._worker.shutdown(wait=False, cancel_futures=True)
         self._timer.cancel()
-        if self._gathering is not None:
-            self._gathering.cancel()
+        if self._batching_timer is not None:
+            self._batching_timer.cancel()
 
-    def _turn(self) -> None:
+    def _run_pass(self) -> None:
         if self._is_closed:
             return
         try:
@@ -364,12 +364,12 @@ class Engine:
         logs.event(_LOG, logging.CRITICAL, "engine.failed", exc_info=True)
         self.hooks.failed()
 
-    def _note_commits(self) -> None:
+    def _collect_commits(self) -> None:
         if seq := self.commits.news():
             self.persisted(seq, None)
 
     def _work(self) -> None:
-        self._note_commits()
+        self._collect_commits()
         self._is_awake = False
         self.counters.turns += 1
         now_ns, wall_ms = self._clock_ns(), self._wall_ms()
@@ -425,15 +425,15 @@ class Engine:
         same loop iteration. If the runtime did not learn of the value first, it would overwrite it under its own
         preempted ballot, and wrongly assume that the value includes its own earlier write.
         """
-        if self._is_telling or self._is_closed:
+        if self._is_dispatching or self._is_closed:
             return  # a callback re-entered during delivery, or the engine is closed
-        self._is_telling = True
+        self._is_dispatching = True
         try:
-            self._tell()
+            self._dispatch_events()
         finally:
-            self._is_telling = False
+            self._is_dispatching = False
 
-    def _tell(self) -> None:
+    def _dispatch_events(self) -> None:
         for event in self.replica.take_events():
             if isinstance(event, Changed):
                 self.runtime.state_changed(event.key, event.touched, event.version)
@@ -446,7 +446,7 @@ class Engine:
             elif isinstance(event, TicketEvent):
                 self._answered(event)
             elif isinstance(event, OffloadedWork):
-                self._apart(event.work).add_done_callback(partial(self._worked_out, event))
+                self._offload(event.work).add_done_callback(partial(self._offload_done, event))
             else:
                 self._reports.replica_event(event)
                 if isinstance(event, CaughtUp | Reconciled):

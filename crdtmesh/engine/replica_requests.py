@@ -24,7 +24,7 @@ class ReplicaRequests:
     Args:
         tickets: the engine's commit tickets, through which the results arrive.
         wake: schedules a pass of the engine.
-        apart: runs a function in the worker thread.
+        offload: runs a function in the worker thread.
     """
 
     def __init__(
@@ -33,17 +33,17 @@ class ReplicaRequests:
         tickets: CommitTickets,
         *,
         wake: Callable[[], None],
-        apart: Callable[[Callable[[], None]], asyncio.Future[None]],
+        offload: Callable[[Callable[[], None]], asyncio.Future[None]],
         clock_ns: Callable[[], int],
         wall_ms: Callable[[], int],
     ) -> None:
         self._replica = replica
         self._tickets = tickets
         self._wake = wake
-        self._apart = apart
+        self._offload = offload
         self._clock_ns = clock_ns
         self._wall_ms = wall_ms
-        self._long_updates = asyncio.Lock()
+        self._large_updates = asyncio.Lock()
 
     async def work_out(self, update: Update) -> None:
         """Precomputes a large update in the worker thread if possible, so that applying it does not block the loop.
@@ -51,16 +51,16 @@ class ReplicaRequests:
         Updates are computed one at a time, because two updates of the same shard would invalidate each other.
         """
         for _ in range(_OFFLOAD_ATTEMPTS_MAX):
-            async with self._long_updates:
+            async with self._large_updates:
                 for row in self._replica.unmeasured(update):
-                    await self._apart(row.work)
+                    await self._offload(row.work)
                     row.use()
-                long = self._replica.begin_long(update, wall_ms=self._wall_ms())
-                if long is None:
+                large = self._replica.begin_long(update, wall_ms=self._wall_ms())
+                if large is None:
                     return
-                await self._apart(long.work)
-                long.use()
-                if update.worked_out is long:
+                await self._offload(large.work)
+                large.use()
+                if update.worked_out is large:
                     return
 
     async def read_at(self, key: EntryKey, level: Level, *, timeout_ns: int) -> ReadAt:
@@ -135,7 +135,7 @@ class ReplicaRequests:
         """Returns this node's explanation of an entry. For a large entry it is computed in the worker thread."""
         noted = self._replica.noted(key)
         if self._replica.options.is_long(noted.length):
-            await self._apart(noted.work)
+            await self._offload(noted.work)
         else:
             noted.work()
         return noted.found

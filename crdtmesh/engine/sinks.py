@@ -45,8 +45,8 @@ class Sinks:
             if (receiver := self.callers.get(caller)) is not None:
                 receiver.deliver_replies(replies)
         for subscriber, published in outgoing.messages:
-            if (listener := self.subscribers.get(subscriber)) is not None:
-                listener.deliver_message(published)
+            if (topic_sink := self.subscribers.get(subscriber)) is not None:
+                topic_sink.deliver_message(published)
 
     def notice(self, hosts: Iterable[HostId], message: str) -> None:
         """Sends a human-readable message to each of these hosts that is still connected."""

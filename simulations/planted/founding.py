@@ -29,22 +29,24 @@ def have_several_give_way_to_one(patch: Patch) -> None:
 
 def keep_the_ballots_of_a_node_alone(patch: Patch) -> None:
     """Rule `lower`: what a node agreed on alone is written again without a ballot before it joins a mesh."""
-    patch.setattr(Bootstrap, "_lower", lambda self, key, entry: False)
+    patch.setattr(Bootstrap, "_strip_ballot", lambda self, key, entry: False)
 
 
 def count_at_once_after_giving_way(patch: Patch) -> None:
     """Rule `anew`: a node that gave way counts once it has caught up with the mesh that it joins."""
     given_way: set[Recovery] = set()
 
-    def begin_anew(self: Recovery) -> None:
+    def reset(self: Recovery) -> None:
         begin(self)
         given_way.add(self)
 
     def has_enough(self: Recovery) -> bool:
-        return enough(self) or (self in given_way and self._seats.is_listed and not self._seats.is_foreign)
+        return enough(self) or (
+            self in given_way and self._registrations.is_listed and not self._registrations.is_foreign
+        )
 
-    begin, enough = Recovery.begin_anew, Recovery._has_enough
-    patch.setattr(Recovery, "begin_anew", begin_anew)
+    begin, enough = Recovery.reset, Recovery._has_enough
+    patch.setattr(Recovery, "reset", reset)
     patch.setattr(Recovery, "_has_enough", has_enough)
 
 

@@ -73,7 +73,7 @@ def count_after_meeting_one(patch: Patch) -> None:
     """A disk that has never counted catches up with so many others that they meet every majority."""
 
     def has_enough(self: Recovery) -> bool:
-        return self._seats.is_listed and (bool(self._reached) or not self._others())
+        return self._registrations.is_listed and (bool(self._reached) or not self._others())
 
     patch.setattr(Recovery, "_has_enough", has_enough)
 

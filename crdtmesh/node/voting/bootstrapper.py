@@ -25,7 +25,7 @@ from crdtmesh.engine.engine import Engine
 from crdtmesh.node.voting.invitation import Invitation
 from crdtmesh.observability import logs
 from crdtmesh.replication.errors import ReplicationError
-from crdtmesh.replication.quorum.bootstrap_status import INVITED, SEVERAL, BootstrapStatus, standing_in
+from crdtmesh.replication.quorum.bootstrap_status import INVITED, SEVERAL, BootstrapStatus, status_in
 
 _LOG: Final = logging.getLogger(__name__)
 
@@ -78,22 +78,22 @@ class Bootstrapper:
     ) -> None:
         self.values_given = 0
         self._engine = engine
-        self._founding = engine.replica.founding
+        self._bootstrap = engine.replica.founding
         self._node = node
         self._peers: Callable[[], Collection[str]] = tuple
         self._relink = relink
         self._invitation = invitation or Invitation()
-        self._look_s = look_s
+        self._search_s = look_s
         self._awaits_state = is_empty
         self._linked: dict[str, BootstrapStatus] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._began_s: float | None = None
-        self._gives_way = False
+        self._is_yielding = False
 
     @property
     def standing(self) -> BootstrapStatus:
         """This node's bootstrap status."""
-        found = self._founding.standing()
+        found = self._bootstrap.standing()
         return INVITED if found.is_new and self._invitation.by else found
 
     def begin(self, peers: Callable[[], Collection[str]]) -> None:
@@ -103,10 +103,10 @@ class Bootstrapper:
 
     def _begin(self) -> None:
         self._began_s = asyncio.get_running_loop().time()
-        if self._invitation.by and self._founding.is_founder and self.standing.step < SEVERAL:
-            self._give_way(self._invitation.by)
+        if self._invitation.by and self._bootstrap.is_founder and self.standing.step < SEVERAL:
+            self._yield_to(self._invitation.by)
         else:
-            self._look()
+            self._search()
 
     def close(self) -> None:
         """Stops the search for peers."""
@@ -117,14 +117,14 @@ class Bootstrapper:
         """Stops waiting for the inviter if it is the node that an operator has declared permanently gone."""
         if name == self._invitation.by:
             self._invitation.forget()
-            self._look()
+            self._search()
 
     # --- for `status`
 
     @property
     def awaited(self) -> list[str]:
         """The sorted names of the peers that this new node is waiting for instead of bootstrapping a mesh."""
-        if not self.standing.is_new or self._looked_s < self._look_s:
+        if not self.standing.is_new or self._searched_s < self._search_s:
             return []
         return [self._invitation.by] if self._invitation.by else sorted(self._unlinked)
 
@@ -132,7 +132,7 @@ class Bootstrapper:
     def awaits_state(self) -> bool:
         """Whether this node started empty and still expects to receive its first state from a peer."""
         if self._awaits_state and self._began_s is not None:
-            self._awaits_state = not self._founding.has_first_state and self._may_get_state()
+            self._awaits_state = not self._bootstrap.has_first_state and self._may_get_state()
         return self._awaits_state
 
     async def stated(self, *, is_stopping: Callable[[], bool]) -> None:
@@ -141,11 +141,11 @@ class Bootstrapper:
             await asyncio.sleep(_AGAIN_S)
 
     def _may_get_state(self) -> bool:
-        if self._looked_s < (self._look_s if self._look_s > DISCOVERY_WAIT_S else min(self._look_s, REACH_S)):
+        if self._searched_s < (self._search_s if self._search_s > DISCOVERY_WAIT_S else min(self._search_s, REACH_S)):
             return True
         if any(not theirs.is_new for theirs in self._linked.values()) or not self.standing.is_new:
             return True
-        return self._looked_s < UNLINKED_S and bool(self._unlinked)
+        return self._searched_s < UNLINKED_S and bool(self._unlinked)
 
     # --- links
 
@@ -155,12 +155,12 @@ class Bootstrapper:
 
     def meets(self, peer: str, capabilities: Sequence[str]) -> str:
         """Handles the capabilities in a peer's hello. Returns the reason to reject the link, or "" to accept it."""
-        theirs, own = standing_in(capabilities), self.standing
+        theirs, own = status_in(capabilities), self.standing
         if own.yields_to(theirs):
-            if self._founding.is_founder:
-                if not self._gives_way:
-                    self._gives_way = True
-                    asyncio.get_running_loop().call_soon(self._give_way, peer)
+            if self._bootstrap.is_founder:
+                if not self._is_yielding:
+                    self._is_yielding = True
+                    asyncio.get_running_loop().call_soon(self._yield_to, peer)
                 return "this node joins the mesh of the other one first"
             # This node only replicates a single-node mesh, whose voter decides for both. That mesh may have gained
             # voters meanwhile.
@@ -178,15 +178,15 @@ class Bootstrapper:
     # --- helpers
 
     @property
-    def _looked_s(self) -> float:
+    def _searched_s(self) -> float:
         return 0.0 if self._began_s is None else asyncio.get_running_loop().time() - self._began_s
 
     @property
     def _unlinked(self) -> set[str]:
         return {*self._peers()} - self._linked.keys() - {self._node}
 
-    def _give_way(self, peer: str) -> None:
-        self._gives_way = False
+    def _yield_to(self, peer: str) -> None:
+        self._is_yielding = False
         try:
             values = self._engine.give_way()
         except ReplicationError as error:
@@ -197,10 +197,10 @@ class Bootstrapper:
         self._relink()
         self._begin()
 
-    def _look(self) -> None:
+    def _search(self) -> None:
         self.close()
         if not self.standing.is_new:
-            if not self._founding.is_founder:
+            if not self._bootstrap.is_founder:
                 self._invitation.forget()
             return
         if self._is_first():
@@ -211,14 +211,14 @@ class Bootstrapper:
             else:
                 logs.event(_LOG, logging.INFO, "mesh.founded", node=self._node)
             return
-        again_s = _AGAIN_S if self._looked_s < 2 * DISCOVERY_WAIT_S else _SELDOM_S
-        self._timer = asyncio.get_running_loop().call_later(again_s, self._look)
+        again_s = _AGAIN_S if self._searched_s < 2 * DISCOVERY_WAIT_S else _SELDOM_S
+        self._timer = asyncio.get_running_loop().call_later(again_s, self._search)
 
     def _is_first(self) -> bool:
         """Returns whether this node should bootstrap: the search found no mesh, and no node that should go first."""
-        looked_s = self._looked_s
-        if self._invitation.by or looked_s < self._look_s:
+        searched_s = self._searched_s
+        if self._invitation.by or searched_s < self._search_s:
             return False
-        if looked_s < UNLINKED_S and self._unlinked:
+        if searched_s < UNLINKED_S and self._unlinked:
             return False
         return all(theirs == INVITED or (theirs.is_new and self._node < peer) for peer, theirs in self._linked.items())

@@ -39,11 +39,11 @@ _LOG: Final = logging.getLogger(__name__)
 
 # Timeout of each quorum request. A reachable majority responds within a few round trips, and anti-entropy makes up for
 # lost messages within a second.
-QUESTION_TIMEOUT_NS: Final = 3_000_000_000
+REQUEST_TIMEOUT_NS: Final = 3_000_000_000
 
 # A removal is retried if it competes with another removal or the list grows. The backoff is a random fraction of the
 # failed attempt's duration, and doubles with each attempt, so one competitor succeeds even on slow machines.
-_TRIES: Final = 20
+_ATTEMPTS: Final = 20
 _DOUBLINGS_MAX: Final = 4
 _PAUSE_S_MIN: Final = 0.01
 
@@ -80,19 +80,19 @@ class Removals:
             CommitLost: this node's disk failed.
         """
         clock, systems = asyncio.get_running_loop().time, self.voters.systems_of(node)
-        for tries in range(_TRIES):
+        for attempt in range(_ATTEMPTS):
             began_s, voters = clock(), self.engine.replica.voter_list()
             if not self.voters.systems_of(node):
                 return systems  # another node may have completed the recorded removal
             if voters.voters == (node,):
                 return []
-            if node not in voters.seats:
+            if node not in voters.registrations:
                 return self.voters.remove(node)
             if self.awaited_for(node):
                 if len(voters.voters) == 2 and node == self.voters.node:
                     return self.voters.remove(node)  # the other voter has every confirmed write
                 raise LevelUnreached(0, voters.majority)
-            ballot, target = await self._write_down(node, voters)
+            ballot, target = await self._record_removal(node, voters)
             if target:
                 self.voters.remove(target)
                 self.engine.wake()
@@ -100,13 +100,13 @@ class Removals:
             if target == node:
                 return systems
             if not target:
-                longest_s = (clock() - began_s + _PAUSE_S_MIN) * 2 ** min(tries, _DOUBLINGS_MAX)
+                longest_s = (clock() - began_s + _PAUSE_S_MIN) * 2 ** min(attempt, _DOUBLINGS_MAX)
                 await asyncio.sleep(_part(ballot) * longest_s)
         raise LevelUnreached(0, voters.majority, is_overtaken=True)
 
     def awaited_for(self, node: str) -> list[str]:
         """Returns the sorted names of the voters that must be upgraded or removed before `node` can be removed."""
-        return sorted({*self._older()} & self.engine.replica.voter_list().seats.keys() - {node})
+        return sorted({*self._older()} & self.engine.replica.voter_list().registrations.keys() - {node})
 
     async def take_off_lost(self, node: str) -> list[str]:
         """Removes a node that an operator has declared gone; see `take_off`.
@@ -139,11 +139,11 @@ class Removals:
     async def told(self) -> None:
         """Waits until a majority has this node's version of the voter list. Returns without an error on a timeout."""
         try:
-            await self.engine.questions.read_at(voters_key(MESH_SYSTEM), MAJORITY, timeout_ns=QUESTION_TIMEOUT_NS)
+            await self.engine.questions.read_at(voters_key(MESH_SYSTEM), MAJORITY, timeout_ns=REQUEST_TIMEOUT_NS)
         except LevelUnreached:
             return
 
-    async def _write_down(self, node: str, voters: VoterList) -> tuple[Ballot | None, str]:
+    async def _record_removal(self, node: str, voters: VoterList) -> tuple[Ballot | None, str]:
         """Records a removal at a majority of `voters`. Returns the ballot and the node to remove, or "" to retry.
 
         If the register holds an unfinished removal, that removal is recorded and returned instead of `node`.
@@ -151,17 +151,17 @@ class Removals:
         engine = self.engine
         ballot = None
         try:
-            ballot = await engine.questions.prepare(REMOVAL_KEY, timeout_ns=QUESTION_TIMEOUT_NS)
+            ballot = await engine.questions.prepare(REMOVAL_KEY, timeout_ns=REQUEST_TIMEOUT_NS)
             target = self._unfinished(voters) or node
-            await engine.questions.take_over(timeout_ns=QUESTION_TIMEOUT_NS)
+            await engine.questions.take_over(timeout_ns=REQUEST_TIMEOUT_NS)
             if not self._is_list(voters):
                 return ballot, ""
             tags: dict[str, PlainValue] = {STAMPS_TAG: ballot.encode() + _FIRST_WRITE}
-            value: PlainValue = [_REMOVAL_URL, voters.seats[target] + target.encode(), tags]
+            value: PlainValue = [_REMOVAL_URL, voters.registrations[target] + target.encode(), tags]
             removal = Update(REMOVAL_KEY, [Operation("set", (value,))], is_agreed=True)
             written = engine.replica.apply(removal, wall_ms=self._wall_ms())
             assert written.event is not None
-            await engine.questions.acknowledged(REMOVAL_KEY, written.event, ballot, timeout_ns=QUESTION_TIMEOUT_NS)
+            await engine.questions.acknowledged(REMOVAL_KEY, written.event, ballot, timeout_ns=REQUEST_TIMEOUT_NS)
         except LevelUnreached as error:
             if self._is_list(voters) and not error.is_overtaken:
                 raise
@@ -178,7 +178,7 @@ class Removals:
         match None if entry is None else current(entry.store):
             case [str(url), bytes(data), *_] if url == _REMOVAL_URL:
                 node = data[LABEL_BYTES:].decode()
-                return node if voters.seats.get(node) == data[:LABEL_BYTES] else ""
+                return node if voters.registrations.get(node) == data[:LABEL_BYTES] else ""
         return ""
 
 

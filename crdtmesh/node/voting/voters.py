@@ -68,16 +68,16 @@ class Voters:
 
     def unheard(self, peers: Iterable[str]) -> set[str]:
         """Returns the peers that are on neither the mesh's voter list nor the non-voter list yet."""
-        return {*peers} - {*self.of(MESH_SYSTEM)} - self._abstaining()
+        return {*peers} - {*self.of(MESH_SYSTEM)} - self._non_voters()
 
-    def _abstaining(self) -> set[str]:
+    def _non_voters(self) -> set[str]:
         view = self._replica.read(ABSTAINING_KEY)
         return set() if view is None else {*view.value()}  # type: ignore[misc]
 
-    def _abstain(self) -> None:
+    def _update_non_voters(self) -> None:
         """Updates the non-voter list to match `votes`, and withdraws a non-voter if other voters exist."""
-        is_told = self.node in self._abstaining()
-        if is_told == self._votes:
+        is_non_voter = self.node in self._non_voters()
+        if is_non_voter == self._votes:
             self._update(ABSTAINING_KEY, "remove" if self._votes else "add", self.node)
         if not self._votes and set(self.of(MESH_SYSTEM)) > {self.node}:
             self.withdraw()
@@ -105,7 +105,7 @@ class Voters:
             return
         self._seen.add(system)
         if system == MESH_SYSTEM:
-            self._abstain()
+            self._update_non_voters()
         if self._votes and self.node not in self.of(system) and not self._has_left:
             self._update(voters_key(system), "add", self.node)
         if system == MESH_SYSTEM:
@@ -158,7 +158,7 @@ class Voters:
             for system in self._replica.systems():  # they may have changed before there were voters
                 self.changed(system)
         if self._is_listed or not self._votes:
-            self._abstain()
+            self._update_non_voters()
         elif was_listed and not self._is_listed and not self._has_left:
             self._replica.reconcile()
 

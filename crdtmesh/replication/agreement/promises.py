@@ -58,7 +58,7 @@ class Promises:
         self._most = most
         self._by_key: dict[bytes, Ballot] = {}
         # Promises that are only in memory.
-        self._unkept: dict[bytes, None] = {}
+        self._unstored: dict[bytes, None] = {}
         self._floor = NO_BALLOT
         self._last = 0
 
@@ -102,12 +102,12 @@ class Promises:
             is_kept: whether the promise is also written to disk.
         """
         name = _hash(key)
-        standing = self._by_key.get(name, self._floor)
-        if standing == ballot:
+        promised = self._by_key.get(name, self._floor)
+        if promised == ballot:
             return ballot
-        standing = max(standing, self._least)
-        if not ballot.outbids(standing):
-            return standing
+        promised = max(promised, self._least)
+        if not ballot.outbids(promised):
+            return promised
         self._set(name, ballot, is_kept=is_kept)
         return ballot
 
@@ -120,7 +120,7 @@ class Promises:
 
         The first item is the floor, with an empty hash.
         """
-        for name in list(self._unkept):
+        for name in list(self._unstored):
             self._set(name, self._by_key[name], is_kept=True)
         return [(b"", self._floor), *self._by_key.items()]
 
@@ -140,14 +140,14 @@ class Promises:
         self._by_key.pop(name, None)
         self._by_key[name] = ballot
         if is_kept:
-            self._unkept.pop(name, None)
+            self._unstored.pop(name, None)
             self._keep(StateRecord(PROMISE_KIND + name, ballot.encode()))
         else:
-            self._unkept[name] = None
+            self._unstored[name] = None
         if len(self._by_key) > self._most:
-            self._make_room()
+            self._evict_oldest()
 
-    def _make_room(self) -> None:
+    def _evict_oldest(self) -> None:
         oldest = list(self._by_key)[: max(1, self._most // _PARTS)]
         self._raise_floor(max(self._by_key[name] for name in oldest))
         for name in oldest:
@@ -155,7 +155,7 @@ class Promises:
 
     def _drop(self, name: bytes) -> None:
         del self._by_key[name]
-        self._unkept.pop(name, None)
+        self._unstored.pop(name, None)
         self._keep(StateRecord(PROMISE_KIND + name, None))
 
     def _raise_floor(self, ballot: Ballot) -> None:

@@ -41,7 +41,7 @@ OWN_TAGS: Final = frozenset(
 
 STAMP_BYTES: Final = BALLOT_BYTES + 8
 
-_LONG_BYTES_MIN: Final = 1_024
+_LARGE_BYTES_MIN: Final = 1_024
 
 GONE_MS: Final = -1
 """Special expiry time that marks a value as deleted, regardless of the clocks."""
@@ -52,13 +52,13 @@ def value_of(data_type: DataType[Any], store: Any) -> PlainValue:
     return plain(current(store)) if data_type.name == REGISTER_TYPE else data_type.value(store)
 
 
-def plain(kept: Any) -> PlainValue:
+def plain(stored: Any) -> PlainValue:
     """Converts a register's stored value to the value that users see, without the internal tags.
 
     A linearizable register gives its plain value, or None if it is empty. An opaque state gives its type URL, bytes and
     tags.
     """
-    match kept:
+    match stored:
         case [str(type_url), bytes(data), Mapping()] if type_url == AGREED_URL:
             try:
                 return values.decode(data[VERSION_BYTES:])
@@ -66,7 +66,7 @@ def plain(kept: Any) -> PlainValue:
                 return None
         case [str(type_url), bytes(data), Mapping() as tags] if STAMPS_TAG in tags:
             return [type_url, data, {str(name): str(text) for name, text in tags.items() if name not in OWN_TAGS}]
-    return kept  # type: ignore[no-any-return]
+    return stored  # type: ignore[no-any-return]
 
 
 def current(store: RegisterStore) -> Any:
@@ -80,7 +80,7 @@ def current_state(store: RegisterStore) -> Any:
     """Like `current`, but returns None instead of decoding a large value that cannot have a stamp."""
     if len(store) == 1:
         [(_, _, canonical)] = store.values()
-        if len(canonical) > _LONG_BYTES_MIN and [*map(type, values.first_items_of(canonical, 2))] != [str, bytes]:
+        if len(canonical) > _LARGE_BYTES_MIN and [*map(type, values.first_items_of(canonical, 2))] != [str, bytes]:
             return None
     return current(store)
 
@@ -97,15 +97,15 @@ def unheard(store: RegisterStore) -> Cell | None:
     """
     if len(store) < 2:
         return None
-    standing, *others = by_rank(store)
-    match decoded(standing):
+    winner, *others = by_rank(store)
+    match decoded(winner):
         case [str(type_url), bytes(), Mapping()] if type_url == AGREED_URL:
             return next((cell for cell in others if not _is_state(decoded(cell))), None)
     return None
 
 
-def _is_state(kept: Any) -> bool:
-    match kept:
+def _is_state(stored: Any) -> bool:
+    match stored:
         case [str(), bytes(), Mapping()]:
             return True
     return False

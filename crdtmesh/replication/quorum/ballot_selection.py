@@ -48,11 +48,11 @@ class BallotSelection:
             self._promise(key, higher)
         return higher
 
-    def pause_ns(self, gathering: QuorumRead) -> int:
+    def pause_ns(self, read: QuorumRead) -> int:
         """Returns the random backoff for a request that was refused repeatedly."""
-        return self._rng.randrange(1, _PAUSE_NS << min(gathering.refusals, _PAUSE_DOUBLINGS))
+        return self._rng.randrange(1, _PAUSE_NS << min(read.refusals, _PAUSE_DOUBLINGS))
 
-    def weigh(self, batch: Batch) -> None:
+    def apply_own_promises(self, batch: Batch) -> None:
         """Records this node's own refusal of each claim in the batch for which it has promised a higher ballot."""
         for claim in batch.claims:
             if self._promises.of(EntryKey(batch.shard.system, *claim.name)) > claim.ballot:

@@ -24,17 +24,17 @@ from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.levels import FOUNDED_KEY, MESH_SYSTEM
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.quorum.bootstrap_status import (
+    DISK_TAG_CHARS,
     LONG_STEP,
     NEW,
-    SEAL_CHARS,
     SEVERAL,
     BootstrapStatus,
-    founded_by,
+    single_node_status,
 )
 from crdtmesh.replication.quorum.coordinator import Coordinator
 from crdtmesh.replication.quorum.recovery import Recovery
 from crdtmesh.replication.quorum.voter_lists import VoterLists
-from crdtmesh.replication.quorum.voter_registrations import take_seat
+from crdtmesh.replication.quorum.voter_registrations import register
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.task_kinds import Timer
 from crdtmesh.replication.update import Update
@@ -45,12 +45,12 @@ _SECOND_NS: Final = 1_000_000_000
 _STAMPS: Final = STAMPS_TAG.encode()
 
 
-class _Note(NamedTuple):
+class _BootstrapRecord(NamedTuple):
     """The bootstrap record: the first voter, its age (`BootstrapStatus.step`) and its disk tag. Empty if unknown."""
 
     founder: str = ""
     step: int = 0
-    seal: str = ""
+    disk_tag: str = ""
 
 
 class Bootstrap:
@@ -76,10 +76,10 @@ class Bootstrap:
         voters = self._voters.of(MESH_SYSTEM)
         if not voters or self._recovery.is_no_majority:
             return NEW
-        noted = self._noted()
+        record = self._read_record()
         # Without a bootstrap record, a single name may be just the part of a longer list that has arrived so far.
-        is_single = voters == {noted.founder} and noted.step < SEVERAL
-        return founded_by(*noted) if is_single else BootstrapStatus()
+        is_single = voters == {record.founder} and record.step < SEVERAL
+        return single_node_status(*record) if is_single else BootstrapStatus()
 
     @property
     def is_founder(self) -> bool:
@@ -98,21 +98,21 @@ class Bootstrap:
             ReplicationError: the write was refused, and nothing was changed.
         """
         self._kernel.wall_ms = wall_ms
-        self._note(0)
-        take_seat(self._updates, self._kernel.node, wall_ms=self._kernel.wall_ms)
+        self._write_record(0)
+        register(self._updates, self._kernel.node, wall_ms=self._kernel.wall_ms)
         self.loaded()
 
     def loaded(self) -> None:
         """Arms the timer for the next age step if this node is the only voter."""
-        noted = self._noted()
-        if noted.founder and noted.step < LONG_STEP and self.is_founder:
-            self._kernel.timers.arm((Timer.AGE, None), self._kernel.now_ns + (_SECOND_NS << noted.step))
+        record = self._read_record()
+        if record.founder and record.step < LONG_STEP and self.is_founder:
+            self._kernel.timers.arm((Timer.AGE, None), self._kernel.now_ns + (_SECOND_NS << record.step))
 
     def grow_older(self) -> None:
         """Records that the time this node has run alone has doubled, unless its disk has failed."""
-        noted = self._noted()
-        if self._kernel.read_only_reason is None and self.is_founder and noted.step < LONG_STEP:
-            self._note(noted.step + 1, noted.seal)
+        record = self._read_record()
+        if self._kernel.read_only_reason is None and self.is_founder and record.step < LONG_STEP:
+            self._write_record(record.step + 1, record.disk_tag)
             self.loaded()
 
     def follow(self) -> None:
@@ -122,13 +122,13 @@ class Bootstrap:
         """
         if self._kernel.read_only_reason is not None:
             return
-        voters, noted = self._voters.of(MESH_SYSTEM), self._noted()
+        voters, record = self._voters.of(MESH_SYSTEM), self._read_record()
         if len(voters) > 1:
-            is_mine = noted.founder == self._kernel.node or (not noted.founder and self._kernel.node == min(voters))
-            if is_mine and noted.step < SEVERAL and self._recovery.is_reconciled:
-                self._note(SEVERAL, noted.seal)
-        elif not noted.founder and self.is_founder and not self._recovery.is_no_majority:
-            self._note(LONG_STEP)
+            is_mine = record.founder == self._kernel.node or (not record.founder and self._kernel.node == min(voters))
+            if is_mine and record.step < SEVERAL and self._recovery.is_reconciled:
+                self._write_record(SEVERAL, record.disk_tag)
+        elif not record.founder and self.is_founder and not self._recovery.is_no_majority:
+            self._write_record(LONG_STEP)
 
     # --- yielding
 
@@ -147,10 +147,10 @@ class Bootstrap:
         """
         self._kernel.wall_ms = wall_ms
         self._kernel.require_writable()
-        count = sum(self._lower(key, entry) for key, entry in list(self._agreed()))
+        count = sum(self._strip_ballot(key, entry) for key, entry in list(self._registers_with_ballots()))
         self._empty_lists()
         self._coordinator.end_claims()
-        self._recovery.begin_anew()
+        self._recovery.reset()
         return count
 
     def _empty_lists(self) -> None:
@@ -162,7 +162,7 @@ class Bootstrap:
         if self._kernel.systems.entry(FOUNDED_KEY) is not None:
             self._write(Update(FOUNDED_KEY, [Operation("clear")]))
 
-    def _agreed(self) -> Iterator[tuple[EntryKey, Entry]]:
+    def _registers_with_ballots(self) -> Iterator[tuple[EntryKey, Entry]]:
         """Yields the registers that may hold a value with a ballot, or that a running turn has open and may write."""
         for name in self._kernel.systems.names:
             for shard in self._kernel.systems.get(name) or ():
@@ -178,7 +178,7 @@ class Bootstrap:
                     if entry.open_snapshot is not None or any(_STAMPS in cell[2] for cell in entry.store.values()):
                         yield EntryKey(name, data.decode(), REGISTER_TYPE), entry
 
-    def _lower(self, key: EntryKey, entry: Entry) -> bool:
+    def _strip_ballot(self, key: EntryKey, entry: Entry) -> bool:
         """Rewrites a register's value without its ballot. Returns True if it had a ballot and is still live."""
         entry.detach()  # a running turn must not build on the old value
         match current(entry.store):
@@ -205,14 +205,14 @@ class Bootstrap:
 
     # --- the bootstrap record
 
-    def _noted(self) -> _Note:
+    def _read_record(self) -> _BootstrapRecord:
         entry = self._kernel.systems.entry(FOUNDED_KEY)
         match None if entry is None else entry.value():
-            case [str(founder), int(step), str(seal)]:
-                return _Note(founder, step, seal)
-        return _Note()
+            case [str(founder), int(step), str(disk_tag)]:
+                return _BootstrapRecord(founder, step, disk_tag)
+        return _BootstrapRecord()
 
-    def _note(self, step: int, seal: str = "") -> None:
-        seal = seal or self._kernel.systems.clock.replica_id.hex()[:SEAL_CHARS]
-        note: PlainValue = [self._kernel.node, step, seal]
-        self._write(Update(FOUNDED_KEY, [Operation("set", (note,))]))
+    def _write_record(self, step: int, disk_tag: str = "") -> None:
+        disk_tag = disk_tag or self._kernel.systems.clock.replica_id.hex()[:DISK_TAG_CHARS]
+        value: PlainValue = [self._kernel.node, step, disk_tag]
+        self._write(Update(FOUNDED_KEY, [Operation("set", (value,))]))

@@ -29,7 +29,7 @@ _INVITED: Final = "invited"
 # With the prefix, the step and the separator, the capability is then at most 32 bytes long.
 _FOUNDER_BYTES_MAX: Final = 24
 
-SEAL_CHARS: Final = 8
+DISK_TAG_CHARS: Final = 8
 
 
 class BootstrapStatus(NamedTuple):
@@ -70,18 +70,18 @@ INVITED: Final = BootstrapStatus(-2)
 """The status of a node that waits for the node that invited it."""
 
 
-def founded_by(name: str, step: int, seal: str) -> BootstrapStatus:
+def single_node_status(name: str, step: int, disk_tag: str) -> BootstrapStatus:
     """Returns the status of a single-node mesh. Nodes that have its state but are not voters report the same status.
 
     Args:
         step: the mesh has run for about 2**step seconds.
-        seal: `SEAL_CHARS` characters that distinguish the node's disk from other disks with the same node name.
+        disk_tag: `DISK_TAG_CHARS` characters that distinguish the node's disk from other disks with the same node name.
     """
-    begin = name.encode()[: _FOUNDER_BYTES_MAX - SEAL_CHARS - 1].decode(errors="ignore")
-    return BootstrapStatus(step, f"{begin}.{seal}")
+    begin = name.encode()[: _FOUNDER_BYTES_MAX - DISK_TAG_CHARS - 1].decode(errors="ignore")
+    return BootstrapStatus(step, f"{begin}.{disk_tag}")
 
 
-def standing_in(capabilities: Iterable[str]) -> BootstrapStatus:
+def status_in(capabilities: Iterable[str]) -> BootstrapStatus:
     """Parses the bootstrap status in a hello. A missing or unknown status is treated as a multi-node mesh."""
     said = next((each.removeprefix(_CAPABILITY) for each in capabilities if each.startswith(_CAPABILITY)), "")
     if said in (_NEW, _INVITED):

@@ -57,7 +57,7 @@ WIDEN_NS_MAX: Final = 2_000_000_000
 
 # Delay before a read is repeated after the voter list has changed. The change reaches all voters in about 30 ms. Until
 # then a voter drops requests about systems that it does not know.
-LIST_TOLD_NS: Final = 100_000_000
+LIST_PROPAGATION_NS: Final = 100_000_000
 
 # Size of the random first request number. It leaves half of the range for incrementing.
 _RANDOM_BITS: Final = 58
@@ -68,7 +68,7 @@ class Coordinator:
 
     Args:
         recovery: decides whether this node counts toward quorum.
-        seats: provides the configuration id of the voter list.
+        registrations: provides the configuration id of the voter list.
         promises: the ballots that this node has promised as a voter.
         rng: for the backoff under ballot contention, and for the first request number.
 
@@ -81,29 +81,29 @@ class Coordinator:
         kernel: Kernel,
         voters: VoterLists,
         recovery: Recovery,
-        seats: VoterRegistrations,
+        registrations: VoterRegistrations,
         promises: Promises,
         *,
         rng: Random,
     ) -> None:
         self._kernel = kernel
-        self._seats = seats
-        self._label = seats.label
+        self._registrations = registrations
+        self._label = registrations.label
         self._voters = voters
         self._recovery = recovery
-        self._outbidding = BallotSelection(kernel, voters, promises, rng=rng)
+        self._ballots = BallotSelection(kernel, voters, promises, rng=rng)
         self._next = rng.getrandbits(_RANDOM_BITS)
         # Batches that the next flush will send, by shard, by whether they have claims, and by whether these have no
         # ballot.
         self._open: dict[tuple[Shard, bool, bool], Batch] = {}
         self._batches: dict[int, Batch] = {}
-        self._gatherings: dict[int, QuorumRead] = {}
+        self._reads: dict[int, QuorumRead] = {}
         self.behind_ms: dict[str, int] = {}
         self._choice = VoterSelection(kernel, voters, recovery)
-        self._questions = RequestSender(kernel)
+        self._sender = RequestSender(kernel)
         # For each system that has had a request: its voters, and whether this node counted toward quorum, as of the
         # last check.
-        self._standings: dict[str, tuple[frozenset[str], bool]] = {}
+        self._voter_views: dict[str, tuple[frozenset[str], bool]] = {}
 
     # --- commands
 
@@ -136,8 +136,8 @@ class Coordinator:
         self, ticket: Hashable, key: EntryKey, ballot: Ballot | None, *, above: Ballot, timeout_ns: int, now_ns: int
     ) -> None:
         """Asks a majority to promise a ballot, and joins their states of the entry; see `Replica.prepare`."""
-        if ballot is not None or self._outbidding.has_promised(key):
-            ballot = self._outbidding.first(key, ballot or NO_BALLOT, above)
+        if ballot is not None or self._ballots.has_promised(key):
+            ballot = self._ballots.first(key, ballot or NO_BALLOT, above)
         ballot = ballot or NO_BALLOT
         self.read(ticket, key, level=MAJORITY, timeout_ns=timeout_ns, now_ns=now_ns, ballot=ballot)
 
@@ -160,7 +160,7 @@ class Coordinator:
         """
         has_no_ballot = ballot == NO_BALLOT
         self._watch(key.system)
-        gathering = QuorumRead(
+        read = QuorumRead(
             self._number(has_no_ballot=has_no_ballot),
             key,
             shard_number(key.key, self._kernel.systems.shards) if shard is None else shard,
@@ -169,11 +169,11 @@ class Coordinator:
             deadline_ns=now_ns + timeout_ns,
             shows_value=shows_value,
         )
-        gathering.wait(min(timeout_ns // WIDEN_PART, WIDEN_NS_MAX), now_ns=now_ns)
-        gathering.ballot, gathering.has_no_ballot = None if has_no_ballot else ballot, has_no_ballot
-        self._register(gathering)
-        self._ask_for_entry(gathering)
-        self._look(gathering)
+        read.wait(min(timeout_ns // WIDEN_PART, WIDEN_NS_MAX), now_ns=now_ns)
+        read.ballot, read.has_no_ballot = None if has_no_ballot else ballot, has_no_ballot
+        self._register(read)
+        self._ask_for_entry(read)
+        self._check_responses(read)
 
     def next_number(self) -> int:
         """Returns an unused request number under the present voter list."""
@@ -187,7 +187,7 @@ class Coordinator:
         batch = self._batches.get(number)
         if batch is not None and peer in batch.asked:
             batch.acks[peer] = None
-            self._judge(batch)
+            self._complete_ready(batch)
 
     def on_accepted(self, peer: str, accepted: quorum_wire.Accepted) -> None:
         """Handles ACCEPTED: a voter has the events of a batch, and accepts all claims except those that it lists."""
@@ -197,13 +197,13 @@ class Coordinator:
             return
         batch.acks[peer] = None
         claims = list(batch.claims)
-        for place in accepted.refused:
-            if place < len(claims):
-                batch.refused.setdefault(claims[place], {})[peer] = None
+        for index in accepted.refused:
+            if index < len(claims):
+                batch.refused.setdefault(claims[index], {})[peer] = None
         if accepted.refused:
             batch.widen_ns = None  # the remaining voters may still form a quorum
             self._ask(batch)
-        self._judge(batch)
+        self._complete_ready(batch)
 
     def on_refused(self, peer: str, refused: quorum_wire.Refused) -> None:
         """Handles REFUSED: a voter has promised a higher ballot. A refused read is retried above that ballot.
@@ -212,28 +212,28 @@ class Coordinator:
         read the message is not a refusal, but carries the voter's wall clock.
         """
         self._choice.answered(peer)
-        batch, gathering = self._batches.get(refused.number), self._gatherings.get(refused.number)
+        batch, read = self._batches.get(refused.number), self._reads.get(refused.number)
         if batch is not None and peer in batch.asked and batch.has_no_ballot:
-            self._questions.confirm(peer, batch, is_refused=True)
-        if gathering is None or peer not in gathering.asked:
+            self._sender.confirm(peer, batch, is_refused=True)
+        if read is None or peer not in read.asked:
             return
-        if not gathering.key.type_name:
+        if not read.key.type_name:
             self.behind_ms[peer] = self._kernel.wall_ms - refused.ballot.counter
             return
-        if gathering.ballot.outbids(refused.ballot) if gathering.ballot else not gathering.has_no_ballot:
+        if read.ballot.outbids(refused.ballot) if read.ballot else not read.has_no_ballot:
             return
         # Promises of the refused ballot do not apply to the next ballot, so the retry is a new request.
-        del self._gatherings[gathering.number]
-        gathering.begin_again(self._number())
-        gathering.refusals += 1
-        is_first = gathering.refusals == 1
-        gathering.ballot = self._outbidding.above(gathering.key, refused.ballot, is_asked=is_first)
-        self._register(gathering)
+        del self._reads[read.number]
+        read.begin_again(self._number())
+        read.refusals += 1
+        is_first = read.refusals == 1
+        read.ballot = self._ballots.above(read.key, refused.ballot, is_asked=is_first)
+        self._register(read)
         if is_first:
-            self._ask_for_entry(gathering)
+            self._ask_for_entry(read)
         else:
-            gathering.resume_ns = 0
-            self._at(0, gathering.number)
+            read.resume_ns = 0
+            self._at(0, read.number)
 
     def on_lacks(self, peer: str, shard: Shard, lacks: quorum_wire.Lacks) -> None:
         """Handles LACKS: sends a voter the entries of the batch's events that it has not applied."""
@@ -241,16 +241,16 @@ class Coordinator:
         batch = self._batches.get(lacks.number)
         if batch is not None and batch.shard is shard and peer in batch.asked and peer not in batch.acks:
             missing = batch.events.difference(lacks.applied)
-            self._questions.send_entries(peer, shard, lacks.applied, owners_of(shard, missing))
+            self._sender.send_entries(peer, shard, lacks.applied, owners_of(shard, missing))
 
     def on_has(self, peer: str, shard: Shard, has: quorum_wire.Has) -> None:
         """Handles HAS: records a voter's applied set, provided that the entry's events sent before it were applied."""
         self._choice.answered(peer)
-        gathering = self._gatherings.get(has.number)
-        if gathering is None or peer not in gathering.asked or not has.events.issubset(shard.applied):
+        read = self._reads.get(has.number)
+        if read is None or peer not in read.asked or not has.events.issubset(shard.applied):
             return
-        gathering.answers[peer] = has.applied
-        self._look(gathering)
+        read.responses[peer] = has.applied
+        self._check_responses(read)
 
     # --- the disk and the peers
 
@@ -259,8 +259,8 @@ class Coordinator:
         batch = self._batches.get(number)
         if batch is not None:
             batch.is_own_done = True
-            self._outbidding.weigh(batch)
-            self._judge(batch)
+            self._ballots.apply_own_promises(batch)
+            self._complete_ready(batch)
 
     def own_failed(self, number: int, reason: str) -> None:
         """Fails all calls of a batch, because its events could not be written to this node's disk."""
@@ -272,8 +272,8 @@ class Coordinator:
         """Sends the open requests that still need more voters, now that another peer is linked."""
         for batch in self._batches.values():
             self._ask(batch)
-        for gathering in self._gatherings.values():
-            self._ask_for_entry(gathering)
+        for read in self._reads.values():
+            self._ask_for_entry(read)
 
     def peer_down(self, peer: str) -> None:
         """Sends a lost peer's open requests to other voters. Responses that the peer has already sent still count."""
@@ -281,9 +281,9 @@ class Coordinator:
         for batch in self._batches.values():
             batch.asked.pop(peer, None)
             self._ask(batch)
-        for gathering in self._gatherings.values():
-            gathering.asked.pop(peer, None)
-            self._ask_for_entry(gathering)
+        for read in self._reads.values():
+            read.asked.pop(peer, None)
+            self._ask_for_entry(read)
 
     # --- verbs
 
@@ -297,9 +297,9 @@ class Coordinator:
 
     def follow(self) -> None:
         """Restarts all open requests if the voter list has changed. Complexity: O(1) if it has not."""
-        if self._label == self._seats.label:
+        if self._label == self._registrations.label:
             return
-        self._label = self._seats.label
+        self._label = self._registrations.label
         for batch in self._open.values():
             batch.number = self._number(has_no_ballot=batch.has_no_ballot)
             self._at(batch.widen_ns or 0, batch.number)
@@ -307,12 +307,12 @@ class Coordinator:
         for batch in batches.values():
             batch.begin_again(self._number(has_no_ballot=batch.has_no_ballot))
             self._begin(batch)
-        gatherings, self._gatherings = self._gatherings, {}
-        for gathering in gatherings.values():
-            gathering.begin_again(self._number(has_no_ballot=gathering.ballot is None and gathering.has_no_ballot))
-            gathering.wait(LIST_TOLD_NS, now_ns=self._kernel.now_ns)
-            self._register(gathering)
-            self._ask_for_entry(gathering)
+        reads, self._reads = self._reads, {}
+        for read in reads.values():
+            read.begin_again(self._number(has_no_ballot=read.ballot is None and read.has_no_ballot))
+            read.wait(LIST_PROPAGATION_NS, now_ns=self._kernel.now_ns)
+            self._register(read)
+            self._ask_for_entry(read)
 
     def flush(self) -> None:
         """Sends the batches created since the last flush, and recounts responses if the voters have changed."""
@@ -320,20 +320,20 @@ class Coordinator:
             fresh, self._open = self._open, {}
             for batch in fresh.values():
                 self._begin(batch)
-        if self._batches or self._gatherings:
+        if self._batches or self._reads:
             self._follow_voters()
 
     def on_due(self, number: int, *, now_ns: int) -> None:
         """Handles a request's timer: widens or repeats the request, and times out calls past their deadline."""
-        batch, gathering = self._batches.get(number), self._gatherings.get(number)
+        batch, read = self._batches.get(number), self._reads.get(number)
         if batch is not None:
             self._tick_batch(batch, now_ns)
             if batch.waiters:
                 self._at(batch.due_ns, number)
-        elif gathering is not None:
-            self._tick_gathering(gathering, now_ns)
-            if number in self._gatherings:
-                self._at(gathering.due_ns, number)
+        elif read is not None:
+            self._tick_read(read, now_ns)
+            if number in self._reads:
+                self._at(read.due_ns, number)
 
     # --- batches
 
@@ -359,9 +359,9 @@ class Coordinator:
         is_wide = batch.widen_ns is None
         peers = self._choice.peers(batch.shard.system, batch.waiters, batch.asked, batch.acks, is_wide=is_wide)
         for peer in peers:
-            self._questions.confirm(peer, batch)
+            self._sender.confirm(peer, batch)
 
-    def _judge(self, batch: Batch) -> None:
+    def _complete_ready(self, batch: Batch) -> None:
         """Completes the calls that have reached their level or have been preempted.
 
         No call completes before the events are on this node's disk, because the calls have seen this node's state.
@@ -375,7 +375,7 @@ class Coordinator:
             needs, refusals = needed_of(waiter.level, voters, self._kernel), batch.refusals(waiter.claims, voters)
             if acks - refusals >= needs:
                 self._kernel.answer(waiter.event)
-            elif refusals and len(voters) - refusals - batch.away(voters, self._kernel) < needs:
+            elif refusals and len(voters) - refusals - batch.unreachable(voters, self._kernel) < needs:
                 self._kernel.answer(LevelTimeout(waiter.ticket, acks - refusals, needs, is_overtaken=True))
             else:
                 waiting.append(waiter)
@@ -390,10 +390,10 @@ class Coordinator:
             late = [peer for peer in batch.asked if peer not in batch.acks]
             self._choice.late(late)
             for peer in late:
-                self._questions.confirm(peer, batch)
+                self._sender.confirm(peer, batch)
             self._ask(batch)
         if batch.refused:
-            self._judge(batch)
+            self._complete_ready(batch)
         voters = self._voters.of(batch.shard.system)
         acks = batch.counted(voters, own_counts=self._recovery.counts(batch.shard.system))
         for waiter in [waiter for waiter in batch.waiters if waiter.deadline_ns <= now_ns]:
@@ -405,116 +405,116 @@ class Coordinator:
 
     # --- quorum reads
 
-    def _register(self, gathering: QuorumRead) -> None:
-        self._gatherings[gathering.number] = gathering
-        self._kernel.due.add(FlushStep.COORDINATOR)  # `_standings` is not updated while no request is open
-        self._at(gathering.due_ns, gathering.number)
+    def _register(self, read: QuorumRead) -> None:
+        self._reads[read.number] = read
+        self._kernel.due.add(FlushStep.COORDINATOR)  # `_voter_views` is not updated while no request is open
+        self._at(read.due_ns, read.number)
 
-    def _ask_for_entry(self, gathering: QuorumRead) -> None:
-        if gathering.resume_ns is not None:
+    def _ask_for_entry(self, read: QuorumRead) -> None:
+        if read.resume_ns is not None:
             return
-        key = gathering.key
-        waiter = Waiter(gathering.ticket, gathering.level, gathering.deadline_ns, Committed(gathering.ticket))
-        done = dict.fromkeys(gathering.answers)
-        peers = self._choice.peers(key.system, [waiter], gathering.asked, done, is_wide=gathering.is_wide)
+        key = read.key
+        waiter = Waiter(read.ticket, read.level, read.deadline_ns, Committed(read.ticket))
+        done = dict.fromkeys(read.responses)
+        peers = self._choice.peers(key.system, [waiter], read.asked, done, is_wide=read.is_wide)
         for peer in peers:
-            self._questions.read(peer, gathering)
+            self._sender.read(peer, read)
 
-    def _look(self, gathering: QuorumRead) -> None:
+    def _check_responses(self, read: QuorumRead) -> None:
         """Starts the write-back, or completes a prepare, once enough voters have sent their states."""
-        if gathering.resume_ns is not None:
+        if read.resume_ns is not None:
             return
-        voters = self._voters.of(gathering.key.system)
-        own = self._recovery.counts(gathering.key.system)
-        if count(gathering.answers, voters) + own >= needed_of(gathering.level, voters, self._kernel):
-            del self._gatherings[gathering.number]
-            self._kernel.timers.cancel((Timer.LEVEL, gathering.number))
-            if gathering.ballot is None:
-                self._write_back(gathering)
+        voters = self._voters.of(read.key.system)
+        own = self._recovery.counts(read.key.system)
+        if count(read.responses, voters) + own >= needed_of(read.level, voters, self._kernel):
+            del self._reads[read.number]
+            self._kernel.timers.cancel((Timer.LEVEL, read.number))
+            if read.ballot is None:
+                self._write_back(read)
                 return
             # A prepare needs no write-back, because the activation writes the value again under its ballot. The result
             # waits until this node's own promise is on disk.
-            self._kernel.answer_settled(ReadAt(gathering.ticket, False, None, 0, gathering.ballot))
+            self._kernel.answer_settled(ReadAt(read.ticket, False, None, 0, read.ballot))
 
-    def _write_back(self, gathering: QuorumRead) -> None:
+    def _write_back(self, read: QuorumRead) -> None:
         """Captures the entry's current value, and returns it to the caller once the stale voters have been repaired."""
-        key = gathering.key
-        shard = self._kernel.systems.find(key.system, gathering.shard)
-        event: Committed | ReadAt = Committed(gathering.ticket)
-        if gathering.shows_value:
+        key = read.key
+        shard = self._kernel.systems.find(key.system, read.shard)
+        event: Committed | ReadAt = Committed(read.ticket)
+        if read.shows_value:
             entry = self._kernel.systems.read(key)
             event = (
-                ReadAt(gathering.ticket, False, None, 0, key=key)
+                ReadAt(read.ticket, False, None, 0, key=key)
                 if entry is None
-                else ReadAt(gathering.ticket, True, entry.copied(), entry.version, key=key)
+                else ReadAt(read.ticket, True, entry.copied(), entry.version, key=key)
             )
         if shard is None:
             # No voter has an event of this system, so there is nothing to wait for.
             self._kernel.answer(event)
             return
-        widen_ns = gathering.deadline_ns if gathering.is_wide else gathering.again_ns
-        number = self._number(has_no_ballot=gathering.has_no_ballot)
+        widen_ns = read.deadline_ns if read.is_wide else read.again_ns
+        number = self._number(has_no_ballot=read.has_no_ballot)
         batch = Batch(number, shard, CausalContext(shard.table), widen_ns=widen_ns)
-        claims = (quorum_wire.Claim(EntryName(*key[1:]), NO_BALLOT),) if gathering.has_no_ballot else ()
+        claims = (quorum_wire.Claim(EntryName(*key[1:]), NO_BALLOT),) if read.has_no_ballot else ()
         batch.claims.update(dict.fromkeys(claims))
-        stale = stale_peers(gathering, shard)
+        stale = stale_peers(read, shard)
         for events, _ in stale.values():
             batch.events.update(events)
-        batch.acks = {peer: None for peer in gathering.answers if peer not in stale}
-        self._add(batch, Waiter(gathering.ticket, gathering.level, gathering.deadline_ns, event, claims), widen_ns)
+        batch.acks = {peer: None for peer in read.responses if peer not in stale}
+        self._add(batch, Waiter(read.ticket, read.level, read.deadline_ns, event, claims), widen_ns)
         for peer, (_, numbers) in stale.items():
-            self._questions.send_entries(peer, shard, applied_at(gathering, peer, shard), numbers)
-            self._questions.confirm(peer, batch)
+            self._sender.send_entries(peer, shard, applied_at(read, peer, shard), numbers)
+            self._sender.confirm(peer, batch)
         self._begin(batch)
 
-    def _resume(self, gathering: QuorumRead, now_ns: int) -> None:
+    def _resume(self, read: QuorumRead, now_ns: int) -> None:
         """Backs off for a random time after a repeated refusal, then retries with a higher ballot."""
-        if gathering.resume_ns == 0:
-            gathering.resume_ns = now_ns + self._outbidding.pause_ns(gathering)
-            self._at(gathering.resume_ns, gathering.number)
-        elif gathering.resume_ns is not None and gathering.resume_ns <= now_ns and gathering.ballot is not None:
-            gathering.resume_ns = None
-            gathering.ballot = self._outbidding.above(gathering.key, gathering.ballot)
-            self._ask_for_entry(gathering)
+        if read.resume_ns == 0:
+            read.resume_ns = now_ns + self._ballots.pause_ns(read)
+            self._at(read.resume_ns, read.number)
+        elif read.resume_ns is not None and read.resume_ns <= now_ns and read.ballot is not None:
+            read.resume_ns = None
+            read.ballot = self._ballots.above(read.key, read.ballot)
+            self._ask_for_entry(read)
 
-    def _tick_gathering(self, gathering: QuorumRead, now_ns: int) -> None:
-        self._resume(gathering, now_ns)
-        if gathering.again_ns <= now_ns:
-            gathering.is_wide = True
-            gathering.wait(2 * gathering.patience_ns, now_ns=now_ns)
-            late = [peer for peer in gathering.asked if peer not in gathering.answers]
+    def _tick_read(self, read: QuorumRead, now_ns: int) -> None:
+        self._resume(read, now_ns)
+        if read.again_ns <= now_ns:
+            read.is_wide = True
+            read.wait(2 * read.patience_ns, now_ns=now_ns)
+            late = [peer for peer in read.asked if peer not in read.responses]
             self._choice.late(late)
             for peer in late:
-                self._questions.read(peer, gathering)
-            self._ask_for_entry(gathering)
-        if gathering.deadline_ns <= now_ns:
-            del self._gatherings[gathering.number]
-            voters = self._voters.of(gathering.key.system)
-            acks = count(gathering.answers, voters) + self._recovery.counts(gathering.key.system)
-            needs = needed_of(gathering.level, voters, self._kernel)
-            self._kernel.answer(LevelTimeout(gathering.ticket, acks, needs))
+                self._sender.read(peer, read)
+            self._ask_for_entry(read)
+        if read.deadline_ns <= now_ns:
+            del self._reads[read.number]
+            voters = self._voters.of(read.key.system)
+            acks = count(read.responses, voters) + self._recovery.counts(read.key.system)
+            needs = needed_of(read.level, voters, self._kernel)
+            self._kernel.answer(LevelTimeout(read.ticket, acks, needs))
 
     # --- helpers
 
     def _follow_voters(self) -> None:
         """Recounts and resends open requests if a voter list or this node's own voter status has changed."""
         has_changed = False
-        for system, before in self._standings.items():
+        for system, before in self._voter_views.items():
             now = self._voters.of(system), self._recovery.counts(system)
             if now != before:
-                self._standings[system] = now
+                self._voter_views[system] = now
                 has_changed = True
         if has_changed:
             for batch in list(self._batches.values()):
                 self._ask(batch)
-                self._judge(batch)
-            for gathering in list(self._gatherings.values()):
-                self._ask_for_entry(gathering)
-                self._look(gathering)
+                self._complete_ready(batch)
+            for read in list(self._reads.values()):
+                self._ask_for_entry(read)
+                self._check_responses(read)
 
     def _watch(self, system: str) -> None:
-        if system not in self._standings:
-            self._standings[system] = self._voters.of(system), self._recovery.counts(system)
+        if system not in self._voter_views:
+            self._voter_views[system] = self._voters.of(system), self._recovery.counts(system)
 
     def _number(self, *, has_no_ballot: bool = False) -> int:
         self._next += 1

@@ -63,14 +63,14 @@ class Poll(NamedTuple):
 class _Held:
     """The expired entries of one shard that wait for a poll."""
 
-    __slots__ = ("entries", "is_polled", "next_ms", "told_ms", "waits_ns")
+    __slots__ = ("confirmed_ms", "entries", "is_polled", "next_ms", "waits_ns")
 
     def __init__(self) -> None:
         # For each entry, the time after which its poll must begin; in insertion order.
         self.entries: dict[EntryKey, int] = {}
         # The time up to which all members have confirmed expiry, and the earliest start of the next poll. Both are by
         # this node's wall clock.
-        self.told_ms = self.next_ms = 0
+        self.confirmed_ms = self.next_ms = 0
         self.is_polled = False
         # Since when a member has been delaying a removal; None if no member is.
         self.waits_ns: int | None = None
@@ -112,7 +112,7 @@ class Polls:
         if held is None:
             held = self._held[key.system, shard] = _Held()
             held.next_ms = wall_ms + max(0, FIRST_POLL_MS - (self._kernel.now_ns - self._started_ns) // _MS_NS)
-        if since_ms <= held.told_ms <= wall_ms or since_ms <= self._overdue_ms(key.system, held, wall_ms):
+        if since_ms <= held.confirmed_ms <= wall_ms or since_ms <= self._overdue_ms(key.system, held, wall_ms):
             return True
         if held.next_ms > wall_ms + POLL_AGAIN_MS:  # the clock was set back
             held.next_ms = wall_ms
@@ -140,11 +140,11 @@ class Polls:
         # The read only counts responses, so a voter that joined meanwhile may have replaced an unreachable voter.
         is_whole = error is None and self._quorum.voters.of(poll.system) <= poll.voters
         if is_whole:
-            held.told_ms = self._agreed_ms(poll.system, poll.began_ms, by_all=True)
-            self._let_go(held, [key for key, since_ms in held.entries.items() if since_ms <= held.told_ms])
+            held.confirmed_ms = self._voters_ms(poll.system, poll.began_ms, by_all=True)
+            self._release(held, [key for key, since_ms in held.entries.items() if since_ms <= held.confirmed_ms])
             if not held.entries:
                 held.waits_ns = None
-            most_ms = self._agreed_ms(poll.system, poll.began_ms)
+            most_ms = self._voters_ms(poll.system, poll.began_ms)
             for key, since_ms in held.entries.items():
                 if most_ms < since_ms <= poll.began_ms:
                     self._expiry.live_on(key)
@@ -157,7 +157,7 @@ class Polls:
         self._hurried_ms = self._expiry.wall_ms + HURRY_MS
         for held in self._held.values():
             held.waits_ns = None
-            self._let_go(held, list(held.entries))
+            self._release(held, list(held.entries))
 
     # --- helpers
 
@@ -197,7 +197,7 @@ class Polls:
         held.waits_ns = self._kernel.now_ns if held.waits_ns is None else held.waits_ns
         held.next_ms = wall_ms + min(POLL_AGAIN_MS, self._kernel.options.expiry_wait_ms_max)
 
-    def _agreed_ms(self, system: str, wall_ms: int, *, by_all: bool = False) -> int:
+    def _voters_ms(self, system: str, wall_ms: int, *, by_all: bool = False) -> int:
         """Returns `wall_ms` minus the lag of the median voter clock, or of the slowest clock if `by_all`.
 
         Only the part of the lag that exceeds `GRACE_MS` is subtracted.
@@ -210,13 +210,13 @@ class Polls:
         wait_ms = self._kernel.options.expiry_wait_ms_max
         if held.waits_ns is None or self._kernel.now_ns < held.waits_ns + wait_ms * _MS_NS:
             return -1
-        return self._agreed_ms(system, wall_ms) - wait_ms
+        return self._voters_ms(system, wall_ms) - wait_ms
 
     def _drop_overdue(self, system: str, held: _Held, wall_ms: int) -> None:
         overdue_ms = self._overdue_ms(system, held, wall_ms)
-        self._let_go(held, [key for key, since_ms in held.entries.items() if since_ms <= overdue_ms])
+        self._release(held, [key for key, since_ms in held.entries.items() if since_ms <= overdue_ms])
 
-    def _let_go(self, held: _Held, keys: list[EntryKey]) -> None:
+    def _release(self, held: _Held, keys: list[EntryKey]) -> None:
         """Returns entries to the expiry queue. After a delay all nodes do so at once, so they are staggered by rank."""
         expiry, voters = self._expiry, self._quorum.voters
         for key in keys:

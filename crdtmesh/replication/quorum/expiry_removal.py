@@ -48,11 +48,11 @@ class ExpiryRemoval:
                 return
             expires_ms, ids_rest_ms = expiry.expiring_ms(key), expiry.ids_rest_ms(key)
             if expires_ms is not None:
-                self._look_at(key, expires_ms, wall_ms)
+                self._check_entry(key, expires_ms, wall_ms)
             elif ids_rest_ms is not None:
-                self._look_at_ids(key, ids_rest_ms, wall_ms)
+                self._check_ids(key, ids_rest_ms, wall_ms)
 
-    def _look_at(self, key: EntryKey, expires_ms: int, wall_ms: int) -> None:
+    def _check_entry(self, key: EntryKey, expires_ms: int, wall_ms: int) -> None:
         expiry = self._expiry
         if wall_ms < expires_ms:
             expiry.enqueue(key, expires_ms)
@@ -68,7 +68,7 @@ class ExpiryRemoval:
         else:
             expiry.enqueue(key, wall_ms + TAKEOVER_MS)
 
-    def _look_at_ids(self, key: EntryKey, rest_ms: int, wall_ms: int) -> None:
+    def _check_ids(self, key: EntryKey, rest_ms: int, wall_ms: int) -> None:
         rest_ms += GRACE_MS + self._voters.rank(key) * TAKEOVER_MS
         if rest_ms > 0:
             self._expiry.enqueue(key, wall_ms + rest_ms)

@@ -55,7 +55,7 @@ _COUNTER_MAX: Final = _WITHOUT_BALLOT - 1
 PROMISES_PER_MESSAGE_MAX: Final = 24_576
 
 # Messages in the response to a TELL: one MARK for each system, and one INHERIT for each part of the promises.
-_ANSWERS_MAX: Final = SYSTEMS_MAX + PROMISES_MAX // PROMISES_PER_MESSAGE_MAX + 1
+_RESPONSE_MESSAGES_MAX: Final = SYSTEMS_MAX + PROMISES_MAX // PROMISES_PER_MESSAGE_MAX + 1
 
 # Claims in one request. Each actor that wrote in a flush adds one, and the runtime has the same limit for its calls.
 CLAIMS_MAX: Final = 65_536
@@ -158,7 +158,7 @@ class Told(NamedTuple):
 
     number: int
     marks: int
-    standing: VoterStatus = VoterStatus.COUNTED
+    status: VoterStatus = VoterStatus.COUNTED
 
 
 class Refused(NamedTuple):
@@ -183,8 +183,8 @@ class PromiseTransfer(NamedTuple):
     promises: tuple[tuple[bytes, Ballot], ...]
 
 
-Question = Confirm | Read
-AboutShard = Question | Lacks | Has
+Request = Confirm | Read
+AboutShard = Request | Lacks | Has
 
 
 def _read_hash(reader: Reader) -> bytes:
@@ -261,13 +261,15 @@ def _read_prepare(reader: Reader) -> Read:
 def write_told(writer: Writer, told: Told) -> None:
     """Writes the body of a TOLD. The voter status is packed into the message count, so older nodes can parse it."""
     writer.integer(told.number)
-    writer.integer(told.marks + told.standing * (_ANSWERS_MAX + 1))
+    writer.integer(told.marks + told.status * (_RESPONSE_MESSAGES_MAX + 1))
 
 
 def _read_told(reader: Reader) -> Told:
     told = reader.integer(NUMBER_MAX)
-    standing, marks = divmod(reader.integer(len(VoterStatus) * (_ANSWERS_MAX + 1) - 1), _ANSWERS_MAX + 1)
-    return Told(told, marks, VoterStatus(standing))
+    status, marks = divmod(
+        reader.integer(len(VoterStatus) * (_RESPONSE_MESSAGES_MAX + 1) - 1), _RESPONSE_MESSAGES_MAX + 1
+    )
+    return Told(told, marks, VoterStatus(status))
 
 
 def _marked_shards(mark: Mark) -> list[int]:

@@ -38,7 +38,7 @@ from crdtmesh.replication.updates import Updates
 _RANDOM_BITS = 58
 
 # Recovery, handoff and lease derive their request numbers from one random number. These bits keep the ranges apart.
-_HANDOVER_BIT = 1 << 25
+_HANDOFF_BIT = 1 << 25
 _LEASE_BIT = 1 << 56
 
 
@@ -46,7 +46,7 @@ class Quorum:
     """The quorum writes and reads of one replica, as coordinator and as voter.
 
     Attributes:
-        seats: the mesh's voter list, with the disk that registered each name.
+        registrations: the mesh's voter list, with the disk that registered each name.
         coordinator: sends requests to voters and counts their responses.
         recovery: decides whether this node counts toward quorum.
         lease: says whether this node may start durable work.
@@ -57,20 +57,20 @@ class Quorum:
     def __init__(self, kernel: Kernel, updates: Updates, rng: random.Random) -> None:
         self._kernel = kernel
         self.voters = VoterLists(kernel)
-        self.seats = VoterRegistrations(kernel.node, kernel.systems)
+        self.registrations = VoterRegistrations(kernel.node, kernel.systems)
         self.promises = Promises(kernel.keep, lambda: kernel.systems.clock.time)
         number = rng.getrandbits(_RANDOM_BITS)
-        self.recovery = Recovery(kernel, updates, self.voters, self.seats, self.promises, number=number)
-        self._handover = VoterHandoff(
-            kernel, self.voters, self.seats, self.promises, self.recovery, number=number ^ _HANDOVER_BIT
+        self.recovery = Recovery(kernel, updates, self.voters, self.registrations, self.promises, number=number)
+        self._handoff = VoterHandoff(
+            kernel, self.voters, self.registrations, self.promises, self.recovery, number=number ^ _HANDOFF_BIT
         )
-        self._voter = Voter(kernel, self.recovery, self._handover, self.seats, self.promises)
-        self.coordinator = Coordinator(kernel, self.voters, self.recovery, self.seats, self.promises, rng=rng)
+        self._voter = Voter(kernel, self.recovery, self._handoff, self.registrations, self.promises)
+        self.coordinator = Coordinator(kernel, self.voters, self.recovery, self.registrations, self.promises, rng=rng)
         self.founding = Bootstrap(kernel, updates, self.voters, self.recovery, self.coordinator)
         self.lease = Lease(kernel, self.voters, self.recovery, self.coordinator.next_number, number=number ^ _LEASE_BIT)
         self.on_flush: Mapping[FlushStep, Callable[[], None]] = {
             FlushStep.RECOVERY: self._flush_recovery,
-            FlushStep.HANDOVER: self._flush_handover,
+            FlushStep.HANDOVER: self._flush_handoff,
             FlushStep.VOTER: self._voter.flush,
             FlushStep.COORDINATOR: self.coordinator.flush,
             FlushStep.LEASE: self.renew_lease,
@@ -150,12 +150,14 @@ class Quorum:
         voters = self.voters.of(MESH_SYSTEM)
         majority = needed_of(MAJORITY, voters, self._kernel)
         lost, awaited = self.recovery.lost, self.recovery.awaited
-        return VoterList(self.seats.label, tuple(sorted(voters)), majority, self.seats.by_name(), lost, awaited)
+        return VoterList(
+            self.registrations.label, tuple(sorted(voters)), majority, self.registrations.by_name(), lost, awaited
+        )
 
     def take_over(self, ticket: Hashable, *, timeout_ns: int, now_ns: int) -> None:
         """Fetches all events and promises of a majority; see `Replica.take_over`."""
         self.follow()
-        self._handover.take_over(ticket, timeout_ns=timeout_ns, now_ns=now_ns)
+        self._handoff.take_over(ticket, timeout_ns=timeout_ns, now_ns=now_ns)
 
     def loaded(self, peers: PeersRow) -> None:
         """Initializes recovery, bootstrap and lease from the state that was loaded from disk."""
@@ -182,7 +184,7 @@ class Quorum:
         """Notifies all parts that the link to a peer is up."""
         self._kernel.due.add(FlushStep.COORDINATOR)
         self.recovery.peer_up(peer)
-        self._handover.peer_up(peer)
+        self._handoff.peer_up(peer)
         self.coordinator.peer_up(peer)
         self.lease.peer_up()
 
@@ -190,17 +192,17 @@ class Quorum:
         """Notifies all parts that the link to a peer is down."""
         self._kernel.due.add(FlushStep.COORDINATOR)
         self.recovery.peer_down(peer)
-        self._handover.peer_down(peer)
+        self._handoff.peer_down(peer)
         self._voter.peer_down(peer)
         self.coordinator.peer_down(peer)
         self.lease.peer_down(peer, now_ns=self._kernel.now_ns)
 
     # --- peer messages; `follow` is called first. Other kinds go directly to `coordinator` and `recovery`.
 
-    def on_question(self, source: str, question: quorum_wire.Question, system: System, _: wire.Frame) -> None:
+    def on_question(self, source: str, request: quorum_wire.Request, system: System, _: wire.Frame) -> None:
         """Handles a peer's request to confirm events or to read an entry."""
-        shard = self._shard_of(question, system)
-        if not self._voter.ask(source, shard, question, is_known=system.name in self._kernel.systems):
+        shard = self._shard_of(request, system)
+        if not self._voter.ask(source, shard, request, is_known=system.name in self._kernel.systems):
             self._kernel.reject(source, "too_many_questions", "it did not wait for earlier answers")
 
     def on_lacks(self, source: str, lacks: quorum_wire.Lacks, system: System, _: wire.Frame) -> None:
@@ -215,18 +217,18 @@ class Quorum:
         """Handles MARK: a peer's applied sets for one system."""
         self._kernel.systems.keep(system)
         self.recovery.on_mark(source, system, mark)
-        self._handover.on_mark(source, system, mark)
+        self._handoff.on_mark(source, system, mark)
         self.lease.on_mark(source, system, mark)
 
     def on_inherit(self, source: str, inherit: quorum_wire.PromiseTransfer) -> None:
         """Handles INHERIT: ballots that a peer has promised."""
         self.recovery.on_inherit(source, inherit)
-        self._handover.on_inherit(source, inherit)
+        self._handoff.on_inherit(source, inherit)
 
     def on_told(self, source: str, told: quorum_wire.Told) -> None:
         """Handles TOLD: a peer has sent all of its MARK and INHERIT messages."""
         self.recovery.on_told(source, told)
-        self._handover.on_told(source, told)
+        self._handoff.on_told(source, told)
         self.lease.on_told(source, told)
 
     def on_refused(self, source: str, refused: quorum_wire.Refused) -> None:
@@ -251,17 +253,17 @@ class Quorum:
         self.founding.follow()
         self.recovery.flush()
 
-    def _flush_handover(self) -> None:
-        if self._handover.flush():
-            self._voter.look_again()
+    def _flush_handoff(self) -> None:
+        if self._handoff.flush():
+            self._voter.recheck_all()
         self.coordinator.follow()
 
     def on_due(self, number: int) -> None:
         """Handles a request's timer: widens the request or times it out."""
         self.coordinator.on_due(number, now_ns=self._kernel.now_ns)
-        self._handover.on_due(number)
+        self._handoff.on_due(number)
 
     def ask_again(self) -> None:
         """Repeats the catch-up requests whose responses are incomplete."""
         self.recovery.ask_again()
-        self._handover.ask_again()
+        self._handoff.ask_again()

@@ -41,17 +41,17 @@ from crdtmesh.replication.quorum import messages as quorum_wire
 from crdtmesh.replication.quorum.catch_up_targets import CatchUpTargets
 from crdtmesh.replication.quorum.unknown_voters import UnknownVoters
 from crdtmesh.replication.quorum.voter_lists import VoterLists, needed_of
-from crdtmesh.replication.quorum.voter_registrations import VoterRegistrations, take_seat
+from crdtmesh.replication.quorum.voter_registrations import VoterRegistrations, register
 from crdtmesh.replication.state.systems import System
 from crdtmesh.replication.task_kinds import FlushStep
 from crdtmesh.replication.updates import Updates
 
 # How often one run may replace another disk's registration. Once is normally enough. The limit stops two running nodes
 # that were given the same name by mistake from replacing each other's registration forever.
-SEATS_MAX: Final = 64
+REGISTRATIONS_MAX: Final = 64
 
 # Separates the request number of `UnknownVoters` from those of `Recovery`, which derive from the same random number.
-_STRANGERS_BIT: Final = 1 << 26
+_UNKNOWN_VOTERS_BIT: Final = 1 << 26
 
 
 class Recovery:
@@ -59,12 +59,12 @@ class Recovery:
 
     Args:
         updates: used to add this node's name to the voter list.
-        seats: the mesh's voter list, with the disk that registered each name.
+        registrations: the mesh's voter list, with the disk that registered each name.
         number: the random first request number.
 
     Attributes:
         unlisted: peers that have had a link and have not yet appeared as voters or non-voters.
-        heir_of: configuration id of the voter list from whose majority this node has completed a handoff; 0 if none.
+        handoff_id: configuration id of the voter list from whose majority this node has completed a handoff; 0 if none.
             Under that list it responds like a counted voter, even if it is not on the list.
     """
 
@@ -73,7 +73,7 @@ class Recovery:
         kernel: Kernel,
         updates: Updates,
         voters: VoterLists,
-        seats: VoterRegistrations,
+        registrations: VoterRegistrations,
         promises: Promises,
         *,
         number: int,
@@ -81,12 +81,12 @@ class Recovery:
         self._kernel = kernel
         self._updates = updates
         self._voters = voters
-        self._seats = seats
+        self._registrations = registrations
         self._promises = promises
         self._counter = self._number = number
         self.unlisted: frozenset[str] = frozenset()
-        self.heir_of = 0
-        self._strangers = UnknownVoters(kernel, seats, number=number ^ _STRANGERS_BIT)
+        self.handoff_id = 0
+        self._unknown_voters = UnknownVoters(kernel, registrations, number=number ^ _UNKNOWN_VOTERS_BIT)
         # Whether this disk has every write that this node ever confirmed. Having data does not prove that, because a
         # node that crashes while catching up on an empty disk restarts with only part of the data.
         self._has_history = False
@@ -96,10 +96,10 @@ class Recovery:
         # Whether this node has counted only while it was alone on the list.
         self._was_alone = False
         self._has_met = False
-        self._seats_taken = 0
+        self._times_registered = 0
         # Responses to the current request: the catch-up targets still being fetched; the peers whose targets are
         # reached, split into those that count toward quorum and those that do not; and the peers that are new.
-        self._marks: dict[str, CatchUpTargets] = {}
+        self._targets: dict[str, CatchUpTargets] = {}
         self._reached: set[str] = set()
         self._uncounted: set[str] = set()
         self._new: set[str] = set()
@@ -115,7 +115,7 @@ class Recovery:
         self._has_history = row.reconciled_node == self._kernel.node
         self._is_new = self._kernel.node in row.unlisted
         self.unlisted = row.unlisted - {self._kernel.node}
-        self._seats.loaded(is_own=self._has_history or self._is_new or not self._others())
+        self._registrations.loaded(is_own=self._has_history or self._is_new or not self._others())
         self._was_alone = not self._others()
         if self._is_catching_up:
             self._ask_all()  # sets the configuration id before the first peer is asked
@@ -126,7 +126,7 @@ class Recovery:
         self.follow()
         if not self._is_reconciled and self._has_enough():
             self._settle()
-        if self._seats.is_listed:
+        if self._registrations.is_listed:
             return self._is_reconciled or (self._is_new and not self._others())
         return self._is_reconciled or self._has_met or self._is_alone()
 
@@ -166,29 +166,29 @@ class Recovery:
         """
         if not self._is_new or self._floor == 1:
             return frozenset()
-        unheard = self.unlisted.difference(self._strangers.told)
-        found = self._strangers.voters() | unheard.intersection(self._kernel.outbox.peers)
-        if found or len(unheard | self._others() - self._new) >= self._floor:
-            found |= unheard
-        return found - self._voters.abstaining()
+        silent = self.unlisted.difference(self._unknown_voters.responded)
+        found = self._unknown_voters.voters() | silent.intersection(self._kernel.outbox.peers)
+        if found or len(silent | self._others() - self._new) >= self._floor:
+            found |= silent
+        return found - self._voters.non_voters()
 
     def begin_again(self) -> None:
         """Restarts catch-up after this node was removed in its absence, because it may lack confirmed writes."""
         self.follow()  # peers would never respond to a request under the old list
-        if not self._seats.is_listed:  # its next registration does not replace another disk's
-            self._has_history, self._seats_taken = False, 0
+        if not self._registrations.is_listed:  # its next registration does not replace another disk's
+            self._has_history, self._times_registered = False, 0
         self._is_reconciled = self._has_met = False
         self._kernel.due.update((FlushStep.RECOVERY, FlushStep.COORDINATOR))
         self._ask_all()
 
-    def begin_anew(self) -> None:
+    def reset(self) -> None:
         """Resets recovery after this node has yielded to another mesh, in which it has never counted on any disk."""
         self._has_history = self._is_new = self._is_reconciled = self._was_alone = self._has_met = False
-        self._seats_taken = self.heir_of = self._whole = 0
+        self._times_registered = self.handoff_id = self._whole = 0
         self.unlisted = frozenset()
         self._waiting.clear()
-        self._strangers.forget()
-        self._keep()
+        self._unknown_voters.forget()
+        self._store()
         self._kernel.due.update((FlushStep.RECOVERY, FlushStep.COORDINATOR))
         self._ask_all()
 
@@ -209,12 +209,12 @@ class Recovery:
     @property
     def _is_catching_up(self) -> bool:
         """Whether this node is in step 3: it needs the events of `N - N // 2` other voters under one voter list."""
-        seats = self._seats
+        registrations = self._registrations
         is_counted = self._is_reconciled or (self._has_history and not self._was_alone)
-        return seats.is_listed and not seats.is_foreign and not is_counted
+        return registrations.is_listed and not registrations.is_foreign and not is_counted
 
     def _has_enough(self) -> bool:
-        if not self._seats.is_listed or self._seats.is_foreign:
+        if not self._registrations.is_listed or self._registrations.is_foreign:
             return False
         others = self._others()
         if not others:
@@ -235,7 +235,7 @@ class Recovery:
         """
         if not older or not self._is_new or self._reached:
             return not older
-        return len(older) < self._floor and all(map(self._strangers.was_new, older))
+        return len(older) < self._floor and all(map(self._unknown_voters.was_new, older))
 
     def _is_whole(self, others: frozenset[str]) -> bool:
         """Returns whether no voter counted and this node has the events of all, directly or through a whole peer."""
@@ -243,49 +243,49 @@ class Recovery:
 
     def _settle(self) -> None:
         if self._is_whole(self._others()):
-            self._whole = self._seats.label
+            self._whole = self._registrations.label
         self._is_reconciled = self._has_history = True
         self._is_new = False
         self._was_alone = not self._others()
-        self._marks.clear()
-        self._strangers.forget()
-        self._keep()
+        self._targets.clear()
+        self._unknown_voters.forget()
+        self._store()
         self._kernel.due.update((FlushStep.RECOVERY, FlushStep.COORDINATOR, FlushStep.LEASE))
 
     def follow(self) -> None:
         """Updates the recovery state if the voter list has changed. Complexity: O(1) if it has not."""
-        was_listed = self._seats.is_listed
-        if not self._seats.look():
+        was_listed = self._registrations.is_listed
+        if not self._registrations.refresh():
             return
-        if self._seats.is_foreign:
+        if self._registrations.is_foreign:
             if self._has_history or self._is_new:  # another disk has counted under this name
                 self._has_history = self._is_new = self._is_reconciled = self._was_alone = self._has_met = False
-                self._keep()
+                self._store()
                 self._ask_all()
             return
-        if self._seats.is_listed and not was_listed and not self._has_history:
-            self._is_new = not self._seats_taken
-            self._keep()
+        if self._registrations.is_listed and not was_listed and not self._has_history:
+            self._is_new = not self._times_registered
+            self._store()
         if self._was_alone and self._others():
             self._is_reconciled = False
-        if self._is_catching_up or not (self._seats.is_listed or self._has_met):
+        if self._is_catching_up or not (self._registrations.is_listed or self._has_met):
             self._ask_all()
 
-    def _take_seat(self) -> None:
-        if self._seats_taken < SEATS_MAX:
-            self._seats_taken += 1
-            take_seat(self._updates, self._kernel.node, wall_ms=self._kernel.wall_ms)
+    def _register(self) -> None:
+        if self._times_registered < REGISTRATIONS_MAX:
+            self._times_registered += 1
+            register(self._updates, self._kernel.node, wall_ms=self._kernel.wall_ms)
 
-    def _keep(self) -> None:
+    def _store(self) -> None:
         node = self._kernel.node
         unlisted = self.unlisted | {node} if self._is_new else self.unlisted
         self._kernel.keep(PeersRow(node if self._has_history else "", unlisted).record())
 
     def _forget_listed(self) -> None:
-        left = self.unlisted - self._voters.of(MESH_SYSTEM) - self._voters.abstaining()
+        left = self.unlisted - self._voters.of(MESH_SYSTEM) - self._voters.non_voters()
         if left != self.unlisted:
             self.unlisted = left
-            self._keep()
+            self._store()
 
     # --- requesting catch-up targets
 
@@ -294,65 +294,65 @@ class Recovery:
         self._counter += 1
         is_labelled = self._is_catching_up
         self._number = (
-            quorum_wire.labelled(self._seats.label, self._counter)
+            quorum_wire.labelled(self._registrations.label, self._counter)
             if is_labelled
             else quorum_wire.unlabelled(self._counter)
         )
-        for told in (self._marks, self._reached, self._uncounted, self._new):
-            told.clear()
+        for peers in (self._targets, self._reached, self._uncounted, self._new):
+            peers.clear()
         self._has_met_whole = False
         for peer in self._kernel.outbox.peers:
             self._ask(peer)
 
     def _ask(self, peer: str) -> None:
         if not self._is_reconciled and peer not in self._reached:
-            self._marks.setdefault(peer, CatchUpTargets())
+            self._targets.setdefault(peer, CatchUpTargets())
             self._kernel.due.add(FlushStep.RECOVERY)
             self._kernel.tell(peer, wire.Kind.TELL, body_of(ReplicaTable(), quorum_wire.NUMBER.write, self._number))
 
     def peer_up(self, peer: str) -> None:
         """Asks a linked peer for its catch-up targets, and remembers it as unlisted if it is on no list."""
-        if peer not in self.unlisted | self._voters.of(MESH_SYSTEM) | self._voters.abstaining():
+        if peer not in self.unlisted | self._voters.of(MESH_SYSTEM) | self._voters.non_voters():
             self.unlisted |= {peer}
-            self._keep()
+            self._store()
         self._ask(peer)
-        self._ask_stranger(peer)
+        self._ask_unknown_voter(peer)
 
-    def _ask_stranger(self, peer: str) -> None:
+    def _ask_unknown_voter(self, peer: str) -> None:
         if not self._has_history and self._floor > 1:
-            self._strangers.ask(peer)
+            self._unknown_voters.ask(peer)
 
     def peer_down(self, peer: str) -> None:
         """Drops a peer's deferred request, and its catch-up targets if they are incomplete."""
         self._waiting.pop(peer, None)
-        if peer in self._marks and not self._marks[peer].is_complete:
-            del self._marks[peer]
+        if peer in self._targets and not self._targets[peer].is_complete:
+            del self._targets[peer]
 
     def on_mark(self, peer: str, system: System, mark: quorum_wire.Mark) -> None:
         """Records a peer's catch-up targets for one system. Any response to the current request number is valid."""
-        self._strangers.on_mark(peer, system, mark)
-        marks = self._marks.get(peer)
-        if marks is not None and mark.number == self._number:
-            marks.by_system[system.name] = [(system.shard(shard), applied) for shard, applied in mark.applied]
+        self._unknown_voters.on_mark(peer, system, mark)
+        targets = self._targets.get(peer)
+        if targets is not None and mark.number == self._number:
+            targets.by_system[system.name] = [(system.shard(shard), applied) for shard, applied in mark.applied]
 
     def on_inherit(self, peer: str, inherit: quorum_wire.PromiseTransfer) -> None:
         """Adopts the promises of another voter."""
-        marks = self._marks.get(peer)
-        if marks is not None and inherit.number == self._number:
+        targets = self._targets.get(peer)
+        if targets is not None and inherit.number == self._number:
             self._promises.inherit(inherit.promises)
-            marks.parts.add(inherit.part)
+            targets.parts.add(inherit.part)
 
     def on_told(self, peer: str, told: quorum_wire.Told) -> None:
         """Handles the end of a peer's response. If a message was lost, `ask_again` repeats the request."""
-        self._strangers.on_told(peer, told)
-        marks = self._marks.get(peer)
-        if marks is None or told.number != self._number:
+        self._unknown_voters.on_told(peer, told)
+        targets = self._targets.get(peer)
+        if targets is None or told.number != self._number:
             return
         if quorum_wire.label_of(told.number) is not None and not told.marks:
             self._new.add(peer)
         else:
-            marks.end(told.marks)
-            marks.standing = told.standing
+            targets.end(told.marks)
+            targets.status = told.status
 
     def flush(self) -> None:
         """Checks which catch-up targets are reached, responds to deferred requests, and registers if necessary."""
@@ -361,29 +361,29 @@ class Recovery:
             self._forget_listed()
         for peer, number in list(self._waiting.items()):
             self.on_tell(peer, number)
-        if self._seats.is_foreign and self._has_met:
-            self._take_seat()
+        if self._registrations.is_foreign and self._has_met:
+            self._register()
         if not self._is_reconciled:
-            self._look()
-        if self._marks or (self._seats.is_foreign and self._has_met):
+            self._check_targets()
+        if self._targets or (self._registrations.is_foreign and self._has_met):
             self._kernel.due.add(FlushStep.RECOVERY)
 
-    def _look(self) -> None:
-        for peer, marks in list(self._marks.items()):
-            if marks.are_reached:
-                del self._marks[peer]
-                (self._uncounted if marks.standing is quorum_wire.VoterStatus.UNCOUNTED else self._reached).add(peer)
-                self._has_met_whole |= marks.standing is quorum_wire.VoterStatus.WHOLE
+    def _check_targets(self) -> None:
+        for peer, targets in list(self._targets.items()):
+            if targets.are_reached:
+                del self._targets[peer]
+                (self._uncounted if targets.status is quorum_wire.VoterStatus.UNCOUNTED else self._reached).add(peer)
+                self._has_met_whole |= targets.status is quorum_wire.VoterStatus.WHOLE
                 self._meet()
         if self.is_reconciled:
-            self._marks.clear()
+            self._targets.clear()
 
     def _meet(self) -> None:
         """Completes step 1: all events of one other node are here.
 
         If neither node knows any voters and a node can form a mesh alone, both are new, and the step waits for a list.
         """
-        if not self._has_met and not self._is_catching_up and (self._seats.label or self._floor > 1):
+        if not self._has_met and not self._is_catching_up and (self._registrations.label or self._floor > 1):
             self._has_met = True
             self._kernel.due.add(FlushStep.COORDINATOR)
             self._kernel.emit(Reconciled())
@@ -393,40 +393,40 @@ class Recovery:
         if self._is_reconciled:
             return
         for peer in self._kernel.outbox.peers:
-            if peer not in self._marks or not self._marks[peer].is_complete:
+            if peer not in self._targets or not self._targets[peer].is_complete:
                 self.peer_up(peer)
             else:
-                self._ask_stranger(peer)
+                self._ask_unknown_voter(peer)
 
     # --- responding to peers
 
     def on_tell(self, peer: str, number: int) -> None:
         """Handles TELL: sends the applied set of each shard. A request under another voter list is deferred."""
         self._waiting.pop(peer, None)
-        label, parts, standing = quorum_wire.label_of(number), 0, quorum_wire.VoterStatus.COUNTED
+        label, parts, status = quorum_wire.label_of(number), 0, quorum_wire.VoterStatus.COUNTED
         if label is not None:
             self.follow()
-            is_counted = self._has_history or (label == self.heir_of and not self._seats.is_listed)
-            if label != self._seats.label or not (is_counted or self._is_new or self._is_catching_up):
+            is_counted = self._has_history or (label == self.handoff_id and not self._registrations.is_listed)
+            if label != self._registrations.label or not (is_counted or self._is_new or self._is_catching_up):
                 self._waiting[peer] = number  # `flush` retries after every relevant change
                 return
             if self._is_new:
-                self._tell(peer, number, 0)
+                self._send_told(peer, number, 0)
                 return
             if not is_counted:
-                standing = quorum_wire.VoterStatus.UNCOUNTED
+                status = quorum_wire.VoterStatus.UNCOUNTED
             elif label == self._whole:
-                standing = quorum_wire.VoterStatus.WHOLE
-            parts = self._bequeath(peer, number)
-        self._tell(peer, number, parts + self._send_marks(peer, number), standing)
+                status = quorum_wire.VoterStatus.WHOLE
+            parts = self._send_promises(peer, number)
+        self._send_told(peer, number, parts + self._send_marks(peer, number), status)
 
-    def _tell(
-        self, peer: str, number: int, count: int, standing: quorum_wire.VoterStatus = quorum_wire.VoterStatus.COUNTED
+    def _send_told(
+        self, peer: str, number: int, count: int, status: quorum_wire.VoterStatus = quorum_wire.VoterStatus.COUNTED
     ) -> None:
-        body = body_of(ReplicaTable(), quorum_wire.write_told, quorum_wire.Told(number, count, standing))
+        body = body_of(ReplicaTable(), quorum_wire.write_told, quorum_wire.Told(number, count, status))
         self._kernel.tell(peer, wire.Kind.TOLD, body)
 
-    def _bequeath(self, peer: str, number: int) -> int:
+    def _send_promises(self, peer: str, number: int) -> int:
         """Sends all promises of this node, and returns the number of messages."""
         promises, most = self._promises.all(), quorum_wire.PROMISES_PER_MESSAGE_MAX
         parts = [tuple(promises[first : first + most]) for first in range(0, len(promises), most)]

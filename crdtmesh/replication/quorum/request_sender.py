@@ -27,30 +27,30 @@ class RequestSender:
         # Pushes that are forwarded between neighbours are slow. In that mode every request is urgent, so that a voter
         # reports missing events and receives them directly.
         is_urgent = batch.widen_ns is None or self._kernel.options.push_interval_ns > 0
-        question = quorum_wire.Confirm(batch.shard.number, batch.number, is_urgent, batch.events, tuple(batch.claims))
+        request = quorum_wire.Confirm(batch.shard.number, batch.number, is_urgent, batch.events, tuple(batch.claims))
         has_claims = batch.claims and (is_refused or not batch.has_no_ballot)
         kind, write = (
             (wire.Kind.ACCEPT, quorum_wire.write_accept)
             if has_claims
             else (wire.Kind.CONFIRM, quorum_wire.CONFIRM.write)
         )
-        body = body_of(batch.shard.table, write, question)
+        body = body_of(batch.shard.table, write, request)
         self._kernel.tell(peer, kind, body, batch.shard.system)
 
-    def read(self, peer: str, gathering: QuorumRead) -> None:
+    def read(self, peer: str, read: QuorumRead) -> None:
         """Asks a voter for its state of an entry (READ), and also for a promise if the read has a ballot (PREPARE)."""
-        gathering.asked[peer] = None
-        key = gathering.key
+        read.asked[peer] = None
+        key = read.key
         systems = self._kernel.systems
-        shard = systems.find(key.system, gathering.shard)
+        shard = systems.find(key.system, read.shard)
         applied = CausalContext(systems.draft(key.system).table) if shard is None else shard.applied
         name = EntryName(key.key, key.type_name)
-        question = quorum_wire.Read(gathering.shard, gathering.number, name, applied, gathering.ballot)
-        is_read = gathering.ballot is None
+        request = quorum_wire.Read(read.shard, read.number, name, applied, read.ballot)
+        is_read = read.ballot is None
         kind, write = (
             (wire.Kind.READ, quorum_wire.READ.write) if is_read else (wire.Kind.PREPARE, quorum_wire.write_prepare)
         )
-        body = body_of(applied.table, write, question)
+        body = body_of(applied.table, write, request)
         self._kernel.tell(peer, kind, body, key.system)
 
     def send_entries(self, peer: str, shard: Shard, theirs: CausalContext, numbers: list[int]) -> None:

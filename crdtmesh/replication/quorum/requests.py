@@ -87,8 +87,8 @@ class Batch:
         """Discards all responses and widens the batch, because responses under two voter lists must not be mixed."""
         self.number = number
         self.widen_ns = None
-        for told in (self.acks, self.asked, self.refused):
-            told.clear()
+        for peers in (self.acks, self.asked, self.refused):
+            peers.clear()
 
     def counted(self, voters: frozenset[str], *, own_counts: bool) -> int:
         """Returns how many voters have the events on disk. This node is included only if `own_counts`."""
@@ -106,7 +106,7 @@ class Batch:
             return 0
         return count({peer: None for claim in claims for peer in self.refused.get(claim, ())}, voters)
 
-    def away(self, voters: frozenset[str], kernel: Kernel) -> int:
+    def unreachable(self, voters: frozenset[str], kernel: Kernel) -> int:
         """Returns how many voters have neither confirmed nor a link; 0 before `patient_until_ns`.
 
         Suppose that one of seven voters is gone permanently, three confirm, and three have promised a higher ballot
@@ -128,7 +128,7 @@ class QuorumRead:
         deadline_ns: when the read times out.
         shows_value: whether the result includes the value. False for a write that changed nothing and for a range read,
             which only need the state to be present on this node.
-        answers: the applied set of each peer that has responded. Its events of the entry have been applied here.
+        responses: the applied set of each peer that has responded. Its events of the entry have been applied here.
         asked: peers that were sent the request over their current link.
         is_wide: whether the request goes to all voters instead of only as many as the level needs.
         again_ns: when the request is next sent to all voters that have not responded.
@@ -141,7 +141,6 @@ class QuorumRead:
 
     __slots__ = (
         "again_ns",
-        "answers",
         "asked",
         "ballot",
         "deadline_ns",
@@ -152,6 +151,7 @@ class QuorumRead:
         "number",
         "patience_ns",
         "refusals",
+        "responses",
         "resume_ns",
         "shard",
         "shows_value",
@@ -180,7 +180,7 @@ class QuorumRead:
         self.has_no_ballot = False
         self.refusals = 0
         self.resume_ns: int | None = None
-        self.answers: dict[str, CausalContext] = {}
+        self.responses: dict[str, CausalContext] = {}
         self.asked: dict[str, None] = {}
         self.is_wide = False
         self.again_ns = self.patience_ns = 0
@@ -189,7 +189,7 @@ class QuorumRead:
         """Discards all responses and widens the read, because the ballot or the voter list has changed."""
         self.number = number
         self.is_wide = True
-        self.answers.clear()
+        self.responses.clear()
         self.asked.clear()
 
     def wait(self, patience_ns: int, *, now_ns: int) -> None:

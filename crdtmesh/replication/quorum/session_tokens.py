@@ -52,7 +52,7 @@ class _Waiting(NamedTuple):
     system: str
     shard: int
     # Dot ranges as (replica id, first, last). Full ids are stored because this node may not know all of them yet.
-    runs: tuple[tuple[bytes, int, int], ...]
+    ranges: tuple[tuple[bytes, int, int], ...]
 
 
 class Tokens:
@@ -145,16 +145,16 @@ class Tokens:
             raise TokenInvalid(f"a token of an earlier answer expected; {error}") from None
         if version != _VERSION or shards != self._systems.shards or shard >= shards:
             raise TokenInvalid("a token of this cluster and version expected, got one of another; read without it")
-        runs = tuple(
+        ranges = tuple(
             (table.id_of(first >> DOT_BITS), first & N_MAX, last & N_MAX) for first, last in applied.intervals()
         )
-        return _Waiting(ticket, system, shard, runs)
+        return _Waiting(ticket, system, shard, ranges)
 
     def _is_reached(self, waiting: _Waiting) -> bool:
         shard = self._systems.find(waiting.system, waiting.shard)
         if shard is None:
-            return not waiting.runs
-        for replica_id, first, last in waiting.runs:
+            return not waiting.ranges
+        for replica_id, first, last in waiting.ranges:
             replica = shard.table.find(replica_id)
             if replica is None or not covers(shard.applied, replica << DOT_BITS | first, replica << DOT_BITS | last):
                 return False

@@ -28,17 +28,17 @@ class UnknownVoters:
     """Records which events of the voter list each peer had.
 
     Args:
-        seats: this node's view of the voter list.
+        registrations: this node's view of the voter list.
         number: a random request number.
     """
 
-    def __init__(self, kernel: Kernel, seats: VoterRegistrations, *, number: int) -> None:
+    def __init__(self, kernel: Kernel, registrations: VoterRegistrations, *, number: int) -> None:
         self._kernel = kernel
-        self._seats = seats
+        self._registrations = registrations
         self._number = quorum_wire.unlabelled(number)
         self._shard = shard_number(LIST_KEY.key, kernel.systems.shards)
         self._asked: dict[str, CatchUpTargets] = {}
-        self._told: dict[str, CatchUpTargets] = {}
+        self._responses: dict[str, CatchUpTargets] = {}
 
     def ask(self, peer: str) -> None:
         """Sends the request to a linked peer. Its previous response stays valid until the new response is complete."""
@@ -59,42 +59,44 @@ class UnknownVoters:
         if told.number == self._number and peer in self._asked:
             self._asked[peer].end(told.marks)
             if self._asked[peer].is_complete:
-                self._told[peer] = self._asked.pop(peer)
+                self._responses[peer] = self._asked.pop(peer)
                 self._kernel.due.add(FlushStep.RECOVERY)
 
     @property
-    def told(self) -> AbstractSet[str]:
+    def responded(self) -> AbstractSet[str]:
         """The peers that have sent a complete response."""
-        return self._told.keys()
+        return self._responses.keys()
 
     def voters(self) -> frozenset[str]:
         """Returns the peers that know other voters that are missing here. Complexity: O(replica ids that they know)."""
-        return frozenset(peer for peer, marks in self._told.items() if self._is_voter(peer, marks))
+        return frozenset(peer for peer, targets in self._responses.items() if self._is_voter(peer, targets))
 
     def was_new(self, peer: str) -> bool:
         """Returns whether a peer has responded and knew only voters that are listed here.
 
         Complexity: O(replica ids that the peer knew).
         """
-        marks = self._told.get(peer)
-        if marks is None:
+        targets = self._responses.get(peer)
+        if targets is None:
             return False
-        known = self._seats.replica_ids()
-        return all(applied.table.id_of(each) in known for _, applied in _list_of(marks) for each in applied.replicas())
+        known = self._registrations.replica_ids()
+        return all(
+            applied.table.id_of(each) in known for _, applied in _list_of(targets) for each in applied.replicas()
+        )
 
-    def _is_voter(self, peer: str, marks: CatchUpTargets) -> bool:
+    def _is_voter(self, peer: str, targets: CatchUpTargets) -> bool:
         lacking = {
             applied.table.id_of(replica)
-            for shard, applied in _list_of(marks)
+            for shard, applied in _list_of(targets)
             for replica in applied.difference(shard.applied).replicas()
         }
-        return bool(lacking) and len(lacking | self._seats.replica_ids(peer)) > 1
+        return bool(lacking) and len(lacking | self._registrations.replica_ids(peer)) > 1
 
     def forget(self) -> None:
         """Discards all responses. Called when this node starts to count toward quorum, or yields."""
         self._asked.clear()
-        self._told.clear()
+        self._responses.clear()
 
 
-def _list_of(marks: CatchUpTargets) -> list[tuple[Shard, CausalContext]]:
-    return marks.by_system.get(MESH_SYSTEM, [])
+def _list_of(targets: CatchUpTargets) -> list[tuple[Shard, CausalContext]]:
+    return targets.by_system.get(MESH_SYSTEM, [])

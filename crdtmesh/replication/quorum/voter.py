@@ -33,28 +33,33 @@ from crdtmesh.replication.task_kinds import FlushStep
 
 # Queued requests for each peer, about 300 bytes each. A peer sends one for each commit, a few hundred a second, and the
 # limit covers a timeout of 5 s.
-QUESTIONS_PER_PEER_MAX: Final = 4_096
+REQUESTS_PER_PEER_MAX: Final = 4_096
 
 
 class Voter:
     """Responds to the quorum requests of peers."""
 
     def __init__(
-        self, kernel: Kernel, recovery: Recovery, handover: VoterHandoff, seats: VoterRegistrations, promises: Promises
+        self,
+        kernel: Kernel,
+        recovery: Recovery,
+        handoff: VoterHandoff,
+        registrations: VoterRegistrations,
+        promises: Promises,
     ) -> None:
         self._kernel = kernel
-        self._handover = handover
-        self._seats = seats
+        self._handoff = handoff
+        self._registrations = registrations
         self._promises = promises
         self._recovery = recovery
-        self._noted: dict[Shard, dict[tuple[str, int], quorum_wire.Question]] = {}
+        self._queued: dict[Shard, dict[tuple[str, int], quorum_wire.Request]] = {}
         self._per_peer: dict[str, int] = {}
         # For each shard with queued requests, its revision when they were last checked.
         self._revisions: dict[Shard, int] = {}
         # The configuration id at the last check of the queued requests. None makes the next flush check all of them.
         self._label: int | None = None
 
-    def ask(self, peer: str, shard: Shard, question: quorum_wire.Question, *, is_known: bool) -> bool:
+    def ask(self, peer: str, shard: Shard, request: quorum_wire.Request, *, is_known: bool) -> bool:
         """Responds to a request or queues it. Returns False if it was dropped because the peer's queue is full.
 
         Args:
@@ -62,135 +67,135 @@ class Voter:
                 has to repeat it.
         """
         if self._recovery.is_reconciled:
-            if self._answer(peer, shard, question):
+            if self._respond(peer, shard, request):
                 return True
             if (
-                isinstance(question, quorum_wire.Confirm)
-                and question.is_urgent
-                and not self._is_of_another_list(peer, question)
+                isinstance(request, quorum_wire.Confirm)
+                and request.is_urgent
+                and not self._is_of_another_list(peer, request)
             ):
-                lacks = quorum_wire.Lacks(shard.number, question.number, shard.applied)
+                lacks = quorum_wire.Lacks(shard.number, request.number, shard.applied)
                 self._kernel.tell(
                     peer, wire.Kind.LACKS, body_of(shard.table, quorum_wire.LACKS.write, lacks), shard.system
                 )
         if not is_known:
             return True
         self._kernel.due.add(FlushStep.VOTER)
-        noted = self._noted.setdefault(shard, {})
-        if (peer, question.number) in noted:
-            noted[peer, question.number] = question
+        queued = self._queued.setdefault(shard, {})
+        if (peer, request.number) in queued:
+            queued[peer, request.number] = request
             return True
         count = self._per_peer.get(peer, 0)
-        if count >= QUESTIONS_PER_PEER_MAX:
+        if count >= REQUESTS_PER_PEER_MAX:
             return False
         self._per_peer[peer] = count + 1
-        noted[peer, question.number] = question
+        queued[peer, request.number] = request
         return True
 
     def peer_down(self, peer: str) -> None:
         """Drops a peer's queued requests. The peer repeats them over its next link."""
         if self._per_peer.pop(peer, 0):
-            for noted in self._noted.values():
-                for key in [key for key in noted if key[0] == peer]:
-                    del noted[key]
+            for queued in self._queued.values():
+                for key in [key for key in queued if key[0] == peer]:
+                    del queued[key]
 
     def flush(self) -> None:
         """Responds to the queued requests that have become answerable. Complexity: O(1) if the queue is empty."""
-        if not self._noted:
+        if not self._queued:
             return
         self._kernel.due.add(FlushStep.VOTER)
         if not self._recovery.is_reconciled:
             self._label = None
             return
-        is_news, self._label = self._label != self._seats.label, self._seats.label
-        for shard, noted in list(self._noted.items()):
+        is_news, self._label = self._label != self._registrations.label, self._registrations.label
+        for shard, queued in list(self._queued.items()):
             if is_news or self._revisions.get(shard) != shard.revision:
                 self._revisions[shard] = shard.revision
-                for key, question in list(noted.items()):
-                    if self._answer(key[0], shard, question):
-                        del noted[key]
+                for key, request in list(queued.items()):
+                    if self._respond(key[0], shard, request):
+                        del queued[key]
                         self._per_peer[key[0]] -= 1
-            if not noted:
-                del self._noted[shard]
+            if not queued:
+                del self._queued[shard]
                 self._revisions.pop(shard, None)
 
-    def look_again(self) -> None:
+    def recheck_all(self) -> None:
         """Makes the next `flush` check all queued requests."""
         self._label = None
 
-    def _is_of_another_list(self, peer: str, question: quorum_wire.Question) -> bool:
+    def _is_of_another_list(self, peer: str, request: quorum_wire.Request) -> bool:
         """Returns whether the requester would count a response toward a majority of a different voter list."""
-        label, own = quorum_wire.label_of(question.number), self._seats.label
-        return label != own if label is not None else bool(own) and not self._seats.has(peer)
+        label, own = quorum_wire.label_of(request.number), self._registrations.label
+        return label != own if label is not None else bool(own) and not self._registrations.has(peer)
 
-    def _answer(self, peer: str, shard: Shard, question: quorum_wire.Question) -> bool:
-        if self._is_of_another_list(peer, question):
+    def _respond(self, peer: str, shard: Shard, request: quorum_wire.Request) -> bool:
+        if self._is_of_another_list(peer, request):
             return False
-        if isinstance(question, quorum_wire.Read):
-            if question.ballot is None and self._has_promised(peer, shard, question, [question.name]):
+        if isinstance(request, quorum_wire.Read):
+            if request.ballot is None and self._has_promised(peer, shard, request, [request.name]):
                 return True
-            if not question.name.type_name:
-                self._refuse(peer, question, NO_BALLOT._replace(counter=self._kernel.wall_ms))
-            if question.ballot is None or self._promise(peer, shard, question, question.ballot):
-                self._tell_entry(peer, shard, question)
+            if not request.name.type_name:
+                self._refuse(peer, request, NO_BALLOT._replace(counter=self._kernel.wall_ms))
+            if request.ballot is None or self._promise(peer, shard, request, request.ballot):
+                self._send_entry(peer, shard, request)
             return True
-        if not question.events.issubset(shard.applied):
+        if not request.events.issubset(shard.applied):
             return False
-        if question.claims:
-            if shard.system == REMOVAL_KEY.system and not self._may_shorten(peer, question):
+        if request.claims:
+            if shard.system == REMOVAL_KEY.system and not self._may_confirm_removal(peer, request):
                 return False
-            self._accept(peer, shard, question)
+            self._accept(peer, shard, request)
             return True
-        if quorum_wire.has_no_ballot(question.number):
-            names = [shard.entries.name_of(number) for number in owners_of(shard, question.events)]
-            if self._has_promised(peer, shard, question, names):
+        if quorum_wire.has_no_ballot(request.number):
+            names = [shard.entries.name_of(number) for number in owners_of(shard, request.events)]
+            if self._has_promised(peer, shard, request, names):
                 return True
-        body = body_of(ReplicaTable(), quorum_wire.NUMBER.write, question.number)
+        body = body_of(ReplicaTable(), quorum_wire.NUMBER.write, request.number)
         self._kernel.tell(peer, wire.Kind.CONFIRMED, body)
         return True
 
     def _has_promised(
-        self, peer: str, shard: Shard, question: quorum_wire.Question, names: Sequence[tuple[str, str]]
+        self, peer: str, shard: Shard, request: quorum_wire.Request, names: Sequence[tuple[str, str]]
     ) -> bool:
         """Refuses a request marked "no ballot" if a ballot was promised for one of the entries. Returns True if so."""
-        if not quorum_wire.has_no_ballot(question.number):
+        if not quorum_wire.has_no_ballot(request.number):
             return False
         highest = max((self._promises.of(EntryKey(shard.system, *name)) for name in names), default=NO_BALLOT)
         if highest > NO_BALLOT:
-            self._refuse(peer, question, highest)
+            self._refuse(peer, request, highest)
         return highest > NO_BALLOT
 
-    def _refuse(self, peer: str, question: quorum_wire.Question, ballot: Ballot) -> None:
-        body = body_of(ReplicaTable(), quorum_wire.REFUSED.write, quorum_wire.Refused(question.number, ballot))
+    def _refuse(self, peer: str, request: quorum_wire.Request, ballot: Ballot) -> None:
+        body = body_of(ReplicaTable(), quorum_wire.REFUSED.write, quorum_wire.Refused(request.number, ballot))
         self._kernel.tell(peer, wire.Kind.REFUSED, body)
 
-    def _may_shorten(self, peer: str, confirm: quorum_wire.Confirm) -> bool:
+    def _may_confirm_removal(self, peer: str, confirm: quorum_wire.Confirm) -> bool:
         """Returns False if the request is a voter removal whose handoff has not finished, and starts that handoff."""
         is_removal = any(claim.name == REMOVAL_KEY[1:] for claim in confirm.claims)
-        return not is_removal or self._handover.has_all_of(peer, confirm.number)
+        return not is_removal or self._handoff.has_all_of(peer, confirm.number)
 
     def _promise(self, peer: str, shard: Shard, read: quorum_wire.Read, ballot: Ballot) -> bool:
         """Promises a ballot and returns True, or sends REFUSED with the higher promised ballot and returns False.
 
         The promise is on disk before any response leaves.
         """
-        standing = self._promises.promise(EntryKey(shard.system, *read.name), ballot)
-        if standing == ballot:
+        promised = self._promises.promise(EntryKey(shard.system, *read.name), ballot)
+        if promised == ballot:
             return True
-        self._refuse(peer, read, standing)
+        self._refuse(peer, read, promised)
         return False
 
     def _accept(self, peer: str, shard: Shard, confirm: quorum_wire.Confirm) -> None:
         """Sends ACCEPTED, listing the claims for which this voter has promised a higher ballot."""
         refused = tuple(
-            place
-            for place, claim in enumerate(confirm.claims)
+            index
+            for index, claim in enumerate(confirm.claims)
             if self._promises.of(EntryKey(shard.system, *claim.name)) > claim.ballot
         )
         body = body_of(ReplicaTable(), quorum_wire.ACCEPTED.write, quorum_wire.Accepted(confirm.number, refused))
         self._kernel.tell(peer, wire.Kind.ACCEPTED, body)
 
-    def _tell_entry(self, peer: str, shard: Shard, read: quorum_wire.Read) -> None:
+    def _send_entry(self, peer: str, shard: Shard, read: quorum_wire.Read) -> None:
         """Sends the entry's events that the requester lacks, followed by this node's applied set (HAS).
 
         If the requester lacks events that were trimmed from the index, it gets no response, because their entries are

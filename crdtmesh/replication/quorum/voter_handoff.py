@@ -28,26 +28,26 @@ from crdtmesh.replication.state.systems import System
 from crdtmesh.replication.task_kinds import FlushStep, Timer
 
 
-class _Question:
+class _HandoffRequest:
     """A request for catch-up targets.
 
     It has a `ticket` if this node performs the removal. If a peer does, `about` is the number of the peer's request.
     """
 
-    __slots__ = ("about", "marks", "number", "reached", "ticket")
+    __slots__ = ("about", "number", "reached", "targets", "ticket")
 
     def __init__(self, number: int, *, ticket: Hashable = None, about: int = 0) -> None:
         self.number = number
         self.ticket = ticket
         self.about = about
-        self.marks: dict[str, CatchUpTargets] = {}
+        self.targets: dict[str, CatchUpTargets] = {}
         self.reached: dict[str, None] = {}
 
-    def look(self) -> bool:
+    def check_targets(self) -> bool:
         """Moves peers whose targets are now reached to `reached`, and returns whether there were any."""
-        reached = [peer for peer, marks in self.marks.items() if marks.are_reached]
+        reached = [peer for peer, targets in self.targets.items() if targets.are_reached]
         for peer in reached:
-            del self.marks[peer]
+            del self.targets[peer]
             self.reached[peer] = None
         return bool(reached)
 
@@ -56,7 +56,7 @@ class VoterHandoff:
     """Runs the handoff for removals that this node performs or confirms.
 
     Args:
-        seats: the mesh's voter list, with the disk that registered each name.
+        registrations: the mesh's voter list, with the disk that registered each name.
         recovery: responds to the catch-up requests of peers.
         number: the random first request number.
     """
@@ -65,7 +65,7 @@ class VoterHandoff:
         self,
         kernel: Kernel,
         voters: VoterLists,
-        seats: VoterRegistrations,
+        registrations: VoterRegistrations,
         promises: Promises,
         recovery: Recovery,
         *,
@@ -73,13 +73,13 @@ class VoterHandoff:
     ) -> None:
         self._kernel = kernel
         self._voters = voters
-        self._seats = seats
+        self._registrations = registrations
         self._promises = promises
         self._recovery = recovery
         self._counter = number
-        self._label = seats.label
-        self._own: _Question | None = None
-        self._pulls: dict[str, _Question] = {}
+        self._label = registrations.label
+        self._own: _HandoffRequest | None = None
+        self._pulls: dict[str, _HandoffRequest] = {}
 
     # --- commands
 
@@ -88,16 +88,16 @@ class VoterHandoff:
         self.follow()
         if self._own is not None:  # preempt the earlier handoff; its caller retries
             self._end(LevelTimeout(self._own.ticket, 0, self._needed(), is_overtaken=True))
-        self._own = _Question(self._next(), ticket=ticket)
+        self._own = _HandoffRequest(self._next(), ticket=ticket)
         self._kernel.timers.arm_by((Timer.LEVEL, self._own.number), now_ns + timeout_ns)
         self._ask_all()
-        self._judge()
+        self._complete_ready()
 
-    def has_all_of(self, peer: str, question: int) -> bool:
+    def has_all_of(self, peer: str, request: int) -> bool:
         """Returns whether this node has caught up with a peer that requests a removal. The first call starts that."""
         pull = self._pulls.get(peer)
-        if pull is None or pull.about != question:
-            pull = self._pulls[peer] = _Question(self._next(), about=question)
+        if pull is None or pull.about != request:
+            pull = self._pulls[peer] = _HandoffRequest(self._next(), about=request)
             self._ask(peer, pull)
         return peer in pull.reached
 
@@ -105,25 +105,25 @@ class VoterHandoff:
 
     def on_mark(self, peer: str, system: System, mark: quorum_wire.Mark) -> None:
         """Records a peer's catch-up targets for one system."""
-        for marks in self._asked(peer, mark.number):
-            marks.by_system[system.name] = [(system.shard(shard), applied) for shard, applied in mark.applied]
+        for targets in self._asked(peer, mark.number):
+            targets.by_system[system.name] = [(system.shard(shard), applied) for shard, applied in mark.applied]
 
     def on_inherit(self, peer: str, inherit: quorum_wire.PromiseTransfer) -> None:
         """Adopts the promises of a peer."""
-        for marks in self._asked(peer, inherit.number):
+        for targets in self._asked(peer, inherit.number):
             self._promises.inherit(inherit.promises)
-            marks.parts.add(inherit.part)
+            targets.parts.add(inherit.part)
 
     def on_told(self, peer: str, told: quorum_wire.Told) -> None:
         """Handles the end of a peer's response. It is ignored if the peer does not count toward quorum yet."""
-        for marks in self._asked(peer, told.number):
-            if told.marks and told.standing is not quorum_wire.VoterStatus.UNCOUNTED:
-                marks.end(told.marks)
+        for targets in self._asked(peer, told.number):
+            if told.marks and told.status is not quorum_wire.VoterStatus.UNCOUNTED:
+                targets.end(told.marks)
 
     def _asked(self, peer: str, number: int) -> Iterator[CatchUpTargets]:
-        for question in (self._own, self._pulls.get(peer)):
-            if question is not None and question.number == number and peer in question.marks:
-                yield question.marks[peer]
+        for request in (self._own, self._pulls.get(peer)):
+            if request is not None and request.number == number and peer in request.targets:
+                yield request.targets[peer]
 
     # --- the peers, and time
 
@@ -141,15 +141,15 @@ class VoterHandoff:
         if self._own is not None:
             self._ask_all()
         for peer, pull in self._pulls.items():
-            if peer in pull.marks and not pull.marks[peer].is_complete:
+            if peer in pull.targets and not pull.targets[peer].is_complete:
                 self._ask(peer, pull)
 
     def follow(self) -> None:
         """Aborts all handoffs if the voter list has changed. Complexity: O(1) if it has not."""
-        if self._label == self._seats.label:
+        if self._label == self._registrations.label:
             return
-        self._label = self._seats.label
-        self._recovery.heir_of = 0
+        self._label = self._registrations.label
+        self._recovery.handoff_id = 0
         self._pulls.clear()
         if self._own is not None:
             self._end(LevelTimeout(self._own.ticket, 0, self._needed(), is_overtaken=True))
@@ -160,10 +160,10 @@ class VoterHandoff:
         Complexity: O(open requests).
         """
         self.follow()
-        if self._own is not None and self._own.look():
-            self._judge()
-        has_news = sum(pull.look() for pull in self._pulls.values() if pull.marks) > 0
-        if any(question.marks for question in (self._own, *self._pulls.values()) if question is not None):
+        if self._own is not None and self._own.check_targets():
+            self._complete_ready()
+        has_news = sum(pull.check_targets() for pull in self._pulls.values() if pull.targets) > 0
+        if any(request.targets for request in (self._own, *self._pulls.values()) if request is not None):
             self._kernel.due.add(FlushStep.HANDOVER)
         return has_news
 
@@ -176,30 +176,30 @@ class VoterHandoff:
 
     def _next(self) -> int:
         self._counter += 1
-        return quorum_wire.labelled(self._seats.label, self._counter)
+        return quorum_wire.labelled(self._registrations.label, self._counter)
 
     def _ask_all(self) -> None:
         for peer in self._kernel.outbox.peers:
             self.peer_up(peer)
 
-    def _ask(self, peer: str, question: _Question) -> None:
-        question.marks.setdefault(peer, CatchUpTargets())
+    def _ask(self, peer: str, request: _HandoffRequest) -> None:
+        request.targets.setdefault(peer, CatchUpTargets())
         self._kernel.due.add(FlushStep.HANDOVER)
-        body = body_of(ReplicaTable(), quorum_wire.NUMBER.write, question.number)
+        body = body_of(ReplicaTable(), quorum_wire.NUMBER.write, request.number)
         self._kernel.tell(peer, wire.Kind.TELL, body)
 
     def _needed(self) -> int:
         return needed_of(MAJORITY, self._voters.of(MESH_SYSTEM), self._kernel)
 
-    def _acks(self, question: _Question) -> int:
-        return count(question.reached, self._voters.of(MESH_SYSTEM)) + self._recovery.counts(MESH_SYSTEM)
+    def _acks(self, request: _HandoffRequest) -> int:
+        return count(request.reached, self._voters.of(MESH_SYSTEM)) + self._recovery.counts(MESH_SYSTEM)
 
-    def _judge(self) -> None:
+    def _complete_ready(self) -> None:
         own = self._own
         if own is None or self._acks(own) < self._needed():
             return
         self._own = None
-        self._recovery.heir_of = self._seats.label
+        self._recovery.handoff_id = self._registrations.label
         self._kernel.due.add(FlushStep.RECOVERY)
         self._kernel.timers.cancel((Timer.LEVEL, own.number))
         self._kernel.answer_settled(ReadAt(own.ticket, False, None, 0))

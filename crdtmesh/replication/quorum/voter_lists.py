@@ -33,7 +33,7 @@ class VoterLists:
             cached = self._cached[system] = versions, _names(own) | _names(mesh)
         return cached[1]
 
-    def abstaining(self) -> frozenset[str]:
+    def non_voters(self) -> frozenset[str]:
         """Returns the non-voters: nodes that replicate all state but never vote."""
         return _names(self._kernel.systems.read(ABSTAINING_KEY))
 
@@ -48,8 +48,8 @@ class VoterLists:
         others = [voter for voter in voters if voter != node]
         if node not in voters:
             return len(others)
-        own = _place(node, key)
-        return sum(_place(voter, key) < own for voter in others)
+        own = _sort_key(node, key)
+        return sum(_sort_key(voter, key) < own for voter in others)
 
     def _list(self, view: EntryView) -> frozenset[str]:
         cached = self._lists.get(view.key.key)
@@ -63,7 +63,7 @@ def _names(view: EntryView | None) -> frozenset[str]:
     return frozenset(map(str, value)) if isinstance(value, list | tuple) else frozenset()
 
 
-def _place(node: str, key: EntryKey) -> bytes:
+def _sort_key(node: str, key: EntryKey) -> bytes:
     """Returns a node's sort key for an entry (rendezvous hashing). Every node computes the same order."""
     return hashlib.blake2b(f"{node}\0{key.key}".encode(), digest_size=8, person=b"crdtmesh expiry").digest()
 

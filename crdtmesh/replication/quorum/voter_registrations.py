@@ -32,7 +32,7 @@ LABEL_BYTES: Final = 4
 
 LIST_KEY: Final = voters_key(MESH_SYSTEM)
 
-Seat = tuple[bytes, int]
+Registration = tuple[bytes, int]
 """The dot that added a name to the voter list: a replica id and a counter."""
 
 
@@ -43,7 +43,7 @@ class VoterList(NamedTuple):
         label: the configuration id. It is equal on nodes that have the same list, and 0 for an empty list.
         voters: the names, sorted.
         majority: how many voters form a majority.
-        seats: a hash of each voter's registration. It changes if another disk registers under the name.
+        registrations: a hash of each voter's registration. It changes if another disk registers under the name.
         lost: voters that lost their disks, reported once it is certain that no majority can form without these disks.
         awaited: peers that may be voters on another list. This node is new and does not count without them.
     """
@@ -51,13 +51,13 @@ class VoterList(NamedTuple):
     label: int
     voters: tuple[str, ...]
     majority: int
-    seats: Mapping[str, bytes]
+    registrations: Mapping[str, bytes]
     lost: frozenset[str]
     awaited: frozenset[str]
 
 
 class VoterRegistrations:
-    """This node's view of the mesh's voter list, as of the last `look`.
+    """This node's view of the mesh's voter list, as of the last `refresh`.
 
     Attributes:
         label: the configuration id; 0 for an empty list.
@@ -72,7 +72,7 @@ class VoterRegistrations:
         self._element = values.encode(node)
         self._systems = systems
         self._shard = shard_number(LIST_KEY.key, systems.shards)
-        self._own: frozenset[Seat] = frozenset()
+        self._own: frozenset[Registration] = frozenset()
         self._version = 0
         self.label = 0
         self.length = 0
@@ -82,10 +82,10 @@ class VoterRegistrations:
     def loaded(self, *, is_own: bool) -> None:
         """Reads the stored list. `is_own` says whether this disk made the registration under this node's name."""
         if is_own:
-            self._own = self._seats().get(self._element, frozenset())
-        self.look()
+            self._own = self._registrations().get(self._element, frozenset())
+        self.refresh()
 
-    def look(self) -> bool:
+    def refresh(self) -> bool:
         """Rereads the list and returns whether it has changed. Complexity: O(1) if it has not, else O(length)."""
         shard = self._systems.find(MESH_SYSTEM, self._shard)
         entry = None if shard is None else shard.entries.find(LIST_KEY[1:])
@@ -93,11 +93,11 @@ class VoterRegistrations:
         if version == self._version:
             return False
         self._version = version
-        seats = self._seats()
-        before, self.label = self.label, _label(seats)
-        own = seats.get(self._element, frozenset())
+        registrations = self._registrations()
+        before, self.label = self.label, _label(registrations)
+        own = registrations.get(self._element, frozenset())
         replica_id = self._systems.clock.replica_id
-        self.length = len(seats)
+        self.length = len(registrations)
         self.is_listed = bool(own)
         self.is_foreign = any(seat not in self._own and seat[0] != replica_id for seat in own)
         if not self.is_foreign:
@@ -106,19 +106,19 @@ class VoterRegistrations:
 
     def by_name(self) -> dict[str, bytes]:
         """Returns a hash of each voter's registration. Complexity: O(length)."""
-        return {str(values.decode(name)): _hash({name: dots}) for name, dots in self._seats().items()}
+        return {str(values.decode(name)): _hash({name: dots}) for name, dots in self._registrations().items()}
 
     def has(self, name: str) -> bool:
         """Whether a node is on the list. Complexity: O(length)."""
-        return values.encode(name) in self._seats()
+        return values.encode(name) in self._registrations()
 
     def replica_ids(self, name: str | None = None) -> set[bytes]:
         """Returns the replica ids that registered `name`, or any voter if it is None. Complexity: O(length)."""
-        seats = self._seats()
-        found = seats.values() if name is None else [seats.get(values.encode(name), frozenset())]
+        registrations = self._registrations()
+        found = registrations.values() if name is None else [registrations.get(values.encode(name), frozenset())]
         return {replica_id for each in found for replica_id, _ in each}
 
-    def _seats(self) -> dict[bytes, frozenset[Seat]]:
+    def _registrations(self) -> dict[bytes, frozenset[Registration]]:
         shard = self._systems.find(MESH_SYSTEM, self._shard)
         entry = None if shard is None else shard.entries.find(LIST_KEY[1:])
         if entry is None or shard is None:
@@ -130,19 +130,19 @@ class VoterRegistrations:
         }
 
 
-def take_seat(updates: Updates, node: str, *, wall_ms: int) -> None:
+def register(updates: Updates, node: str, *, wall_ms: int) -> None:
     """Registers this disk under the node's name, replacing the known registrations of earlier disks."""
     with contextlib.suppress(ReplicationError):  # if the disk refuses writes, this node does not count
         updates.apply(Update(LIST_KEY, [Operation("add", (node,))]), ticket=None, wall_ms=wall_ms)
 
 
-def _label(seats: dict[bytes, frozenset[Seat]]) -> int:
-    return int.from_bytes(_hash(seats), "big") if seats else 0
+def _label(registrations: dict[bytes, frozenset[Registration]]) -> int:
+    return int.from_bytes(_hash(registrations), "big") if registrations else 0
 
 
-def _hash(seats: dict[bytes, frozenset[Seat]]) -> bytes:
+def _hash(registrations: dict[bytes, frozenset[Registration]]) -> bytes:
     digest = blake2b(digest_size=LABEL_BYTES)
-    for name, dots in sorted(seats.items()):
+    for name, dots in sorted(registrations.items()):
         digest.update(len(name).to_bytes(4, "big") + name)
         for replica_id, number in sorted(dots):
             digest.update(replica_id + number.to_bytes(8, "big"))

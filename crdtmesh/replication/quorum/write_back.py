@@ -6,14 +6,14 @@ from crdtmesh.replication.quorum.requests import QuorumRead
 from crdtmesh.replication.state.shard import Shard
 
 
-def stale_peers(gathering: QuorumRead, shard: Shard) -> dict[str, tuple[CausalContext, list[int]]]:
+def stale_peers(read: QuorumRead, shard: Shard) -> dict[str, tuple[CausalContext, list[int]]]:
     """Returns, for each peer that lacks events of the entries read, these events and the numbers of their entries."""
     stale = {}
-    for peer in gathering.answers:
-        theirs = applied_at(gathering, peer, shard)
+    for peer in read.responses:
+        theirs = applied_at(read, peer, shard)
         missing = shard.applied.difference(theirs)
-        numbers = asked_for(shard, gathering.key[1:], missing)
-        if gathering.key.type_name and not numbers:
+        numbers = asked_for(shard, read.key[1:], missing)
+        if read.key.type_name and not numbers:
             continue
         # If the peer lacks events that were trimmed from the index, their entries are unknown, so all of its missing
         # events must be confirmed.
@@ -23,7 +23,7 @@ def stale_peers(gathering: QuorumRead, shard: Shard) -> dict[str, tuple[CausalCo
     return stale
 
 
-def applied_at(gathering: QuorumRead, peer: str, shard: Shard) -> CausalContext:
+def applied_at(read: QuorumRead, peer: str, shard: Shard) -> CausalContext:
     """Returns the applied set that a peer reported, or an empty set if it responded before this node had the shard."""
-    theirs = gathering.answers[peer]
+    theirs = read.responses[peer]
     return theirs if theirs.table is shard.table else CausalContext(shard.table)

@@ -21,42 +21,42 @@ class Bench:
         self.now_s += took_s
         ended = [(turn, "", b"") for turn in turns]
         assert ([] if has_failed else ended) == list(
-            self.times.noted([] if has_failed else ended, ended if has_failed else [])
+            self.times.record_results([] if has_failed else ended, ended if has_failed else [])
         )
 
 
 def test_calls_failures_and_seconds_of_an_action_add_up() -> None:
     bench = Bench()
-    assert {} == bench.times.look()
+    assert {} == bench.times.totals()
     bench.run(1, 2, took_s=0.5)
     bench.run(3, took_s=1.0, has_failed=True)
 
-    assert {("shops", "milk", "sell"): ActionTotals(3, 1, 2.0)} == bench.times.look()
+    assert {("shops", "milk", "sell"): ActionTotals(3, 1, 2.0)} == bench.times.totals()
 
 
 def test_instances_count_as_their_template() -> None:
     bench = Bench()
-    bench.times.look()
+    bench.times.totals()
     for name in ("ann", "bob"):
         bench.run(1, actor=ActorAddress("shops", name, "customer"))
 
-    assert {("shops", "customer", "sell"): ActionTotals(2, 0, 0.0)} == bench.times.look()
+    assert {("shops", "customer", "sell"): ActionTotals(2, 0, 0.0)} == bench.times.totals()
 
 
 def test_nothing_is_taken_down_while_nobody_looks() -> None:
     bench = Bench()
     bench.run(1)
-    bench.times.look()
+    bench.times.totals()
     bench.run(2)
     bench.now_s += MEASURE_FOR_S + 1
     bench.run(3)
 
-    assert 1 == bench.times.look()["shops", "milk", "sell"].calls
+    assert 1 == bench.times.totals()["shops", "milk", "sell"].calls
 
 
 def test_turns_that_are_never_answered_take_no_more_than_their_room() -> None:
     bench = Bench()
-    bench.times.look()
+    bench.times.totals()
     columns = TurnColumns()
     columns.turns = [*range(OPEN_MAX + 10)]
     columns.actors, columns.actions = [MILK] * len(columns.turns), ["sell"] * len(columns.turns)

@@ -120,7 +120,7 @@ async def test_member_is_removed_by_force_only_while_it_is_alive_or_no_majority_
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(departure, "SPREAD_TIMEOUT_NS", 1)
-    monkeypatch.setattr(removals, "QUESTION_TIMEOUT_NS", SECOND_NS // 20)
+    monkeypatch.setattr(removals, "REQUEST_TIMEOUT_NS", SECOND_NS // 20)
     nodes = await mesh("a", "b", "c")
     separate(nodes, "a")
     engine, voters, members = nodes["a"], voters_at("a", nodes["a"]), Members("a")

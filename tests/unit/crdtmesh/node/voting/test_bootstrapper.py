@@ -8,10 +8,10 @@ import pytest
 
 from crdtmesh.node.voting.bootstrapper import Bootstrapper
 from crdtmesh.node.voting.invitation import Invitation
-from crdtmesh.replication.quorum.bootstrap_status import INVITED, NEW, BootstrapStatus, founded_by
+from crdtmesh.replication.quorum.bootstrap_status import INVITED, NEW, BootstrapStatus, single_node_status
 from tests.unit.crdtmesh.replication.mesh import Mesh
 
-OLD = founded_by("old", 20, "01234567")
+OLD = single_node_status("old", 20, "01234567")
 
 
 def founder_of(mesh: Mesh, name: str, invitation: Invitation | None = None) -> Bootstrapper:

@@ -74,7 +74,7 @@ async def test_nodes_that_are_taken_off_at_the_same_moment_at_two_places_go_one_
 
 
 async def test_removal_without_a_majority_leaves_the_list_as_it_is(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(removals, "QUESTION_TIMEOUT_NS", SECOND_NS // 20)
+    monkeypatch.setattr(removals, "REQUEST_TIMEOUT_NS", SECOND_NS // 20)
     nodes = await mesh(*"abc")
     separate(nodes, "a")
     with pytest.raises(LevelUnreached):
@@ -104,7 +104,7 @@ async def test_one_of_two_voters_leaves_without_the_word_of_an_older_one() -> No
 
 
 async def test_node_that_is_to_abstain_withdraws_when_a_majority_is_there(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(removals, "QUESTION_TIMEOUT_NS", SECOND_NS // 5)
+    monkeypatch.setattr(removals, "REQUEST_TIMEOUT_NS", SECOND_NS // 5)
     monkeypatch.setattr(removals, "_WITHDRAWAL_PAUSE_S", 0.05)
     nodes = await mesh(*"abc")
     separate(nodes, "a")

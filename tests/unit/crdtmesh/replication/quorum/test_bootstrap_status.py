@@ -3,13 +3,13 @@
 import pytest
 
 from crdtmesh.links.options import CAPABILITY_BYTES_MAX
-from crdtmesh.replication.quorum.bootstrap_status import INVITED, NEW, BootstrapStatus, founded_by, standing_in
+from crdtmesh.replication.quorum.bootstrap_status import INVITED, NEW, BootstrapStatus, single_node_status, status_in
 
 SEVERAL_VOTERS = BootstrapStatus()
 
 
 def test_a_single_node_gives_way_to_several_and_to_one_that_was_alone_for_longer() -> None:
-    young, old = founded_by("a", 2, "01234567"), founded_by("b", 5, "01234567")
+    young, old = single_node_status("a", 2, "01234567"), single_node_status("b", 5, "01234567")
     assert young.yields_to(old)
     assert young.yields_to(SEVERAL_VOTERS)
     assert old.yields_to(SEVERAL_VOTERS)
@@ -19,31 +19,38 @@ def test_a_single_node_gives_way_to_several_and_to_one_that_was_alone_for_longer
 
 
 def test_of_two_that_ran_as_long_the_lower_name_stands() -> None:
-    assert founded_by("b", 3, "01234567").yields_to(founded_by("a", 3, "01234567"))
-    assert not founded_by("a", 3, "01234567").yields_to(founded_by("b", 3, "01234567"))
+    assert single_node_status("b", 3, "01234567").yields_to(single_node_status("a", 3, "01234567"))
+    assert not single_node_status("a", 3, "01234567").yields_to(single_node_status("b", 3, "01234567"))
 
 
 def test_nobody_gives_way_to_a_new_node_nor_to_one_of_its_own_mesh() -> None:
-    assert not founded_by("b", 0, "01234567").yields_to(NEW)
+    assert not single_node_status("b", 0, "01234567").yields_to(NEW)
     assert not NEW.yields_to(SEVERAL_VOTERS), "it has nothing to give up"
-    assert not founded_by("a", 0, "01234567").yields_to(founded_by("a", 4, "01234567")), (
+    assert not single_node_status("a", 0, "01234567").yields_to(single_node_status("a", 4, "01234567")), (
         "one that joins it says so, too"
     )
 
 
 def test_a_node_that_lost_its_disk_gives_way_to_the_mesh_that_it_had_founded() -> None:
-    assert founded_by("a", 0, "89abcdef").yields_to(founded_by("a", 4, "01234567"))
+    assert single_node_status("a", 0, "89abcdef").yields_to(single_node_status("a", 4, "01234567"))
 
 
 @pytest.mark.parametrize(
-    "standing", [NEW, INVITED, SEVERAL_VOTERS, founded_by("a", 25, "01234567"), founded_by("ñ" * 64, 25, "01234567")]
+    "standing",
+    [
+        NEW,
+        INVITED,
+        SEVERAL_VOTERS,
+        single_node_status("a", 25, "01234567"),
+        single_node_status("ñ" * 64, 25, "01234567"),
+    ],
 )
 def test_a_hello_says_it(standing: BootstrapStatus) -> None:
     said = standing.capabilities()
     assert all(len(each.encode()) <= CAPABILITY_BYTES_MAX for each in said)
-    assert standing == standing_in(("other", *said))
+    assert standing == status_in(("other", *said))
 
 
 @pytest.mark.parametrize("said", ["mesh=", "mesh=x=a", "mesh=3", "mesh=-1=a", "mesh=99=a", "mesh=3="])
 def test_what_is_not_understood_counts_as_a_mesh_of_several(said: str) -> None:
-    assert SEVERAL_VOTERS == standing_in((said,))
+    assert SEVERAL_VOTERS == status_in((said,))
