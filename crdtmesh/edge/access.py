@@ -274,11 +274,11 @@ class Access:
         if principal is None:
             self._refuse("unauthenticated", host=host, method=method)
             expected = "a ticket or a token" if foreign else "a token or a client certificate"
-            why = f": a page or a proxy sent this, as its {foreign} says" if foreign else ""
+            why = f": the {foreign} header shows that a web page or a proxy sent this" if foreign else ""
             raise Forbidden(f"{expected} of this cluster expected{why}", is_anonymous=True)
         if principal.role not in METHODS.get(method, _OPERATORS):
             self._refuse("role", host=host, method=method, caller=str(principal))
-            raise Forbidden(f"{principal} may not do this; the role decides")
+            raise Forbidden(f"{principal} may not do this; its role does not allow it")
         # Calls are counted one by one where they are made.
         if method not in _CALLS and not self._is_affordable(principal):
             self._refuse("rate", host=host, method=method, caller=str(principal))
@@ -342,7 +342,7 @@ class Access:
         principal = current()
         if principal.role not in _CALLERS:
             self._refuse("role", caller=str(principal), action=action[:64])
-            return Refusal(ErrorCode.FORBIDDEN, f"{principal} may not call actors; the role decides")
+            return Refusal(ErrorCode.FORBIDDEN, f"{principal} may not call actors; its role does not allow it")
         if not self._is_affordable(principal):
             self._refuse("rate", caller=str(principal), action=action[:64])
             return Refusal(ErrorCode.LIMIT_REACHED, f"more than {self._rate_max} calls in a second")

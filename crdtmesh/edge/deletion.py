@@ -90,7 +90,9 @@ class Removal:
         for key in keys:
             removal = removal_of(key.type_name)
             if removal is None:
-                message = f"a {key.type_name} can't be removed; its rights are spent where they are"
+                message = (
+                    f"a {key.type_name} can't be removed; its rights can only be spent by the replicas that hold them"
+                )
                 return CallFailure(0, ErrorCode.INVALID_OPERATION, Outcome.NOT_APPLIED, message)
             reply = await self._pending.update(Update(key, (removal,)))
             if isinstance(reply, CallFailure):

@@ -102,7 +102,7 @@ class Policy:
             if not colon or key not in ("type", *_LISTS):
                 raise ConfigError(f"{where}: `key: value` with type, {', '.join(_LISTS)} expected, got {bare!r:.64}")
             if key in lists or (key == "type" and allows is not None):
-                raise ConfigError(f"{where}: {key} stands there twice")
+                raise ConfigError(f"{where}: {key} appears twice")
             if key != "type":
                 lists[key] = _names(where, key, value)
             elif value in ("allow", "deny"):
@@ -192,7 +192,7 @@ def _slip_of_list(value: str) -> str:
     if not value.strip(", \t"):
         return "no name"
     if _COMMENT.search(value):
-        return f"a comment behind a value, {value!r:.64}: give it a line of its own"
+        return f"a comment after a value, {value!r:.64}: give it a line of its own"
     if value[0] + value[-1] in ("[]", "{}", "()"):
         return f"brackets around a list, {value!r:.64}"
     found = _IN_NO_NAME.search(value)
@@ -209,7 +209,9 @@ def _slip_of_name(key: str, name: str) -> str:
     found = None if key in _ACTORS else _IN_NO_WORD.search(name)
     if found:
         return f"{found[0]!r} in {name!r:.64}"
-    return "" if key != "callers" or _is_caller(name) else f"{name!r:.64} is no caller, which is ROLE/NAME or local"
+    return (
+        "" if key != "callers" or _is_caller(name) else f"{name!r:.64} is not a caller; a caller is ROLE/NAME or local"
+    )
 
 
 def _is_caller(name: str) -> bool:

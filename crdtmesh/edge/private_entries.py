@@ -27,4 +27,4 @@ def refuse_private(system: str, key: str) -> None:
         Failed: that is so.
     """
     if is_private(system, key):
-        raise Failed(ErrorCode.FORBIDDEN, "the mesh keeps this entry for itself; operators alone may read it")
+        raise Failed(ErrorCode.FORBIDDEN, "this entry is internal to the mesh; only operators may read it")

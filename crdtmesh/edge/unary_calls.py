@@ -129,7 +129,7 @@ class PendingCalls:
     def give_up(self) -> None:
         """Answers all waiting callers that the outcome of their calls is unknown: the node stops."""
         for call in [*self._waiting]:
-            message = "the node was stopped with the call under way"
+            message = "the node was stopped while the call was in flight"
             self._wake(call, CallFailure(call, ErrorCode.DRAINING, Outcome.UNKNOWN, message))
 
     def _next(self) -> tuple[int, asyncio.Future[Reply | CallFailure]]:

@@ -306,7 +306,7 @@ class MeshApi:
 
 
 async def _serve_nowhere(_: Request) -> Reply:
-    return tell(404, "nothing is served here; /mesh/v1/openapi.json has what is")
+    return tell(404, "nothing is served here; /mesh/v1/openapi.json lists the paths")
 
 
 _NOWHERE: Final = dict.fromkeys(("GET", "POST", "PUT", "PATCH", "DELETE"), Route("unknown", _serve_nowhere))

@@ -49,7 +49,7 @@ _UPDATE: Final = {
     "properties": {
         "type": {**_TEXT, "description": "a data type, such as ORSet; see /mesh/v1/types"},
         "operations": _list(_OPERATION),
-        "ttl": {**_NUMBER, "description": "seconds that the entry lives from now on; 0 for ever"},
+        "ttl": {**_NUMBER, "description": "time to live from now, in seconds; 0 for no expiry"},
         "write": {**_TEXT, "description": "local, to(N), majority or all"},
     },
 }
@@ -58,29 +58,29 @@ _ENTRY: Final = {
     "properties": {"system": _TEXT, "key": _TEXT, "type": _TEXT, "value": {}, "expires_at": _NUMBER},
 }
 _CHANGE: Final = _optional(
-    at_ms={**_INTEGER, "description": "when it came to this node, in milliseconds since 1970"},
+    at_ms={**_INTEGER, "description": "when it reached this node, in milliseconds since 1970"},
     nodes={
         **_list(_TEXT),
-        "description": "who made it; of a repair all who wrote meanwhile; of a run that is over the replica id's begin",
+        "description": "the node that wrote it; for a repair, all writers since; for an ended run, a replica id prefix",
     },
     is_known={**_FLAG, "description": "false: the entry is large and changes often, so there is no copy to compare"},
-    before={"description": "what the entry read as; missing where there was none"},
-    after={"description": "what it reads as since"},
-    action={**_TEXT, "description": "of a call that came in at this node"},
+    before={"description": "the value before the change; missing if the entry did not exist"},
+    after={"description": "the value after the change; missing if the entry was removed"},
+    action={**_TEXT, "description": "the action, if the call came in at this node"},
     caller={
         **_TEXT,
-        "description": "its role and name, `local` for this machine, the actor that called, or `node/NAME` where that "
-        "node passed it on",
+        "description": "the caller's role and name, `local` for this machine, the calling actor, or `node/NAME` if "
+        "that node forwarded the call",
     },
 )
-_REVISION: Final = {"description": "of an opaque state with the tag `crdtmesh.revisions`: what it can start from again"}
+_REVISION: Final = {"description": "earlier states that can be restored, if the actor has the tag `crdtmesh.revisions`"}
 _RATE: Final = _object(
     system=_TEXT,
     actor=_TEXT,
     action=_TEXT,
-    per_second={**_NUMBER, "description": "how often it ran at the hosts of this node"},
+    per_second={**_NUMBER, "description": "calls per second at the hosts of this node"},
     failed_per_second=_NUMBER,
-    ms={**_NUMBER, "description": "how long it took"},
+    ms={**_NUMBER, "description": "mean duration in milliseconds"},
 )
 _JOB: Final = _object(
     id=_TEXT, phase=_TEXT, node=_TEXT, attempt=_INTEGER, traceback={**_TEXT, "description": "sent to operators only"}
@@ -89,23 +89,23 @@ _EVENT: Final = _object(place=_INTEGER, at_ms=_INTEGER, caller=_TEXT, action=_TE
 _FAILURE: Final = _object(code=_TEXT, message=_TEXT, outcome={"enum": ["not_applied", "unknown"]})
 _REFUSAL: Final = {
     "reason": {**_TEXT, "description": "why an action refused the call; missing for other failures"},
-    "values": {"type": "object", "description": "what else the action tells programs then"},
+    "values": {"type": "object", "description": "further details of the refusal, for programs"},
 }
 _ERROR: Final = _object(error={**_FAILURE, "properties": {**_FAILURE["properties"], **_REFUSAL}})
 
 # Parameters of queries. Every question may name the node that is asked, where there are several.
 _QUERIES: Final[Mapping[str, Schema]] = {
-    "node": {**_TEXT, "description": "which node is asked, where there are several"},
-    "key": {**_TEXT, "description": "in the place of the key in the path, for any key"},
-    "type": {**_TEXT, "description": "of the entry; needed where there are several under the key"},
-    "read": {**_TEXT, "description": "local, to(N), majority or all: from how many voters the answer is joined"},
-    "write": {**_TEXT, "description": "local, to(N), majority or all: how many voters have it on disk then"},
+    "node": {**_TEXT, "description": "the node to query, if there are several"},
+    "key": {**_TEXT, "description": "overrides the key in the path, and accepts any key"},
+    "type": {**_TEXT, "description": "the entry's data type; required if several types share the key"},
+    "read": {**_TEXT, "description": "local, to(N), majority or all: how many voters are read"},
+    "write": {**_TEXT, "description": "local, to(N), majority or all: how many voters must store the write"},
     "prefix": _TEXT,
-    "after": {**_TEXT, "description": "goes on behind an earlier answer: its `next`, or the id of the last event"},
+    "after": {**_TEXT, "description": "resume after this: `next` of a response, or an event's id or sequence number"},
     "limit": {**_INTEGER, "minimum": 1, "maximum": 1000},
-    "peer": {**_TEXT, "description": "a node that is asked too"},
-    "digests": {**_TEXT, "description": "if it is there, digests of all state are computed"},
-    "seconds": {**_NUMBER, "description": "so long is measured, from the question on: 1, at most 10", "maximum": 10},
+    "peer": {**_TEXT, "description": "a second node to query"},
+    "digests": {**_TEXT, "description": "if present, digests of all state are computed"},
+    "seconds": {**_NUMBER, "description": "how long to measure; 1 by default, at most 10", "maximum": 10},
     "parent": {**_TEXT, "description": "the template of an instance"},
     "system": _TEXT,
     "phase": {"enum": ["waiting", "running", "given up"], "description": "`given up` selects dead letters"},
@@ -113,7 +113,7 @@ _QUERIES: Final[Mapping[str, Schema]] = {
     "actor": {**_TEXT, "description": "SYSTEM/NAME of an actor or a template"},
     "action": _TEXT,
     "offset": {**_INTEGER, "minimum": 0, "description": "the number of matching rows to skip"},
-    "batch": {**_TEXT, "description": "if it is there, what came together is one message: [[name, content], ...]"},
+    "batch": {**_TEXT, "description": "if present, queued events are sent as one message: [[name, content], ...]"},
 }
 
 
@@ -125,11 +125,11 @@ def document(actors: Iterable[ActorInfo]) -> Schema:
     rows = _list(_RATE), _list(definitions.of(OpenCall))
     kept = definitions.of(KeptCall)
     paths = {
-        "": _get("The nodes that can be asked", _object(nodes=_list(_TEXT), trial=_list(_TEXT))),
-        "status": _get("A node's own state", definitions.of(NodeStatus), "digests"),
+        "": _get("The nodes that can be queried", _object(nodes=_list(_TEXT), trial=_list(_TEXT))),
+        "status": _get("A node's status", definitions.of(NodeStatus), "digests"),
         "members": _get("The membership table", _object(members=_list(definitions.of(Member)))),
         "types": _get("Data types, with the arguments of their operations", _object(types={"type": "object"})),
-        "actors": _get("Actors on offer", _object(actors=_list(actor)), "system"),
+        "actors": _get("Available actors", _object(actors=_list(actor)), "system"),
         "calls": _get("Rates of actions, and calls in flight", _object(actions=rows[0], under_way=rows[1]), "seconds"),
         "kept-calls": _get(
             "Jobs, durable calls, schedules and dead letters",
@@ -158,12 +158,14 @@ def document(actors: Iterable[ActorInfo]) -> Schema:
         ),
         "state/{system}/{key}": {
             **_get("An entry", _ENTRY, "key", "type", "read"),
-            "post": _operation("Operations on an entry", _object(is_changed=_FLAG, value={}), ("key",), _UPDATE),
+            "post": _operation(
+                "Applies operations to an entry", _object(is_changed=_FLAG, value={}), ("key",), _UPDATE
+            ),
             "delete": _operation("Removes an entry", _object(is_found=_FLAG), ("key", "type", "write")),
         },
-        "explain/{system}/{key}": _get("Who wrote an entry", definitions.of(Explanation), "key", "type", "peer"),
+        "explain/{system}/{key}": _get("The writers of an entry", definitions.of(Explanation), "key", "type", "peer"),
         "changes/{system}/{key}": _get(
-            "The last changes of an entry, of which a node keeps some in 8 MiB for all",
+            "Recent changes of an entry; a node keeps up to 8 MiB of changes for all entries together",
             {**_object(changes=_list(_CHANGE)), "properties": {"changes": _list(_CHANGE), "revisions": _REVISION}},
             "key",
             "type",

@@ -63,7 +63,7 @@ async def serving(api: MeshApi, port: int, *, sockets: Sockets | None = None) ->
             await web.TCPSite(runner, "127.0.0.1", port).start()
         except OSError as error:
             raise StartError(
-                f"port {port} of 127.0.0.1 can't be had: {address_failure(error)}; set another by --port"
+                f"port {port} of 127.0.0.1 is unavailable: {address_failure(error)}; set another by --port"
             ) from None
         yield f"http://127.0.0.1:{runner.addresses[0][1]}/mesh/ui/"
     finally:
@@ -90,5 +90,5 @@ def _refusal(request: web.BaseRequest) -> str:
     except Forbidden as foreign:
         return str(foreign)
     if field := proxy_field(request):
-        return f"a proxy passed this on, as its {field} says; only who is on this machine may use this page"
+        return f"the {field} header shows that a proxy sent this; the web UI is only for this machine"
     return ""

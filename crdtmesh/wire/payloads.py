@@ -193,7 +193,9 @@ def unwrap(data: bytes) -> bytes:
     try:
         return BytesValue.FromString(data).value
     except DecodeError:
-        raise PayloadError(f"expected a message with one field, got {len(data)} bytes that are none") from None
+        raise PayloadError(
+            f"expected a message with one field, got {len(data)} bytes that could not be parsed"
+        ) from None
 
 
 def _json_wrapper(text: str) -> bytes:
@@ -344,7 +346,7 @@ def _decode_message(type_url: str, payload: bytes) -> Message:
     try:
         return message_class.FromString(payload)
     except DecodeError:
-        raise PayloadError(f"expected a {name}, got {len(payload)} bytes that are none") from None
+        raise PayloadError(f"expected a {name}, got {len(payload)} bytes that could not be parsed") from None
 
 
 @functools.cache  # of the classes that are loaded; a name without one is looked for again

@@ -192,7 +192,7 @@ def mutations_from_bytes(data: bytes) -> tuple[Operation, ...]:
     try:
         mutations = pb.Mutations.FromString(data)
     except DecodeError:
-        raise CodecError(f"expected serialized Mutations, got {len(data)} bytes that are none") from None
+        raise CodecError(f"expected serialized Mutations, got {len(data)} bytes that could not be parsed") from None
     operations = operations_from_mutations(mutations)
     if len(data) <= _MEMO_SIZE_BYTES_MAX and all(
         type(argument) in _SCALARS for operation in operations for argument in operation.arguments

@@ -102,7 +102,9 @@ def decode_answer(
     try:
         answer.ParseFromString(data)
     except DecodeError:
-        raise BadAnswer(f"an ActorInvocationResponse expected, got {len(data)} bytes that are none") from None
+        raise BadAnswer(
+            f"an ActorInvocationResponse expected, got {len(data)} bytes that could not be parsed"
+        ) from None
     if (answer.actor_name, answer.actor_system) != (actor.name, actor.system):
         _check_sender(answer, actor)
     if not answer.HasField("updated_context"):

@@ -52,7 +52,7 @@ _KNOWN: Final[Mapping[str, dict[str, Any]]] = {
     "DoubleValue": _NUMBER,
 }
 _ERROR: Final = {
-    "description": "the call failed; the header crdtmesh-outcome says what became of it",
+    "description": "the call failed; the header crdtmesh-outcome has its outcome",
     "content": {
         JSON_TYPE: {
             "schema": {

@@ -248,7 +248,7 @@ class Contracts:
             timeout_ms=timeout_ms,
             extra=CallExtra(metadata, None),
         )
-        assert reply is not None, "only a call that nobody waits for has none"
+        assert reply is not None, "only a one-way call has no reply"
         if not isinstance(reply, CallFailure):
             return Answer(*reply)
         if reply.refusal:

@@ -211,13 +211,13 @@ class Transcoding:
         """
         if len(value) > SIZE_BYTES_MAX:
             raise Unreadable(
-                f"an answer of {len(value)} bytes is not made JSON, at most {SIZE_BYTES_MAX} are; ask for protobuf"
+                f"an answer of {len(value)} bytes exceeds the JSON limit of {SIZE_BYTES_MAX} bytes; ask for protobuf"
             )
         try:
             document = MessageToDict(GetMessageClass(kind).FromString(value), descriptor_pool=self.pool)
             return json.dumps(document, ensure_ascii=False).encode()
         except _REFUSALS as error:
-            raise Unreadable(f"the actor answered with no {kind.full_name}: {error}") from None
+            raise Unreadable(f"the actor's answer is not a {kind.full_name}: {error}") from None
 
     def detail(self, message: AnyMessage) -> dict[str, Any]:
         """A detail of an error as JSON; of a type that no file declares its bytes."""
@@ -277,13 +277,13 @@ class Transcoding:
             return body
         if len(value) > SIZE_BYTES_MAX:
             raise Unreadable(
-                f"an answer of {len(value)} bytes is not made JSON, at most {SIZE_BYTES_MAX} are; call by gRPC"
+                f"an answer of {len(value)} bytes exceeds the JSON limit of {SIZE_BYTES_MAX} bytes; call by gRPC"
             )
         try:
             text = json.dumps(self._plain(binding, type_url, value), ensure_ascii=False)
             return HttpBody(JSON_TYPE, text.encode())
         except _REFUSALS as error:
-            raise Unreadable(f"the actor answered with no {type_url[:128]}: {error}") from None
+            raise Unreadable(f"the actor's answer is not a {type_url[:128]}: {error}") from None
 
     def _body(self, binding: Binding, type_url: str, value: bytes) -> HttpBody | None:
         """The content of an answer that is an `HttpBody`, or whose `response_body` is one; None for other answers."""
@@ -294,7 +294,7 @@ class Transcoding:
         try:
             answer: Any = GetMessageClass(kind).FromString(value)
         except DecodeError as error:
-            raise Unreadable(f"the actor answered with no {type_url[:128]}: {error}") from None
+            raise Unreadable(f"the actor's answer is not a {type_url[:128]}: {error}") from None
         content = answer if field is None else getattr(answer, field.name)
         if content.content_type and _CONTENT_TYPE.fullmatch(content.content_type) is None:
             raise Unreadable(

@@ -43,6 +43,6 @@ class Unzipping:
             words = f"a request of at most {self._size_bytes_max} bytes expected, unpacked; send less"
             raise Misframed(grpc.StatusCode.RESOURCE_EXHAUSTED, words)
         if not unzip.eof or unzip.unused_data:
-            raise Unreadable("gzip expected, as the request says: it is cut off, or something stands behind it")
+            raise Unreadable("gzip expected, as the request says: the data is truncated, or has trailing bytes")
         self._left -= len(found)
         return found

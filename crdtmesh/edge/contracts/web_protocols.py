@@ -106,7 +106,9 @@ class WireFormat:
             flags, length = HEAD.unpack_from(body, at) if at + HEAD.size <= len(body) else (0, len(body))
             at += HEAD.size + length
             if at > len(body):
-                raise Unreadable("frames expected, each with five bytes for flags and length; the last one is cut off")
+                raise Unreadable(
+                    "frames expected, each with five bytes for flags and length; the last frame is truncated"
+                )
             message = body[at - length : at]
             if flags == _COMPRESSED and unzipped is not None:
                 yield unzipped(message)

@@ -80,4 +80,4 @@ def _fault(text: str) -> str:
 
 def _refuse(name: str) -> NoReturn:
     """Python reads `NaN`, and browsers don't."""
-    raise ValueError(f"{name} is no JSON")
+    raise ValueError(f"{name} is not JSON")

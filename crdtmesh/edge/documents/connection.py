@@ -214,7 +214,7 @@ class Connection(asyncio.Protocol):
 
     def _fail(self) -> None:
         logs.event(_LOG, logging.ERROR, "editor.failed", exc_info=True)
-        self.close(INTERNAL_ERROR, "the node failed; its log says how")
+        self.close(INTERNAL_ERROR, "the node failed; see its log")
 
     def _part(self) -> None:
         """Nothing more is said; a client that does not go by itself is cut off."""

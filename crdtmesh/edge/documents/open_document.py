@@ -319,7 +319,7 @@ class OpenDocument:
         if not self._is_read.done():
             self._is_read.set_exception(error if is_known else MeshError("the document can't be read"))
         is_leaving = isinstance(error, WatchEnded) and error.code == "draining"
-        self._end(GOING_AWAY if is_leaving else RESET, str(error) if is_known else "the node failed; come again")
+        self._end(GOING_AWAY if is_leaving else RESET, str(error) if is_known else "the node failed; reconnect")
         self._on_idle(self)
 
     def _changed(self, event: WatchEvent) -> None:
@@ -328,7 +328,10 @@ class OpenDocument:
         elif isinstance(event.difference, DocumentDifference) and event.difference.is_rewritten:
             self._copy = self._make_copy()
             self._copy.apply(event.difference.new.whole())
-            self._end(FORBIDDEN, "two editors wrote under one client id, and this one's text gave way; load it again")
+            self._end(
+                FORBIDDEN,
+                "two editors wrote under one client id, and this editor's text was replaced; reload the document",
+            )
         elif isinstance(event.new, bytes):
             self._show(event.new)
 

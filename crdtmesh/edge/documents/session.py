@@ -121,7 +121,7 @@ class EditorSession:
         return False
 
     def _revoke(self) -> None:
-        self._connection.close(UNAUTHORIZED, "the token that opened this counts no more")
+        self._connection.close(UNAUTHORIZED, "the token that opened this is no longer valid")
 
     def _refuse(self, key: str | None, code: int, reason: str) -> None:
         refusal = messages.denied(reason, is_keyed=key is not None)

@@ -157,7 +157,9 @@ class GuardedServer:
                 if not is_ended:
                     raise
                 status = grpc.StatusCode.UNAUTHENTICATED
-                await abort(context, ErrorCode.FORBIDDEN, "the token counts no more", Outcome.UNKNOWN, status=status)
+                await abort(
+                    context, ErrorCode.FORBIDDEN, "the token is no longer valid", Outcome.UNKNOWN, status=status
+                )
 
         return serve
 

@@ -153,7 +153,7 @@ class _UnaryStream:
 
     def _check_new(self, number: int) -> None:
         if number in self._tasks or (self._states is not None and number in self._states):
-            raise MalformedBatch(f"call {number} is under way already")
+            raise MalformedBatch(f"call {number} is already in flight")
 
     def _begin(self, call: pb.UnaryCall) -> None:
         task = self._tasks[call.id] = asyncio.create_task(self._serve(call))

@@ -255,14 +255,14 @@ class GrpcServer:
             reason = address_failure(error) if isinstance(error, OSError) else "another process may hold it"
             second = "; a second node on this machine may --api-bind 127.0.0.2" if host == "127.0.0.1" else ""
             raise StartError(
-                f"gRPC port {port} on {host} can't be had: {reason}; "
+                f"gRPC port {port} on {host} is unavailable: {reason}; "
                 f"set another by --grpc-port or CRDTMESH_GRPC_PORT{second}"
             ) from None
         prepare_socket(socket_path, "--socket")
         try:
             self._server.add_insecure_port(f"unix:{socket_path}")
         except RuntimeError:
-            raise StartError(f"the Unix socket {socket_path} can't be had; set another by --socket") from None
+            raise StartError(f"the Unix socket {socket_path} is unavailable; set another by --socket") from None
         self._socket = socket_path
         await self._shortcuts.start(socket_path.with_name(f"{socket_path.name}.streams"))
         await self._server.start()

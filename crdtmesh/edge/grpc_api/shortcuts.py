@@ -100,7 +100,9 @@ class Shortcuts(shortcuts_pb2_grpc.ShortcutsServicer):
                 return
             connection = self._connections.pop(str(key), None)
             if connection is None:
-                await abort(context, ErrorCode.INVALID_REQUEST, "no connection has shown this key; open another one")
+                await abort(
+                    context, ErrorCode.INVALID_REQUEST, "no connection has presented this key; open another one"
+                )
             try:
                 await behavior(_Messages(connection, parse), PassedContext(context, connection, serialize))
             finally:

@@ -34,7 +34,7 @@ class SpawnHealth(healthcheck_pb2_grpc.HealthCheckActorServicer):
         """Whether calls are welcome."""
         if not self.is_serving:
             await context.abort(grpc.StatusCode.UNAVAILABLE, "the node is shutting down")
-        return _ok("calls are welcome")
+        return _ok("the node accepts calls")
 
 
 def _ok(details: str) -> healthcheck_pb2.HealthCheckReply:

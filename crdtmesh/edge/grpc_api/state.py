@@ -211,7 +211,9 @@ class StateServicer(state_pb2_grpc.StateServicer):
             key, _ = await self._entry_update(request.key, values_pb2.Mutations())
             removal = removal_of(key.type_name)
             if removal is None:
-                message = f"a {key.type_name} can't be removed; its rights are spent where they are"
+                message = (
+                    f"a {key.type_name} can't be removed; its rights can only be spent by the replicas that hold them"
+                )
                 raise Failed(ErrorCode.INVALID_OPERATION, message)
         response = state_pb2.DeleteStateResponse()
         if removal is not None:
@@ -244,7 +246,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
         name = state_pb2.StateKey(system=request.key.system, key=request.key.key, type=request.key.type or OPAQUE_TYPE)
         key, _ = await self._entry_update(name, values_pb2.Mutations())
         if key.type_name != OPAQUE_TYPE:
-            message = f"all voters agree on the value of an {OPAQUE_TYPE} only, not on a {key.type_name}"
+            message = f"only an {OPAQUE_TYPE} supports linearizable writes, not a {key.type_name}"
             raise Failed(ErrorCode.INVALID_OPERATION, message)
         update = swap_of(key, request, timeout_ms=timeout_ms_of(context))
         reply = await self._pending.update(update)
@@ -302,7 +304,9 @@ class StateServicer(state_pb2_grpc.StateServicer):
         except TokenInvalid:
             raise Failed(ErrorCode.INVALID_REQUEST, "after: no token of this cluster; read without it") from None
         except LevelUnreached:
-            message = "what the tokens hold has not reached this node in time; read later, or where they were made"
+            message = (
+                "the tokens' updates have not reached this node in time; retry, or read at the node that issued them"
+            )
             raise Failed(ErrorCode.TIMEOUT, message) from None
 
     async def Watch(self, request: state_pb2.WatchStateRequest, context: Context) -> None:  # noqa: N802

@@ -251,7 +251,9 @@ class HttpApi:
             return kind.FromString(body)
         except DecodeError:
             raise Unusable(
-                400, f"a {kind.DESCRIPTOR.full_name} expected, got {len(body)} bytes that are none", reason=MALFORMED
+                400,
+                f"a {kind.DESCRIPTOR.full_name} expected, got {len(body)} bytes that could not be parsed",
+                reason=MALFORMED,
             ) from None
 
     # --- the rest

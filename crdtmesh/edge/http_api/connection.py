@@ -28,7 +28,7 @@ without a word, and a stream that says little would keep its connection for ever
 
 _LOOKS: Final = 4
 
-_FAILED: Final = Reply(500, (("Content-Type", "text/plain; charset=utf-8"),), b"the node failed; its log says how")
+_FAILED: Final = Reply(500, (("Content-Type", "text/plain; charset=utf-8"),), b"the node failed; see its log")
 
 
 class ConnectionOwner(Protocol):

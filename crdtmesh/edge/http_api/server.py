@@ -222,7 +222,7 @@ class HttpServer:
             await web.SockSite(self._runner, listening(host, port), ssl_context=context).start()
         except OSError as error:
             raise StartError(
-                f"HTTP port {port} on {host} can't be had: {address_failure(error)}; "
+                f"HTTP port {port} on {host} is unavailable: {address_failure(error)}; "
                 "set another by --http-port, CRDTMESH_HTTP_PORT or PROXY_HTTP_PORT"
             ) from None
         self.port = self._runner.addresses[0][1]
@@ -231,7 +231,7 @@ class HttpServer:
             await web.UnixSite(self._runner, socket_path).start()
         except OSError as error:
             raise StartError(
-                f"the Unix socket {socket_path} can't be had: {error.strerror}; set another by --http-socket"
+                f"the Unix socket {socket_path} is unavailable: {error.strerror}; set another by --http-socket"
             ) from None
         self._socket = socket_path
         socket_path.chmod(0o600)
@@ -246,7 +246,7 @@ class HttpServer:
         try:
             await web.SockSite(self._runner, listening(LOOPBACK, self.port)).start()
         except OSError as error:
-            raise StartError(f"HTTP port {self.port} on {LOOPBACK} can't be had: {address_failure(error)}") from None
+            raise StartError(f"HTTP port {self.port} on {LOOPBACK} is unavailable: {address_failure(error)}") from None
 
     def connection(self) -> asyncio.Protocol:
         """The protocol for a connection that came in at another port."""

@@ -186,7 +186,7 @@ def _never(address: Address) -> str | None:
     if address in _METADATA:
         return "a cloud's metadata service"
     if address.is_unspecified:
-        return "no address but a place to listen on"
+        return "a wildcard address for listening"
     if address.is_link_local:
         return "link-local, where clouds have their metadata service"
     if address.is_multicast:
@@ -195,7 +195,7 @@ def _never(address: Address) -> str | None:
         return "reserved" if address.is_reserved or int(address) >> 24 == 0 else None
     # IPv6 forms of IPv4 addresses, which have to be written as IPv4.
     embeds = address.sixtofour or address.teredo or address in _NAT64 or address in _COMPATIBLE
-    return "an IPv4 address in disguise" if embeds and not address.is_loopback else None
+    return "an IPv6 encoding of an IPv4 address" if embeds and not address.is_loopback else None
 
 
 _NAT64: Final = ipaddress.IPv6Network("64:ff9b::/96")

@@ -240,7 +240,7 @@ class HttpHost:
         except Exception:
             # The outermost edge of a turn's task: its actor must not wait for ever for a turn that we lost.
             logs.event(_LOG, logging.ERROR, "callback.failed", host=self._target.authority, exc_info=True)
-            outcome = self._fail(host, turn, ErrorCode.HOST_LOST, "the node failed in the call; its log says how")
+            outcome = self._fail(host, turn, ErrorCode.HOST_LOST, "the node failed in the call; see its log")
         self._on_callback(outcome, self._loop.time() - began_s)
 
     def _ended(self, host: HostId, turn: _Turn, task: asyncio.Task[None]) -> None:
@@ -287,7 +287,7 @@ class HttpHost:
                 ErrorCode.HOST_LOST, f"closed the connection without an answer ({error}); see its log"
             ) from None
         except MalformedAnswer as error:
-            raise self._failed(ErrorCode.HANDLER_ERROR, f"answered with no HTTP that can be used: {error}") from None
+            raise self._failed(ErrorCode.HANDLER_ERROR, f"sent an invalid HTTP response: {error}") from None
         if answer.status == 200 and answer.body:
             return answer.body
         if 300 <= answer.status < 400:

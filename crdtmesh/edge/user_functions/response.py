@@ -89,7 +89,7 @@ class AnswerReader:
             self._unread += data
         self._go_on()
         if self._answer is not None and self._unread:
-            raise MalformedAnswer(f"{len(self._unread)} bytes came behind the answer")
+            raise MalformedAnswer(f"{len(self._unread)} bytes came after the answer")
         return self._answer
 
     def receive_eof(self) -> Answer | None:

@@ -111,7 +111,7 @@ def test_a_reader_may_open_a_stream_of_calls_and_make_none() -> None:
         return access.check_call(ActorAddress("shop", "list"), "add", None)
 
     assert access.limits_calls
-    assert "the role decides" in str(contextvars.copy_context().run(run))
+    assert "its role does not allow it" in str(contextvars.copy_context().run(run))
 
 
 def test_every_method_of_the_services_has_its_roles() -> None:

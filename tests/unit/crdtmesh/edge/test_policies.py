@@ -76,9 +76,9 @@ def test_what_is_no_policy_is_refused_and_named(text: str) -> None:
 @pytest.mark.parametrize(
     ("line", "slip"),
     [
-        ("actions: remove # the tills", "a comment behind a value"),
-        ("callers: client/*   // the tills", "a comment behind a value"),
-        ("actions: # all", "a comment behind a value"),
+        ("actions: remove # the tills", "a comment after a value"),
+        ("callers: client/*   // the tills", "a comment after a value"),
+        ("actions: # all", "a comment after a value"),
         ('actions: "remove"', "quotes around a name"),
         ("actions: add, 'remove'", "quotes around a name"),
         ("actions: “remove”", "quotes around a name"),
@@ -91,9 +91,9 @@ def test_what_is_no_policy_is_refused_and_named(text: str) -> None:
         ("actions: re\u200bmove", r"U\+200B"),
         ("actions:", "no name"),
         ("actors: ,", "no name"),
-        ("callers: till", "'till' is no caller"),
-        ("callers: clients/*", "is no caller"),
-        ("callers: client/", "is no caller"),
+        ("callers: till", "'till' is not a caller"),
+        ("callers: clients/*", "is not a caller"),
+        ("callers: client/", "is not a caller"),
         ("target_actors: milk; bread", "';'"),
     ],
 )

@@ -129,7 +129,7 @@ def test_an_answer_without_context_is_refused() -> None:
 
 @pytest.mark.parametrize("data", [b"\xff", b"<html>", b"\x0a\xff\xff\xff\xff\x0f"])
 def test_bytes_that_are_no_answer_are_refused(data: bytes) -> None:
-    with pytest.raises(BadAnswer, match=f"{len(data)} bytes that are none"):
+    with pytest.raises(BadAnswer, match=f"{len(data)} bytes that could not be parsed"):
         decoded(data)
 
 

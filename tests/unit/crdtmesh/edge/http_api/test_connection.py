@@ -229,7 +229,7 @@ async def test_nothing_is_written_once_the_connection_closes() -> None:
 async def test_a_fault_of_ours_is_told(caplog: pytest.LogCaptureFixture) -> None:
     link = Link()
 
-    assert [b"the node failed; its log says how", b"a"] == await link.send(post(b"fail"), post(b"a"))
+    assert [b"the node failed; see its log", b"a"] == await link.send(post(b"fail"), post(b"a"))
     assert "http.failed" in caplog.text
 
 
