@@ -57,7 +57,7 @@ ROWS: Final = (
         ),
         "crdtmesh/edge/documents/saving.py",
         (
-            "tests/unit/crdtmesh/edge/documents/test_open_document.py::test_change_that_is_not_taken_is_told_to_nobody_and_its_writer_comes_again"
+            "tests/unit/crdtmesh/edge/documents/test_open_document.py::test_unsaved_change_is_not_broadcast_and_its_writer_must_reconnect"
         ),
     ),
     Row(

@@ -179,7 +179,7 @@ def _names(where: str, key: str, value: str) -> tuple[str, ...]:
         ConfigError: there is none, or one is written so that it would match no call.
     """
     names = tuple(part.strip() for part in value.split(",") if part.strip())
-    slip = _slip_of_list(value) or next(filter(None, (_slip_of_name(key, name) for name in names)), "")
+    slip = _list_problem(value) or next(filter(None, (_name_problem(key, name) for name in names)), "")
     if slip:
         raise ConfigError(
             f"{where}: {key}: {slip}; expected names with commas between them, * for any text, ? for one character"
@@ -187,7 +187,7 @@ def _names(where: str, key: str, value: str) -> tuple[str, ...]:
     return names
 
 
-def _slip_of_list(value: str) -> str:
+def _list_problem(value: str) -> str:
     """The reason why a value is no list of plain names; empty if it is one."""
     if not value.strip(", \t"):
         return "no name"
@@ -199,7 +199,7 @@ def _slip_of_list(value: str) -> str:
     return f"{found[0]!r} in {value!r:.64}" if found else ""
 
 
-def _slip_of_name(key: str, name: str) -> str:
+def _name_problem(key: str, name: str) -> str:
     """The reason why a name would match nothing; empty if there is none."""
     if name[0] in _QUOTES or name[-1] in _QUOTES:
         return f"quotes around a name, {name!r:.64}"

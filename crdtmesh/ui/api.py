@@ -184,8 +184,8 @@ class MeshApi:
             raise Unusable(400, f"seconds: 0 to {MEASURED_S_MAX} expected, got {text[:64]!r}")
         unary = self._source(request).unary
         actions = await rates(unary, float(text)) if float(text) else []
-        under_way = [dataclasses.asdict(call) for call in await calls_of(unary, 0, None)]
-        return json_reply({"actions": actions, "under_way": under_way})
+        in_flight = [dataclasses.asdict(call) for call in await calls_of(unary, 0, None)]
+        return json_reply({"actions": actions, "under_way": in_flight})
 
     async def _kept_calls(self, request: Request) -> Reply:
         limit = _number(request.query.get("limit", "1000"))

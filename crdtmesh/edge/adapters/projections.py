@@ -15,7 +15,7 @@ from crdtmesh.wire.gen.spawn.actors.actor_pb2 import ActorSettings, EventsRetent
 DAY_MS: Final = 24 * 3_600_000
 """How long events are kept unless the settings say otherwise, as Spawn does."""
 
-_FOR_EVER_MS: Final = 100 * 366 * DAY_MS
+_FOREVER_MS: Final = 100 * 366 * DAY_MS
 
 
 def projected(definition: ActorDefinition, settings: ActorSettings) -> ActorDefinition:
@@ -43,5 +43,5 @@ def projected(definition: ActorDefinition, settings: ActorSettings) -> ActorDefi
 
 def _kept_ms(strategy: EventsRetentionStrategy) -> int:
     if strategy.WhichOneof("strategy") == "infinite" and strategy.infinite:
-        return _FOR_EVER_MS
+        return _FOREVER_MS
     return strategy.duration_ms if strategy.duration_ms > 0 else DAY_MS

@@ -77,7 +77,7 @@ class Connection(asyncio.Protocol):
         self._is_quiet = False
         self._was_unsent = 0
         self._ended = asyncio.Event()
-        self._timer = self._loop.call_later(KEEPALIVE_INTERVAL_S, self._look)
+        self._timer = self._loop.call_later(KEEPALIVE_INTERVAL_S, self._check_liveness)
         transport.set_protocol(self)
 
     # --- methods that the door calls
@@ -85,7 +85,7 @@ class Connection(asyncio.Protocol):
     def read(self, take: Callable[[bytes], Wait | None]) -> None:
         """Begins to take messages, those first that have come."""
         self._take = take
-        self._go_on()
+        self._resume_processing()
 
     def write(self, frame: bytes) -> None:
         """Sends a frame, or closes the connection when its reader is too far behind."""
@@ -130,7 +130,7 @@ class Connection(asyncio.Protocol):
             self._is_broken = True
             self.close(error.code, str(error))
         if self._is_closing:
-            self._look_for_farewell()
+            self._close_if_peer_closed()
         elif not self._is_held:
             self._work()
         elif not self._is_paused:
@@ -160,7 +160,7 @@ class Connection(asyncio.Protocol):
 
     # --- inside
 
-    def _go_on(self) -> None:
+    def _resume_processing(self) -> None:
         """Takes messages again."""
         self._is_held = False
         self._resume()
@@ -210,7 +210,7 @@ class Connection(asyncio.Protocol):
         except Exception:
             self._fail()
         else:
-            self._go_on()
+            self._resume_processing()
 
     def _fail(self) -> None:
         logs.event(_LOG, logging.ERROR, "editor.failed", exc_info=True)
@@ -222,15 +222,15 @@ class Connection(asyncio.Protocol):
         self._timer.cancel()
         self._loop.call_later(CLOSE_TIMEOUT_S, self._transport.abort)
         self._resume()
-        self._look_for_farewell()
+        self._close_if_peer_closed()
 
-    def _look_for_farewell(self) -> None:
+    def _close_if_peer_closed(self) -> None:
         """Ends when the client has closed, too. It sends its other unread messages again when it comes back."""
         if any(kind == CLOSE for kind, _ in self._unread):
             self._transport.close()
         self._unread.clear()
 
-    def _look(self) -> None:
+    def _check_liveness(self) -> None:
         """Ends a connection that is cut, and says on others that the node is still here."""
         unsent = self._transport.get_write_buffer_size()
         if not (self._is_heard or self._is_paused or unsent < self._was_unsent):
@@ -241,7 +241,7 @@ class Connection(asyncio.Protocol):
             self.write(self._still_here)
         self.write(_PING)
         self._is_quiet = True
-        self._timer = self._loop.call_later(KEEPALIVE_INTERVAL_S, self._look)
+        self._timer = self._loop.call_later(KEEPALIVE_INTERVAL_S, self._check_liveness)
 
 
 def _take_nothing(_: bytes) -> None:

@@ -51,7 +51,7 @@ class Documents:
         self._pending = pending
         self._level = level
         self._keeps_deleted = keeps_deleted
-        self._gathering = WriteBatcher(engine)
+        self._batcher = WriteBatcher(engine)
         self._open: dict[Name, OpenDocument] = {}
         self._untold: dict[Name, PresenceUpdate] = {}
         self._asks: dict[Name, None] = {}
@@ -148,7 +148,7 @@ class Documents:
             partial(Document, keeps_deleted=self._keeps_deleted),
             engine=self._engine,
             pending=self._pending,
-            gathering=self._gathering,
+            batcher=self._batcher,
             level=self._level,
             is_reached=self._engine.runtime.reaches,
             on_idle=self._idle,

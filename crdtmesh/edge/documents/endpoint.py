@@ -54,7 +54,7 @@ class EditorEndpoint:
         self._on_rejected = on_rejected
         self._others = others
         self._refusals = ReconnectThrottle()
-        self._visits: dict[EditorSession, None] = {}
+        self._sessions: dict[EditorSession, None] = {}
 
     def routes(self, raw_path: str) -> Mapping[str, Route]:
         """The routes of a path for a request that asks for no WebSocket: at ours a word on how to use it."""
@@ -68,8 +68,8 @@ class EditorEndpoint:
     async def serve(self, request: web.BaseRequest) -> web.StreamResponse:
         """Serves one connection until it ends."""
         is_keyed = not request.path.startswith(Y_WEBSOCKET)
-        entrance = DocumentAuthorizer(self._access, request)
-        refusal = self._refusal(entrance, None if is_keyed else _name_of(request.raw_path))
+        authorizer = DocumentAuthorizer(self._access, request)
+        refusal = self._refusal(authorizer, None if is_keyed else _name_of(request.raw_path))
         if refusal is not None:
             return refusal
         offered = [name.strip() for name in request.headers.get("Sec-WebSocket-Protocol", "").split(",")]
@@ -79,31 +79,31 @@ class EditorEndpoint:
             return handshake
         still_here = messages.STILL_HERE if is_keyed else messages.presence(pack_states(()))
         connection = Connection(request.transport, request.protocol, still_here=still_here)
-        visit = EditorSession(self._documents, entrance, connection, self._refusals, self._on_rejected)
-        self._visits[visit] = None
+        session = EditorSession(self._documents, authorizer, connection, self._refusals, self._on_rejected)
+        self._sessions[session] = None
         try:
             if is_keyed:
-                asyncio.get_running_loop().call_later(AUTH_TIMEOUT_S, visit.be_known)
-                connection.read(visit.take_keyed)
+                asyncio.get_running_loop().call_later(AUTH_TIMEOUT_S, session.check_authenticated)
+                connection.read(session.take_keyed)
             else:
-                await visit.enter(None, _name_of(request.raw_path))
-                connection.read(visit.take_plain)
+                await session.enter(None, _name_of(request.raw_path))
+                connection.read(session.take_plain)
             await connection.ended()
         finally:
-            del self._visits[visit]
-            visit.end()
+            del self._sessions[session]
+            session.end()
             connection.close(1000, "")
         return handshake
 
-    def _refusal(self, entrance: DocumentAuthorizer, name: Name | None) -> web.Response | None:
+    def _refusal(self, authorizer: DocumentAuthorizer, name: Name | None) -> web.Response | None:
         """The answer to an editor that is not let in at all; providers wait the longer, the more often they get one."""
-        strangers = 0 if name is not None else sum(each.is_stranger for each in self._visits)
-        if len(self._visits) >= SOCKETS_MAX or strangers >= UNAUTHENTICATED_MAX:
+        unauthenticated = 0 if name is not None else sum(each.is_unauthenticated for each in self._sessions)
+        if len(self._sessions) >= SOCKETS_MAX or unauthenticated >= UNAUTHENTICATED_MAX:
             words = "too many editors are connected to this node; ask another one"
             return web.Response(status=503, text=words, headers={"Retry-After": "1"})
         if name is not None and self._refusals.are_many:
             try:
-                entrance.admit(name)
+                authorizer.admit(name)
             except Forbidden as refused:
                 return web.Response(status=403, text=str(refused))
         return None

@@ -81,7 +81,7 @@ class OpenDocument:
         *,
         engine: Engine,
         pending: PendingCalls,
-        gathering: WriteBatcher,
+        batcher: WriteBatcher,
         level: Level = LOCAL,
         is_reached: Callable[[str], bool],
         on_idle: Callable[[OpenDocument], None],
@@ -93,7 +93,7 @@ class OpenDocument:
         self._copy = make_copy()
         self._engine = engine
         self._pending = pending
-        self._gathering = gathering
+        self._batcher = batcher
         self._on_idle = on_idle
         self._told = EchoFilter()
         self._parts = Parts()
@@ -207,7 +207,7 @@ class OpenDocument:
         # An echo brings nothing, and is answered when the change that it repeats is on this disk, too.
         *parts, last = [b""] if update in self._told else split(update, BATCH_BYTES_MAX)
         if not (self._unsaved or self._writing):
-            self._gathering.wake(self._save)
+            self._batcher.wake(self._save)
         self._unsaved.extend(Change(participant, part, None) for part in parts)
         self._unsaved.append(Change(participant, last, update))
         self._unsaved_bytes += len(update)
@@ -226,7 +226,7 @@ class OpenDocument:
         version = 0 if entry is None else entry.version + 1
         operations = [Operation("merge", (change.update,)) for change in batch if change.update]
         update = Update(self.key, operations, wants_value=False)
-        self._gathering.update(update, self._written, by=batch[0].writer.principal)
+        self._batcher.update(update, self._written, by=batch[0].writer.principal)
         self._is_skipped = entry is not None and entry.version == version
         if self._is_skipped and self._watch is not None:  # others hear of it below
             self._watch.skip(version)
@@ -258,7 +258,7 @@ class OpenDocument:
                 self._has_room.set()
             self._answer(batch, failure)
         if self._unsaved:
-            self._gathering.wake(self._save)
+            self._batcher.wake(self._save)
         else:
             self._rest()
 

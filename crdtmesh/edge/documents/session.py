@@ -36,19 +36,19 @@ class EditorSession:
     """The documents that one connection has open.
 
     Attributes:
-        is_stranger: the editor has not identified itself yet.
+        is_unauthenticated: the editor has not identified itself yet.
     """
 
     def __init__(
         self,
         documents: Documents,
-        entrance: DocumentAuthorizer,
+        authorizer: DocumentAuthorizer,
         connection: Connection,
         refusals: ReconnectThrottle,
         on_rejected: OnRejected,
     ) -> None:
         self._documents = documents
-        self._entrance = entrance
+        self._authorizer = authorizer
         self._connection = connection
         self._on_rejected = on_rejected
         # By the key of Hocuspocus; the one document of y-websocket has None.
@@ -61,12 +61,12 @@ class EditorSession:
         self._early: set[str] = set()
         self._rights = contextlib.ExitStack()
         self._refusals = refusals
-        self._is_let_in = self._was_refused = False
-        self.is_stranger = True
+        self._is_admitted = self._was_refused = False
+        self.is_unauthenticated = True
 
-    def be_known(self) -> None:
+    def check_authenticated(self) -> None:
         """The editor has had its time to identify itself."""
-        if not self._is_let_in:
+        if not self._is_admitted:
             self._connection.close(TOO_LATE, "a document expected on this connection")
 
     def end(self) -> None:
@@ -99,10 +99,10 @@ class EditorSession:
     async def enter(self, key: str | None, name: Name, token: str = "") -> bool:
         """Opens a document, or tells why not; whether it is open."""
         try:
-            self.is_stranger = False
-            may_write = self._entrance.admit(name, token)
-            self._is_let_in = True
-            self._rights.enter_context(self._entrance.lasting(self._revoke))
+            self.is_unauthenticated = False
+            may_write = self._authorizer.admit(name, token)
+            self._is_admitted = True
+            self._rights.enter_context(self._authorizer.lasting(self._revoke))
             participant = Participant(self._connection, key, may_write)
             document = await self._documents.join(name, participant)
         except Forbidden as refused:
@@ -128,7 +128,7 @@ class EditorSession:
         Participant(self._connection, key, may_write=False).send(refusal)
         if key is not None and len(self._refused) < DOCUMENTS_EACH_MAX:
             self._refused.add(key)
-        if key is None or not (self._is_let_in or self._was_refused):
+        if key is None or not (self._is_admitted or self._was_refused):
             self._was_refused = True
             asyncio.get_running_loop().call_later(self._refusals.add(), self._connection.close, code, reason)
 

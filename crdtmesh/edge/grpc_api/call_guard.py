@@ -73,7 +73,7 @@ class GuardedServer:
         self._on_rejected = on_rejected
         self._access = access
         self._shortcuts = shortcuts
-        self.begun = self.under_way = 0
+        self.begun = self.in_flight = 0
         self._handlers: dict[str, Any] = {}
         self._find_other: Callable[[str], Any] = lambda path: None
         # One for all: gRPC asks one after the other at each call.
@@ -118,11 +118,11 @@ class GuardedServer:
     def _counted(self, behavior: Behavior) -> Behavior:
         async def serve(request: Any, context: CallerContext) -> Any:
             self.begun += 1
-            self.under_way += 1
+            self.in_flight += 1
             try:
                 return await behavior(request, context)
             finally:
-                self.under_way -= 1
+                self.in_flight -= 1
 
         return serve
 

@@ -18,14 +18,14 @@ if TYPE_CHECKING:
     RepeatedEntries = RepeatedCompositeFieldContainer[state_pb2.StateEntry]
 
 
-def is_long(view: EntryView | None) -> bool:
+def is_large(view: EntryView | None) -> bool:
     """Whether an entry is read in a thread."""
     return view is not None and length_of(view) > OFFLOAD_BYTES_MIN
 
 
 async def read_into(message: values_pb2.Value, view: EntryView) -> None:
     """Writes into an empty message the value of an entry at the moment of the call."""
-    if is_long(view):
+    if is_large(view):
         await asyncio.to_thread(_read, message, view.copied())
     else:
         _read(message, view)

@@ -309,16 +309,16 @@ class GrpcServer:
         """
         await self._health.enter_graceful_shutdown()
         self.dismiss()
-        quiet = looks = 0
-        while quiet < QUIET_POLLS and looks < POLLS_MAX:
+        quiet = polls = 0
+        while quiet < QUIET_POLLS and polls < POLLS_MAX:
             begun = self._guarded.begun
             await asyncio.sleep(POLL_S)
-            quiet, looks = quiet + 1 if begun == self._guarded.begun else 0, looks + 1
+            quiet, polls = quiet + 1 if begun == self._guarded.begun else 0, polls + 1
         stopped = asyncio.create_task(self._server.stop(grace_s))
-        looks = 0
-        while not stopped.done() and (looks < STREAM_POLLS or self._guarded.under_way):
+        polls = 0
+        while not stopped.done() and (polls < STREAM_POLLS or self._guarded.in_flight):
             await asyncio.wait({stopped}, timeout=POLL_S)
-            looks += 1
+            polls += 1
         await self._server.stop(None)
         await stopped
         self._shortcuts.stop()

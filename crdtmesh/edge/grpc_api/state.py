@@ -18,7 +18,7 @@ from crdtmesh.crdts.removals import removal_of
 from crdtmesh.edge.grpc_api.context import Context, timeout_ms_of
 from crdtmesh.edge.grpc_api.failures import Failed, answering
 from crdtmesh.edge.grpc_api.linearizable_registers import SwapRequest, confirmed_page, read_confirmed, swap_of, swapped
-from crdtmesh.edge.grpc_api.offloaded_values import add_entries, is_long, read_into
+from crdtmesh.edge.grpc_api.offloaded_values import add_entries, is_large, read_into
 from crdtmesh.edge.grpc_api.watch import watch
 from crdtmesh.edge.private_entries import is_private, refuse_private
 from crdtmesh.edge.unary_calls import PendingCalls
@@ -157,11 +157,11 @@ class StateServicer(state_pb2_grpc.StateServicer):
         # To add this up takes a long request some 10 ms.
         is_much = request.ByteSize() > OFFLOAD_BYTES_MIN
         named = [(request.key, request.mutations), *((other.key, other.mutations) for other in request.others)]
-        updates = [await self._entry_update(name, did, is_long=is_much) for name, did in named]
+        updates = [await self._entry_update(name, did, is_large=is_much) for name, did in named]
         (key, operations), *others = updates
         takes_long = is_much or self._engine.replica.takes_long(updates)
         # The value of a long entry after the update is not worked out in the turn of the update.
-        is_read_apart = takes_long or is_long(self._engine.replica.read(key))
+        is_read_apart = takes_long or is_large(self._engine.replica.read(key))
         update = Update(
             key,
             operations,
@@ -259,7 +259,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
         return response
 
     async def _entry_update(
-        self, name: state_pb2.StateKey, mutations: values_pb2.Mutations, *, is_long: bool = False
+        self, name: state_pb2.StateKey, mutations: values_pb2.Mutations, *, is_large: bool = False
     ) -> tuple[EntryKey, tuple[Operation, ...]]:
         """One entry of an update, with its operations."""
         system, key, type_name = name.system or self._system, name.key, name.type
@@ -276,7 +276,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
                 raise Failed(ErrorCode.INVALID_REQUEST, f"{there}; name its type, such as PNCounter")
             type_name = known[0].key.type_name
         registry.get(type_name)
-        return EntryKey(system, key, type_name), await operations_of(mutations, is_long=is_long)
+        return EntryKey(system, key, type_name), await operations_of(mutations, is_large=is_large)
 
     def _token(self, request: _Tokened, system: str, key: str) -> str:
         """The session token of a key's shard as it is now, as text; nothing when none is wanted."""
@@ -340,9 +340,9 @@ class StateServicer(state_pb2_grpc.StateServicer):
         return False
 
 
-async def operations_of(mutations: values_pb2.Mutations, *, is_long: bool) -> tuple[Operation, ...]:
+async def operations_of(mutations: values_pb2.Mutations, *, is_large: bool) -> tuple[Operation, ...]:
     """The operations of an update; the loop goes on while those of a long one are read."""
-    if not is_long:
+    if not is_large:
         return values.operations_from_mutations(mutations)
     return await asyncio.to_thread(lambda: sized(values.operations_from_mutations(mutations)))
 

@@ -23,7 +23,7 @@ from crdtmesh.edge.access import LOCAL, Access, current
 from crdtmesh.edge.grpc_api.context import node_part_ms
 from crdtmesh.edge.grpc_api.errors import STATUS, shorten_status, trailers
 from crdtmesh.edge.grpc_api.linearizable_registers import swap_of, swapped
-from crdtmesh.edge.grpc_api.offloaded_values import is_long
+from crdtmesh.edge.grpc_api.offloaded_values import is_large
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import CommitLost
 from crdtmesh.replication.levels import MESH_SYSTEM, Level
@@ -141,7 +141,7 @@ class StateFastPath:
     def _get(self, key: EntryKey, found: bytes, missing: bytes, number: int, rest: bytes, timeout_ms: int) -> bool:
         del timeout_ms
         view = self._replica.read(key)
-        if rest or is_long(view) or not self._access.lets(_GET):
+        if rest or is_large(view) or not self._access.lets(_GET):
             return False
         response = missing
         if view is not None:
@@ -204,7 +204,7 @@ class StateFastPath:
         timeout_ms: int,
     ) -> bool:
         asked = self._remembered.get(rest) or self._asked(rest)
-        if asked is None or (wants_value and is_long(self._replica.read(key))):
+        if asked is None or (wants_value and is_large(self._replica.read(key))):
             return False
         operations, operation_id = asked
         update = Update(

@@ -42,11 +42,11 @@ async def _serve(stream: WatchStream, context: Context) -> None:
     while True:
         batch, token = await stream.next()
         # Returns when flow control has room for it: a slow reader holds up its own watch only.
-        is_long = batch.size_bytes > OFFLOAD_BYTES_MIN and not any(
+        is_large = batch.size_bytes > OFFLOAD_BYTES_MIN and not any(
             isinstance(event.difference, DocumentDifference)
             for event in batch.events  # it looks at the entry itself
         )
-        message = await asyncio.to_thread(_batch_to_proto, batch, token) if is_long else _batch_to_proto(batch, token)
+        message = await asyncio.to_thread(_batch_to_proto, batch, token) if is_large else _batch_to_proto(batch, token)
         if message.changes or batch.begins or batch.completes or not batch.events:
             await context.write(message)
         stream.done()

@@ -33,7 +33,7 @@ from crdtmesh.edge.http_api.guard import (
 )
 from crdtmesh.edge.http_api.request import Reply, Request, accepts_coding, parse_accepted
 from crdtmesh.edge.http_api.routes import NoRoutes, Route, Routes, Unusable, only, text
-from crdtmesh.edge.http_api.streams import while_let_in
+from crdtmesh.edge.http_api.streams import while_authorized
 from crdtmesh.edge.spawn_api import SpawnApi, invocation_refused, spawn_refused
 from crdtmesh.edge.user_functions.addresses import CallbackRefused
 from crdtmesh.edge.user_functions.hosts import HttpHosts
@@ -147,7 +147,7 @@ class HttpApi:
             self._judge(route, request, is_page=bool(for_page))
             reply = await route.serve(request)
             if reply.pieces is not None:
-                pieces = while_let_in(self._access, reply.pieces, request)
+                pieces = while_authorized(self._access, reply.pieces, request)
                 reply = reply._replace(fields=(*reply.fields, _AT_ONCE), pieces=pieces)
         except Refused as refused:
             status = 401 if refused.is_anonymous else 429 if refused.is_too_often else 403

@@ -26,7 +26,7 @@ GONE_AFTER_S: Final = 120
 """For so long a client may take nothing that is sent to it, or be out of reach. Phones and laptops leave a network
 without a word, and a stream that says little would keep its connection for ever."""
 
-_LOOKS: Final = 4
+_KEEPALIVE_PROBES: Final = 4
 
 _FAILED: Final = Reply(500, (("Content-Type", "text/plain; charset=utf-8"),), b"the node failed; see its log")
 
@@ -63,8 +63,8 @@ class Connection(asyncio.Protocol):
         waits_since_s: when it began to wait for the next one, on the loop's clock.
     """
 
-    def __init__(self, keeper: ConnectionOwner, *, body_size_bytes_max: int) -> None:
-        self._keeper = keeper
+    def __init__(self, server: ConnectionOwner, *, body_size_bytes_max: int) -> None:
+        self._server = server
         self._body_size_bytes_max = body_size_bytes_max
         self._loop = asyncio.get_running_loop()
         self._transport: asyncio.Transport
@@ -85,8 +85,8 @@ class Connection(asyncio.Protocol):
         """Begins."""
         self._transport = cast("asyncio.Transport", transport)
         if self.is_by_network:
-            _notice_absence(transport.get_extra_info("socket"))
-        self._keeper.began(self)
+            _enable_keepalive(transport.get_extra_info("socket"))
+        self._server.began(self)
 
     def data_received(self, data: bytes) -> None:
         """Takes bytes, and serves the next request if it is whole."""
@@ -114,7 +114,7 @@ class Connection(asyncio.Protocol):
         """The client is gone: cancels the request that is served."""
         if self.serving is not None:
             self.serving.cancel()
-        self._keeper.ended(self)
+        self._server.ended(self)
 
     # --- methods that the server calls
 
@@ -122,8 +122,8 @@ class Connection(asyncio.Protocol):
         """Has the successor go on, unless the connection has ended, which the successor would not learn."""
         if self._transport.is_closing():
             return
-        self._keeper.ended(self)
-        successor = self._keeper.successor()
+        self._server.ended(self)
+        successor = self._server.successor()
         self._transport.set_protocol(successor)
         successor.connection_made(self._transport)
         if self._pieces:
@@ -187,7 +187,7 @@ class Connection(asyncio.Protocol):
 
     async def _serve(self, request: WholeRequest) -> None:
         try:
-            reply = await self._keeper.answer(request)
+            reply = await self._server.answer(request)
         except ConnectionError:
             self._transport.abort()
             return
@@ -207,15 +207,15 @@ class Connection(asyncio.Protocol):
             self._go_on()
 
 
-def _notice_absence(client: socket.socket | None) -> None:
+def _enable_keepalive(client: socket.socket | None) -> None:
     """Has the kernel end the connection to a client that has gone, also after `hand_over`."""
     if client is None:
         return
     client.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for option, value in (
         (socket.TCP_KEEPIDLE, GONE_AFTER_S // 2),
-        (socket.TCP_KEEPINTVL, max(1, GONE_AFTER_S // 2 // _LOOKS)),
-        (socket.TCP_KEEPCNT, _LOOKS),
+        (socket.TCP_KEEPINTVL, max(1, GONE_AFTER_S // 2 // _KEEPALIVE_PROBES)),
+        (socket.TCP_KEEPCNT, _KEEPALIVE_PROBES),
         (socket.TCP_USER_TIMEOUT, GONE_AFTER_S * 1_000),
     ):
         client.setsockopt(socket.IPPROTO_TCP, option, value)

@@ -46,7 +46,7 @@ class _Request(BaseRequest):
     _is_wanted = False
 
     @property
-    def awaits_word(self) -> bool:
+    def awaits_continue(self) -> bool:
         """Whether its client still waits for `100 Continue` before it sends the body."""
         return (
             self.version >= HttpVersion11
@@ -64,7 +64,7 @@ class _Request(BaseRequest):
             raise _too_large()
         try:
             async with asyncio.timeout(BODY_TIMEOUT_S):
-                if self.awaits_word:
+                if self.awaits_continue:
                     # Its client would else wait a second before it sends the body.
                     self._is_wanted = True
                     await self.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
@@ -280,11 +280,11 @@ class HttpServer:
         if pieces is not None:
             return await _stream(request, web.StreamResponse(status=status, headers=dict(fields)), pieces)
         response = web.Response(status=status, headers=dict(fields), body=body)
-        if request.awaits_word:
+        if request.awaits_continue:
             # Nobody can tell whether the body comes behind this answer.
             response.force_close()
             request.content.feed_eof()
-        if not request.keep_alive or request.awaits_word:
+        if not request.keep_alive or request.awaits_continue:
             # Node's client would send its next request on a connection that is said to be kept.
             response.headers["Connection"] = "close"
         return response

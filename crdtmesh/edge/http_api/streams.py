@@ -9,7 +9,7 @@ from crdtmesh.edge.access import Access
 from crdtmesh.edge.http_api.request import Request
 
 
-async def while_let_in(
+async def while_authorized(
     access: Access, pieces: AsyncGenerator[bytes, None], request: Request
 ) -> AsyncGenerator[bytes, None]:
     """A stream, until the token of its reader is revoked."""

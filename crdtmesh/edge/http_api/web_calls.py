@@ -143,10 +143,10 @@ async def _messages(
         return [_message(contracts, method, form, each) for each in found]
 
     if unzipping is not None:
-        is_long = len(body) > _ZIPPED_AT_ONCE_BYTES_MAX
+        is_large = len(body) > _ZIPPED_AT_ONCE_BYTES_MAX
     else:
-        is_long = form.is_json and len(body) > _SIZE_AT_ONCE_BYTES_MAX
-    messages = await asyncio.to_thread(read) if is_long else read()
+        is_large = form.is_json and len(body) > _SIZE_AT_ONCE_BYTES_MAX
+    messages = await asyncio.to_thread(read) if is_large else read()
     if not messages or (len(messages) > 1 and not method.client_streaming):
         words = f"{method.full_name}: one message expected, got {len(messages)}"
         raise Misframed(grpc.StatusCode.UNIMPLEMENTED, words)

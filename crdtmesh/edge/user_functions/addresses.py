@@ -186,7 +186,7 @@ def _never(address: Address) -> str | None:
     if address in _METADATA:
         return "a cloud's metadata service"
     if address.is_unspecified:
-        return "a wildcard address for listening"
+        return "no address to connect to, only a wildcard for listening"
     if address.is_link_local:
         return "link-local, where clouds have their metadata service"
     if address.is_multicast:

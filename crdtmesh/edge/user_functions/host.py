@@ -66,8 +66,8 @@ class _Turn(NamedTuple):
 
     async def work(self, convert: Callable[[], T], *, takes_long: bool = False) -> T:
         """Runs the conversion of a request or an answer; in a thread if the state is long."""
-        is_long = takes_long or (self.state is not None and self.state.copy is not None)
-        return await asyncio.to_thread(convert) if is_long else convert()
+        is_large = takes_long or (self.state is not None and self.state.copy is not None)
+        return await asyncio.to_thread(convert) if is_large else convert()
 
 
 class _Failed(Exception):
@@ -104,7 +104,7 @@ class HttpHost:
         self._turns: dict[int, tuple[asyncio.Task[None], float]] = {}
         self._sweep: asyncio.TimerHandle | None = None
         self._is_away = False
-        self._looking: asyncio.Task[None] | None = None
+        self._probing: asyncio.Task[None] | None = None
         self._checking: asyncio.Task[None] | None = None
 
     # --- registration
@@ -130,7 +130,7 @@ class HttpHost:
         """Looks for the user function, and then offers the actors that it registered in an earlier run of the node."""
         self._definitions.update((definition.address, definition) for definition in definitions)
         self._restored.update(self._definitions)
-        self._looking = self._loop.create_task(self._look(0.0))
+        self._probing = self._loop.create_task(self._probe_until_back(0.0))
 
     def _take_restored(self, systems: set[str]) -> dict[ActorAddress, ActorDefinition]:
         """Withdraws actors of an earlier run of the node: a program that registers anew names all that it has now."""
@@ -148,15 +148,15 @@ class HttpHost:
         offered = {**self._definitions, **{definition.address: definition for definition in definitions}}
         self._id = self._engine.open_host(self, list(offered.values()), keeps_state=False)
         self._is_away = False
-        if self._looking is not None:
-            self._looking.cancel()
-            self._looking = None
+        if self._probing is not None:
+            self._probing.cancel()
+            self._probing = None
 
     def close(self) -> None:
         """Closes the host; turns in flight end as `host_lost`."""
         for task, _ in self._turns.values():
             task.cancel()
-        for probing in (self._looking, self._checking):
+        for probing in (self._probing, self._checking):
             if probing is not None:
                 probing.cancel()
         if self._sweep is not None:
@@ -329,9 +329,9 @@ class HttpHost:
         """Withdraws the actors until the user function is back; all turns have ended by then."""
         self._leave()
         logs.event(_LOG, logging.WARNING, "host.away", host=self._target.authority, actors=len(self._definitions))
-        self._looking = self._loop.create_task(self._look(_PROBE_FIRST_S))
+        self._probing = self._loop.create_task(self._probe_until_back(_PROBE_FIRST_S))
 
-    async def _look(self, pause_s: float) -> None:
+    async def _probe_until_back(self, pause_s: float) -> None:
         while True:
             await asyncio.sleep(pause_s * random.uniform(0.75, 1.25))  # noqa: S311
             pause_s = min(max(2 * pause_s, _PROBE_FIRST_S), _PROBE_MAX_S)
@@ -351,11 +351,11 @@ class HttpHost:
         Raises:
             RegistrationRefused: the actors can't be used.
         """
-        looking, self._looking = self._looking, None
+        looking, self._probing = self._probing, None
         try:
             self._open(())
         except RegistrationRefused:
-            self._looking = looking
+            self._probing = looking
             raise
         logs.event(_LOG, logging.INFO, "host.back", host=self._target.authority, actors=len(self._definitions))
 

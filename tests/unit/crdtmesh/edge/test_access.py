@@ -287,7 +287,7 @@ def test_policies_hold_for_a_ticket_as_for_who_asked_for_it() -> None:
 
 
 def test_a_page_without_a_ticket_is_nobody_on_this_machine() -> None:
-    with pytest.raises(Forbidden, match="its Origin says") as refused:
+    with pytest.raises(Forbidden, match="the Origin header") as refused:
         entered(Access("home"), "contract", is_local=True, foreign="Origin")
 
     assert refused.value.is_anonymous

@@ -72,14 +72,16 @@ async def bench() -> Bench:
     return made
 
 
-async def test_few_unary_calls_are_handed_out_in_the_loop_turn_in_which_they_come(bench: Bench) -> None:
+async def test_few_unary_calls_are_dispatched_in_the_same_loop_iteration(bench: Bench) -> None:
     for number in range(BATCHING_ABOVE):
         bench.call()
         await bench.turns(3)
         assert [1] * (number + 1) == [len(batch) for batch in bench.batches]
 
 
-async def test_many_unary_calls_gather_over_loop_turns(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_many_unary_calls_are_batched_across_loop_iterations(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
     calls = [bench.call() for _ in range(BATCHING_ABOVE)]
     await bench.turns(3)
     before = len(bench.batches)
@@ -100,7 +102,7 @@ async def test_many_unary_calls_gather_over_loop_turns(bench: Bench, monkeypatch
     assert 0 == bench.engine.single_calls
 
 
-async def test_a_call_that_is_given_up_does_not_count_any_more(bench: Bench) -> None:
+async def test_cancelled_call_no_longer_counts_as_in_flight(bench: Bench) -> None:
     calls = [bench.call() for _ in range(BATCHING_ABOVE + 1)]
     await bench.turns(1)
     assert BATCHING_ABOVE + 1 == bench.engine.single_calls
@@ -110,7 +112,7 @@ async def test_a_call_that_is_given_up_does_not_count_any_more(bench: Bench) -> 
     assert 0 == bench.engine.single_calls
 
 
-async def test_a_call_under_way_is_told_with_who_made_it(bench: Bench) -> None:
+async def test_call_in_flight_is_listed_with_its_caller(bench: Bench) -> None:
     token = TokenEntry(name="shop", role="client", hash=hash_of("word"), expires_s=4_000_000_000)
     access = Access("c", is_open=False, tokens=lambda: {token.hash: token})
     access.enter("http/invoke", is_local=False, authorization="Bearer word")

@@ -129,7 +129,7 @@ def test_only_a_single_item_may_exceed_the_size_of_a_batch() -> None:
     assert [slice(0, 1), slice(1, 2), slice(2, 3)] == list(cuts([b"a", large, b"b"]))
 
 
-def test_names_that_are_bound_anew_take_the_room_of_those_before() -> None:
+def test_rebound_names_replace_old_names_in_the_size_limit() -> None:
     names = BoundNames(ActorAddress)
     long = "x" * (NAMES_SIZE_CHARS_MAX // 2)
     for _ in range(3):

@@ -100,7 +100,7 @@ async def test_writing_to_a_closed_connection_is_left_to_the_reader_to_notice(pa
     await pair[0].write(b"nobody")
 
 
-async def test_messages_are_handed_on_in_order_and_wait_for_what_was_asked_for(pair: Pair) -> None:
+async def test_messages_are_delivered_in_order_and_wait_for_a_requested_pause(pair: Pair) -> None:
     taken: list[bytes] = []
     may_go_on = asyncio.Event()
 

@@ -154,7 +154,7 @@ def test_a_body_that_is_no_such_object_is_refused(shop: Transcoding, body: bytes
 def test_what_would_become_too_many_objects_is_refused(shop: Transcoding) -> None:
     with pytest.raises(Unreadable, match="at most"):
         asked(shop, "POST", "/v1/orders:add", b"[" + b"{}," * (SIZE_BYTES_MAX // 3) + b"{}]")
-    with pytest.raises(Unreadable, match="at most"):
+    with pytest.raises(Unreadable, match="exceeds the JSON limit"):
         shop.write(shop.bindings[0], "type.googleapis.com/shop.Answer", b"\x0a\x00" * (SIZE_BYTES_MAX // 2 + 1))
 
 

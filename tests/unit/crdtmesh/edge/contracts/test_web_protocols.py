@@ -46,9 +46,9 @@ def test_an_error_of_grpc_web_is_a_block_of_trailers() -> None:
 @pytest.mark.parametrize(
     ("body", "reason"),
     [
-        (b"\x00", "cut off"),
-        (b"\x00\x00\x00\x00\x02a", "cut off"),
-        (b"\x00\xff\xff\xff\xffa", "cut off"),
+        (b"\x00", "truncated"),
+        (b"\x00\x00\x00\x00\x02a", "truncated"),
+        (b"\x00\xff\xff\xff\xffa", "truncated"),
         (b"\x01\x00\x00\x00\x01a", "uncompressed"),
         (b"\x02\x00\x00\x00\x02{}", "flags 0x02"),
     ],

@@ -135,13 +135,13 @@ async def test_connection_that_is_cut_is_found_out_and_one_that_reads_slowly_is_
     monkeypatch.setattr(connection, "KEEPALIVE_INTERVAL_S", 3600.0)
     transport, editor = made()
     editor.read(lambda _: None)
-    editor._look()
+    editor._check_liveness()
     editor.data_received(masked(frame_of(b"", PONG)))
     transport.unsent = 100
-    editor._look()
+    editor._check_liveness()
     transport.unsent = 50
-    editor._look()
+    editor._check_liveness()
     assert ([], [(PING, b""), (BINARY, b"here")]) == (transport.ends, transport.sent[:2])
 
-    editor._look()
+    editor._check_liveness()
     assert ["abort"] == transport.ends

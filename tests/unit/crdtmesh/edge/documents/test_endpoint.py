@@ -84,14 +84,16 @@ async def test_provider_before_version_3_opens_a_document_by_its_first_question(
         assert pack_text(key) + messages.denied("too many", is_keyed=True) == await socket.receive_bytes()
 
 
-async def test_stranger_who_opens_nothing_is_sent_away(connect: Connect, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unauthenticated_editor_that_opens_nothing_is_disconnected(
+    connect: Connect, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(endpoint, "AUTH_TIMEOUT_S", 0.0)
     socket = await connect("/mesh/hocuspocus")
 
     assert 4408 == (await socket.receive()).data
 
 
-async def test_one_stranger_more_than_fits_gets_no_connection_so_that_its_provider_waits(
+async def test_unauthenticated_editor_above_the_limit_gets_no_connection(
     connect: Connect, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(endpoint, "UNAUTHENTICATED_MAX", 1)

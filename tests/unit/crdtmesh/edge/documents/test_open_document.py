@@ -111,7 +111,7 @@ async def opened(mesh: Mesh, idle: Callable[[OpenDocument], None] = lambda _: No
         Document,
         engine=engine,
         pending=cast("Any", None),
-        gathering=WriteBatcher(engine),
+        batcher=WriteBatcher(engine),
         is_reached=bool,
         on_idle=idle,
     )
@@ -151,7 +151,7 @@ async def test_change_is_shown_to_others_and_comes_back_to_its_writer_when_it_is
     document.close()
 
 
-async def test_change_that_is_not_taken_is_told_to_nobody_and_its_writer_comes_again() -> None:
+async def test_unsaved_change_is_not_broadcast_and_its_writer_must_reconnect() -> None:
     mesh = Mesh()
     mesh.failure = FAILED
     document = await opened(mesh)

@@ -59,7 +59,7 @@ def test_echo_does_not_bring_back_who_has_gone() -> None:
     assert [state(9, 1)] == here.states()
 
 
-def test_client_that_lost_its_connection_comes_again_with_its_clock_and_is_seen() -> None:
+def test_client_that_reconnects_with_its_old_clock_is_visible() -> None:
     here = presence()
     here.take(ANN, [state(7, 3)], now_ns=0)
     here.leave(ANN)
@@ -70,7 +70,7 @@ def test_client_that_lost_its_connection_comes_again_with_its_clock_and_is_seen(
     assert [state(7, 4)] == here.take_untold()  # the others take nothing with the clock of its end
 
 
-def test_client_of_a_node_out_of_reach_goes_on_here() -> None:
+def test_client_of_an_unreachable_node_can_reconnect_here() -> None:
     reached = {"other"}
     here = Presence(reached.__contains__)
     here.take("other", [state(7, 30)], now_ns=0)
@@ -96,7 +96,7 @@ def test_who_comes_hears_of_the_others_with_later_clocks_and_no_change_of_theirs
     assert [state(7, 5, "{}")] == here.take_untold()
 
 
-def test_client_goes_on_from_our_clock_and_nobody_hears_of_that() -> None:
+def test_client_that_adopts_our_clock_causes_no_broadcast() -> None:
     here = presence()
     here.take(ANN, [state(7, 3), state(9, 1)], now_ns=0)
     here.take("other", [state(8, 1)], now_ns=0)

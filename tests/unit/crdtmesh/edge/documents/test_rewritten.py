@@ -62,7 +62,7 @@ async def test_editors_leave_when_another_content_of_a_client_id_holds() -> None
         Document,
         engine=engine,
         pending=cast("Any", None),
-        gathering=WriteBatcher(engine),
+        batcher=WriteBatcher(engine),
         is_reached=bool,
         on_idle=lambda _: None,
     )

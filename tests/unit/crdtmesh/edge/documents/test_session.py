@@ -76,7 +76,7 @@ async def test_editor_that_was_made_twice_goes_on_behind_the_farewell_of_the_fir
     assert document.is_open
 
 
-async def test_change_for_a_document_that_was_left_has_its_provider_begin_anew(
+async def test_change_for_a_closed_document_makes_its_provider_reconnect(
     page: ClientWebSocketResponse, document: Document, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(session, "PARTING_S", 0.0)

@@ -1,4 +1,4 @@
-"""Who sees what of kept calls."""
+"""Which roles may see the arguments of durable calls."""
 
 import pytest
 

@@ -47,7 +47,7 @@ async def test_change_of_which_nobody_knows_what_became_brings_a_token(monkeypat
     assert told[0] == a.replica.unsure_token(LIST)
 
 
-async def test_page_shows_a_value_only_under_a_ballot_that_nobody_has_overtaken() -> None:
+async def test_page_shows_a_value_only_if_its_ballot_was_not_preempted() -> None:
     nodes = await mesh(*"abc")
     a = nodes["a"]
     pending = PendingCalls(a)

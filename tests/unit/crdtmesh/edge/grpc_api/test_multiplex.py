@@ -248,7 +248,7 @@ async def test_each_call_is_judged_by_itself(served: Served) -> None:
     assert "own" == await served.get("own")
 
 
-async def test_a_call_that_nobody_waits_for_any_more_ends_at_the_node(served: Served) -> None:
+async def test_cancelled_call_ends_at_the_node(served: Served) -> None:
     with pytest.raises(CallTimeout) as late:
         await served.get("wait", timeout_s=0.05)
     assert "unknown" == late.value.outcome
@@ -256,7 +256,7 @@ async def test_a_call_that_nobody_waits_for_any_more_ends_at_the_node(served: Se
         await served.words.is_closed.wait()
 
 
-async def test_of_a_call_under_way_when_the_node_goes_the_outcome_is_unknown(served: Served) -> None:
+async def test_call_in_flight_has_an_unknown_outcome_when_the_node_stops(served: Served) -> None:
     waiting = asyncio.create_task(served.get("wait"))
     await served.get("later")
     await served.server.stop(grace_s=0)

@@ -128,7 +128,7 @@ async def test_a_lost_connection_ends_the_call(served: Served, channel: Any) -> 
     await _happened(served.echo.idle)
 
 
-async def test_a_stream_stays_with_grpc_when_the_socket_is_out_of_reach(served: Served, channel: Any) -> None:
+async def test_stream_uses_grpc_if_the_socket_is_unreachable(served: Served, channel: Any) -> None:
     served.path.with_name("n.sock.streams").unlink()
     stream = await served.open(channel)
 

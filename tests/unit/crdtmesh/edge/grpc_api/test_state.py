@@ -27,7 +27,7 @@ from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2, values_pb2
 
 
-async def test_operations_of_a_long_update_are_read_beside_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_operations_of_a_large_update_are_parsed_in_a_thread(monkeypatch: pytest.MonkeyPatch) -> None:
     readers: list[int] = []
     read = values.operations_from_mutations
 
@@ -38,7 +38,7 @@ async def test_operations_of_a_long_update_are_read_beside_the_loop(monkeypatch:
     monkeypatch.setattr(values, "operations_from_mutations", noted)
     for length in (3, 50_000):
         operations = (Operation("set", (["numbers"], tuple(range(length)))),)
-        found = await state.operations_of(values.mutations_from_operations(operations), is_long=length > 3)
+        found = await state.operations_of(values.mutations_from_operations(operations), is_large=length > 3)
         assert [("set", (("numbers",), tuple(range(length))))] == [(each.name, each.arguments) for each in found]
 
         assert size_of(operations) == size_of(found)

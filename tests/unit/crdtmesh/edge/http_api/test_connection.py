@@ -248,12 +248,12 @@ async def test_stream_that_is_never_read_ends(monkeypatch: pytest.MonkeyPatch) -
         async def _answer(self, request: Request) -> Reply:
             return Reply(200, (), b"", pieces())
 
-    keeper = Streaming()
+    owner = Streaming()
     loop = asyncio.get_running_loop()
-    server = await loop.create_server(lambda: Connection(keeper, body_size_bytes_max=BODY_MAX), "127.0.0.1", 0)
+    server = await loop.create_server(lambda: Connection(owner, body_size_bytes_max=BODY_MAX), "127.0.0.1", 0)
     with socket.create_connection(server.sockets[0].getsockname()) as client:
         client.sendall(post(b""))
         async with asyncio.timeout(30):
             await has_ended.wait()
-        assert set() == keeper.there
+        assert set() == owner.there
     server.close()

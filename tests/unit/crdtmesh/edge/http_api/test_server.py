@@ -138,7 +138,7 @@ async def test_one_connection_too_many_is_closed(server: Server) -> None:
     assert ["connections_full"] == server.rejected
 
 
-async def test_a_request_under_way_is_answered_before_the_end(server: Server) -> None:
+async def test_request_in_flight_is_answered_before_shutdown(server: Server) -> None:
     _, transport = server.open(data=post(b"a"))
     ending = asyncio.create_task(server.connections.shutdown(5.0))
     await asyncio.sleep(0)

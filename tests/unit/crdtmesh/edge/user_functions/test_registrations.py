@@ -114,7 +114,7 @@ def test_systems_of_one_user_function_are_bounded(tmp_path: Path) -> None:
         b"{\xff",
     ],
 )
-def test_a_file_that_can_not_be_read_is_put_aside(tmp_path: Path, data: bytes) -> None:
+def test_unreadable_file_is_renamed(tmp_path: Path, data: bytes) -> None:
     (tmp_path / HTTP_HOSTS).write_bytes(data)
 
     assert {} == read(tmp_path)
