@@ -34,7 +34,7 @@ def main() -> None:
     except OSError as error:
         if error.errno != errno.ENOSPC:
             raise
-        sys.exit(f"error: what this prints can't be written: {error.strerror}")
+        sys.exit(f"error: the output can't be written: {error.strerror}")
 
 
 def _escaped(error: UnicodeError) -> tuple[str, int]:

@@ -382,7 +382,7 @@ def _rule(setting: str, rule: str, read: Callable[[str], V]) -> tuple[str, V]:
         with contextlib.suppress(ValueError):
             read(inner.strip())
             raise ConfigError(
-                f"{setting}: {rule!r:.64}: several rules in one, which fits no key; put commas between them"
+                f"{setting}: {rule!r:.64}: several rules in one, which matches no key; put commas between them"
             )
     if not 0 < len(pattern) <= PATTERN_CHARS_MAX:
         raise ConfigError(
@@ -405,7 +405,7 @@ def _check_actors(actors: str | None, *, is_reloaded: bool) -> None:
     if actors is not None and not re.fullmatch(r"[A-Za-z_][\w.]*:[A-Za-z_]\w*", actors):
         raise ConfigError(f"actors: expected MODULE:SYSTEM, such as shops:system, got {actors!r:.64}")
     if is_reloaded and actors is None:
-        raise ConfigError("reload: follows the files of actors, and none are named; add --actors MODULE:SYSTEM")
+        raise ConfigError("reload: there are no actors to reload; add --actors MODULE:SYSTEM")
 
 
 def _check_pool(pool: str | None) -> None:

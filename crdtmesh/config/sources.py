@@ -152,7 +152,7 @@ def settings_of(values: Mapping[str, Any], source: str) -> dict[str, Any]:
     for key in values:
         if key not in known:
             if isinstance(values[key], Mapping):
-                raise ConfigError(f"{source}: unknown section {key!r:.64}; settings stand above all sections")
+                raise ConfigError(f"{source}: unknown section {key!r:.64}; put settings before the first section")
             raise ConfigError(f"{source}: unknown key {key!r:.64}; {nearest(key, known)}")
     return {key: _convert(key, value, source) for key, value in values.items() if value is not None}
 

@@ -212,7 +212,9 @@ class Attachment:
             raise ConfigError(f"{where} runs with other settings: {told}. Use them here too, or another name")
         if hello.folder != _current_folder():
             log.warning(
-                "embedded.shared node=%s started_in=%s; another project wants another name", own["name"], hello.folder
+                "embedded.shared node=%s started_in=%s; use a different name for each project",
+                own["name"],
+                hello.folder,
             )
 
     def _start(self, lock: int) -> None:
@@ -243,7 +245,7 @@ class Attachment:
 
     def _log_tail(self) -> str:
         text = self._log_path.read_text(errors="replace")[-_LOG_TAIL_CHARS:].strip()
-        return text or f"it ended without a word; its log is {self._log_path}"
+        return text or f"it exited without output; its log is {self._log_path}"
 
 
 def unlock(lock: int) -> None:

@@ -172,7 +172,7 @@ async def depart(removals: Removals, peers: Collection[str], *, lacking: Lacking
 async def remove_member(removals: Removals, membership: Membership, name: str, *, is_forced: bool) -> list[str]:
     """Takes a node that is gone off the voter lists, and has all members forget it; see `ClusterView.remove_member`."""
     if not is_forced and membership.is_present(name):
-        raise MemberAlive(f"{name!r:.64} is here: stop it first, or have it leave by itself")
+        raise MemberAlive(f"{name!r:.64} is alive: stop it first, or run crdtmesh leave there")
     engine = removals.engine
     await spread(engine)
     try:

@@ -557,7 +557,7 @@ class Node:
             self.failure = _LAST_WRITE_REFUSED.format(reason)
 
     def _engine_failed(self) -> None:
-        self.failure = "the node met a fault of its own; its log has the details, its data are as of the last commit"
+        self.failure = "the node hit an internal error; its log has the details, its data is as of the last commit"
         self.request_stop()
 
     def _store_lost(self, reason: str) -> None:

@@ -111,14 +111,14 @@ def removal_refused(name: str, majority: MajorityStatus, older: Sequence[str]) -
     if older:
         return (
             f"{name!r:.64} stays on the voter list until all other voters run this version: "
-            f"{', '.join(older):.200} may take nodes off at the same moment. Upgrade them; if they are gone for good, "
+            f"{', '.join(older):.200} may take nodes off at the same moment. Upgrade them; if they are gone permanently, "
             "use --force while nobody else removes a node"
         )
     return (
         f"{name!r:.64} stays on the voter list: a majority of its {len(majority.voters)} voters has to agree, "
         f"and too few answer (missing: {', '.join(majority.missing):.200}). Start one of them. If they are gone "
-        "for good, use --force: updates that a majority had and no node here has are lost then; and if they run "
-        "on elsewhere, both sides go on without each other"
+        "permanently, use --force: acknowledged updates that no remaining node has are then lost; if they still run "
+        "elsewhere, both sides continue as separate clusters"
     )
 
 

@@ -102,10 +102,12 @@ class _Family(NamedTuple):
 # Dotted names that end in a member of a closed set, which becomes a label.
 LABELLED: Final[Mapping[str, _Family]] = {
     "call.failed.": _Family("crdtmesh_actor_invocations", "Calls that ended.", "error_type"),
-    "replication.rejected.": _Family("crdtmesh_replication_rejected", "Messages of peers not understood.", "reason"),
-    "replication.alarm.": _Family("crdtmesh_replication_alarms", "What an operator should look into.", "kind"),
+    "replication.rejected.": _Family(
+        "crdtmesh_replication_rejected", "Peer messages that could not be parsed.", "reason"
+    ),
+    "replication.alarm.": _Family("crdtmesh_replication_alarms", "Alarms that need an operator.", "kind"),
     "client.rejected.": _Family("crdtmesh_client_rejected", "Requests that could not be used.", "reason"),
-    "access.refused.": _Family("crdtmesh_access_refused", "Requests of clients that were not let in.", "reason"),
+    "access.refused.": _Family("crdtmesh_access_refused", "Client requests that were denied.", "reason"),
     "gossip.rejected.": _Family("crdtmesh_gossip_packets_rejected", "Packets that were dropped.", "reason"),
     "gossip.probe.": _Family("crdtmesh_gossip_probes", "Probes of members.", "outcome"),
     "gossip.member.": _Family("crdtmesh_gossip_member_changes", "Changes of the membership table.", "change"),
@@ -117,7 +119,7 @@ _LABELS: Final[Mapping[str, tuple[_Family, str]]] = {
 }
 # Help texts of all other totals, by their dotted names.
 TOTALS: Final[Mapping[str, str]] = {
-    "actor.definition_conflicts": "Hosts that declared an actor otherwise than a present one.",
+    "actor.definition_conflicts": "Hosts that declared an actor differently from a connected host.",
     "actor.put_out_early": "Actors that were evicted because memory was short.",
     "actor.state_conflicts": "Opaque states that several nodes had written at once.",
     "engine.commits": "Commit groups written to disk.",
@@ -127,21 +129,21 @@ TOTALS: Final[Mapping[str, str]] = {
     "gossip.refutations": "Suspicions and deaths of this node that it refuted.",
     "link.bytes_in": "Bytes received on links.",
     "link.bytes_out": "Bytes sent on links.",
-    "link.callback_errors": "Faults of this node in what a link brought.",
-    "link.connections_accepted": "Connections that came at the port of links.",
-    "link.connections_dropped": "Connections that were too many.",
-    "link.dials": "Connections that this node tried.",
+    "link.callback_errors": "Internal errors while handling data from a link.",
+    "link.connections_accepted": "Connections accepted on the link port.",
+    "link.connections_dropped": "Connections dropped because of a connection limit.",
+    "link.dials": "Outgoing connection attempts.",
     "link.dials_failed": "Connection attempts that failed.",
     "link.frames_in": "Frames received on links.",
     "link.frames_out": "Frames sent on links.",
     "link.messages_in": "Messages received on links.",
     "link.messages_out": "Messages sent on links.",
     "link.queue_refusals": "Messages that a full queue of a link refused.",
-    "loop.stalls": "Times that the event loop stood still for half a second or more.",
+    "loop.stalls": "Times that the event loop stalled for half a second or more.",
     "memory.short": "Times that idle actors were evicted because memory was short.",
-    "replication.audit.compared": "Shards compared with a peer that applied the same.",
+    "replication.audit.compared": "Shards compared with a peer that applied the same events.",
     "replication.audit.mismatches": "Compared shards that differed; should be 0.",
-    "replication.audit.restored": "Entries that had lost something here, and have it back from a peer: always 0.",
+    "replication.audit.restored": "Entries whose missing data was restored from a peer; should be 0.",
     "replication.expiry.removed": "Expired entries that this node removed.",
     "replication.handover.entries": "Entries received by shard transfer.",
     "replication.handover.sent": "Shard transfers sent.",
@@ -247,14 +249,14 @@ def _gauge_families(gauges: Gauges) -> Iterator[Metric]:
     yield GaugeMetricFamily("crdtmesh_actor_hosts", "Connected hosts of actors.", gauges.hosts)
     yield GaugeMetricFamily("crdtmesh_actor_active", "Actors in memory.", gauges.actors)
     yield GaugeMetricFamily("crdtmesh_replication_entries", "States on this node.", gauges.entries)
-    yield GaugeMetricFamily("crdtmesh_watch_readers", "Readers that follow state on this node.", gauges.watches)
-    yield GaugeMetricFamily("crdtmesh_voters", "Nodes that count in majorities.", gauges.voters.all)
+    yield GaugeMetricFamily("crdtmesh_watch_readers", "Readers that watch state on this node.", gauges.watches)
+    yield GaugeMetricFamily("crdtmesh_voters", "Nodes on the voter list.", gauges.voters.all)
     yield GaugeMetricFamily("crdtmesh_voters_missing", "Voters that are unreachable.", gauges.voters.missing)
     yield GaugeMetricFamily(
-        "crdtmesh_voters_spare", "Voters that may go away before majorities wait; below 0 they do.", gauges.voters.spare
+        "crdtmesh_voters_spare", "Voters that can fail without losing quorum; negative without it.", gauges.voters.spare
     )
     yield GaugeMetricFamily(
-        "crdtmesh_voter_list", "Equal on nodes that count by the same voter list.", gauges.voters.label
+        "crdtmesh_voter_list", "Configuration id: equal on nodes with the same voter list.", gauges.voters.label
     )
     yield GaugeMetricFamily("crdtmesh_node_ready", "1 while the node is ready for calls.", int(gauges.is_ready))
     yield GaugeMetricFamily(
@@ -264,7 +266,7 @@ def _gauge_families(gauges: Gauges) -> Iterator[Metric]:
         max(column, default=0) for column in (zip(*gauges.lags, strict=True) if gauges.lags else ((), ()))
     )
     yield GaugeMetricFamily("crdtmesh_replication_lag_events", "Most events that another node lacks.", events)
-    yield GaugeMetricFamily("crdtmesh_replication_lag_seconds", "Longest time that another node lacks one.", seconds)
+    yield GaugeMetricFamily("crdtmesh_replication_lag_seconds", "Age of the oldest event that a peer lacks.", seconds)
     yield from work_families(gauges.work)
     if gauges.room_bytes is not None:
         yield GaugeMetricFamily(
@@ -273,7 +275,7 @@ def _gauge_families(gauges: Gauges) -> Iterator[Metric]:
     if gauges.certificate_ends_s is not None:
         yield GaugeMetricFamily(
             "crdtmesh_certificate_expiry_timestamp_seconds",
-            "When this node's certificate ends, in seconds since 1970.",
+            "When this node's certificate expires, in seconds since 1970.",
             gauges.certificate_ends_s,
         )
 

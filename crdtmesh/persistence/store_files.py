@@ -243,5 +243,5 @@ def not_opened(path: Path, error: Exception) -> StorageError:
             "who else has it open"
         )
     return CorruptRecord(
-        f"{path} is no store of crdtmesh, or a broken one ({error}); use another --data-dir or restore a backup"
+        f"{path} is not a crdtmesh store, or is damaged ({error}); use another --data-dir or restore a backup"
     )

@@ -129,7 +129,7 @@ def check_log(log: Path, taken: int) -> None:
                 return
             if was_committed:
                 raise CorruptRecord(
-                    f"{log} is damaged: whole commits stand behind frame {taken + 1}, which can't be read; restore a "
+                    f"{log} is damaged: complete commits follow frame {taken + 1}, which can't be read; restore a "
                     "backup, or start with an empty directory if other nodes have the state"
                 )
             before, was_committed = frame, frame.is_commit

@@ -98,10 +98,10 @@ async def _break_and_heal(mesh: Supervisor, seconds: float, say: Callable[[str],
     cluster = mesh.cluster
     await asyncio.sleep(seconds * 0.1)
     cluster.set_cables_of(CUT, is_cut=True)
-    say(f"cut off {CUT}; all clients go on calling")
+    say(f"partitioned {CUT}; all clients keep calling")
     await asyncio.sleep(seconds * 0.2)
     cluster.set_cables_of(CUT, is_cut=False)
-    say(f"plugged {CUT} in again")
+    say(f"reconnected {CUT}")
     await asyncio.sleep(seconds * 0.1)
     await cluster.nodes[KILLED].end(kindly=False)
     say(f"killed {KILLED} (SIGKILL); its clients can't call, the others go on")

@@ -180,7 +180,7 @@ async def test_a_mirror_tells_that_its_disk_is_full_and_the_next_start_mends_it(
     (small_disk / "other").write_bytes(b"x")
     filling = _fill(small_disk)
     failed = await crdtmesh("mirror", "test/", str(file), endpoint=node.grpc)
-    assert (1, True) == (failed.code, "full; the next start makes it anew" in failed.err), failed.err
+    assert (1, True) == (failed.code, "full; the next start rebuilds the mirror" in failed.err), failed.err
     filling.unlink()
     mended = await crdtmesh("mirror", "test/", str(file), endpoint=node.grpc)
     assert f"8 entries in {file}: entries" == mended.out.strip()
@@ -208,7 +208,7 @@ async def test_a_mirror_on_a_full_disk_says_so_and_is_made_anew(nodes: Nodes, sm
             await client.state.update("test", f"{number:04}", "LWWRegister", Operation("set", (CHUNK,)))
     command = ("mirror", "test/", str(small_disk / "test.sqlite"), "--format", "json")
     refused = await crdtmesh(*command, endpoint=node.grpc)
-    assert "full; the next start makes it anew" in refused.error()["error"]
+    assert "full; the next start rebuilds the mirror" in refused.error()["error"]
     _remount(small_disk, f"size={8 * SIZE_BYTES}")
     made = await crdtmesh(*command, endpoint=node.grpc)
     assert {"entries": 2 * SIZE_BYTES // len(CHUNK), "tables": ["entries"]} == made.json()

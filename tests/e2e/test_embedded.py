@@ -258,7 +258,7 @@ async def test_a_node_that_can_not_start_says_why(tmp_path: Path) -> None:
             {"protocol": 2, "version": "9.0.0", "pid": 4711, "folder": "/", "settings": {}},
             r"runs version 9.0.0, which this one \(.*\) can't share; end its users, or process 4711",
         ),
-        ({"hello": "world"}, "no node that can be shared: expected what an embedded node says first"),
+        ({"hello": "world"}, "no node that can be shared: expected the greeting of an embedded node"),
         ("", "no node that can be shared"),
     ],
 )
@@ -285,7 +285,9 @@ async def test_another_project_under_the_same_name_is_told_whose_node_it_shares(
             *(sys.executable, "-c", program, str(data)), cwd=tmp_path, stderr=subprocess.PIPE
         )
         _, told = await other.communicate()
-    assert f"embedded.shared node=home started_in={os.getcwd()}; another project wants another name\n" == told.decode()
+    assert (
+        f"embedded.shared node=home started_in={os.getcwd()}; use a different name for each project\n" == told.decode()
+    )
 
 
 def test_actors_that_are_no_system_are_refused_at_once() -> None:

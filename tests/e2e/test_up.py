@@ -41,7 +41,7 @@ async def test_output_that_cannot_be_written_is_told_in_one_line() -> None:
     _, error = await process.communicate()
 
     assert 1 == process.returncode
-    assert b"error: what this prints can't be written: No space left on device\n" == error
+    assert b"error: the output can't be written: No space left on device\n" == error
 
 
 @pytest.mark.parametrize("is_full", [False, True])

@@ -38,7 +38,7 @@ async def schedule(
         click.echo(json.dumps(result))
     else:
         at = f"{following.astimezone():%Y-%m-%d %H:%M:%S}"
-        echo(f"scheduled by the clock of {zone}, next at {at}; crdtmesh calls lists it, and ends it by drop")
+        echo(f"scheduled by the clock of {zone}, next at {at}; see crdtmesh calls to list or drop it")
 
 
 def own_zone() -> str:

@@ -25,7 +25,9 @@ def command() -> None:
 
 @command.command()
 @click.option("--node-image", default="", metavar="IMAGE", help="Image of the nodes. Default: the controller's own.")
-@click.option("--log-level", type=click.Choice(["debug", "info", "warning", "error"]), default="info", help="How much.")
+@click.option(
+    "--log-level", type=click.Choice(["debug", "info", "warning", "error"]), default="info", help="Log level."
+)
 @format_option
 def run(node_image: str, log_level: str, output: str) -> None:
     """Reconcile ActorSystem, ActorHost and Activator resources.

@@ -72,4 +72,6 @@ async def remove(client: Client, *, output: str, name: str, force: bool) -> None
     if output == "json":
         click.echo(json.dumps({"removed": bool(systems), "systems": systems}))
     else:
-        echo(f"{name} counts no more in: {', '.join(systems)}" if systems else f"{name} is on no voter list")
+        echo(
+            f"{name} was removed from the voters of: {', '.join(systems)}" if systems else f"{name} is on no voter list"
+        )

@@ -50,7 +50,7 @@ async def _run(folder: Path, size: int, port: int, *, is_opened: bool) -> None:
         asyncio.get_running_loop().add_signal_handler(number, stopped.set)
     click.echo(f"starting {size} nodes on this machine", err=True)
     if importlib.util.find_spec("pycrdt") is None:
-        click.echo("the page's text boxes need another package: pip install 'crdtmesh[text]'", err=True)
+        click.echo("the web UI's text boxes need another package: pip install 'crdtmesh[text]'", err=True)
     supervisor = Supervisor(folder, size, random.Random())  # noqa: S311 - draws what the load does
     async with supervisor.running(port) as address:
         click.echo(f"the mesh's page: {address}   (Ctrl-C ends it)")

@@ -63,7 +63,7 @@ async def command(
     except NoMirror as error:
         fail(f"{file}: {error}", output=output)
     except (sqlite3.Error, OSError) as error:
-        fail(f"{file}: {error}; the next start makes it anew", output=output)
+        fail(f"{file}: {error}; the next start rebuilds the mirror", output=output)
 
 
 def _tell(found: Mirror, output: str, file: Path) -> None:

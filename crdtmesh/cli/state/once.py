@@ -125,7 +125,7 @@ class _Claims:
             except CallError as error:
                 if not tries_left:
                     if error.outcome == "unknown":
-                        hint = f"if it is claimed all the same: crdtmesh state delete {'/'.join(self._key)}"
+                        hint = f"if the name stays claimed: crdtmesh state delete {'/'.join(self._key)}"
                         raise type(error)(f"{error}; {hint}", outcome="unknown") from None
                     raise
         raise AssertionError("the last try returns or raises")
@@ -174,7 +174,7 @@ async def _note_end(claims: _Claims, claim: Mapping[str, str], code: int) -> Non
         try:
             await claims.write(claim, ended)
         except CallError as error:
-            why = f"the command has ended with {code}, and the mesh could not be told: {visible(str(error))}"
+            why = f"the command has ended with {code}, and its exit code could not be recorded: {visible(str(error))}"
             if clock() >= until:
                 echo(why, err=True)
                 return

@@ -35,7 +35,7 @@ class OwnActors:
 
     def __init__(self, config: NodeConfig, *, on_refused: Callable[[], None]) -> None:
         self.are_awaited = config.actors is not None
-        self.refusal = f"--actors {config.actors}: the actors can't be hosted; the reason stands above"
+        self.refusal = f"--actors {config.actors}: the actors can't be hosted; the reason is in the log above"
         self._is_refused = False
         self._is_late = False
         self._on_refused = on_refused

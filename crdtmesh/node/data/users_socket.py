@@ -75,4 +75,4 @@ def read_hello(connection: socket.socket) -> Hello | None:
     try:
         return Hello(**{name: told[name] for name in Hello._fields})
     except (KeyError, TypeError):
-        raise ValueError(f"expected what an embedded node says first, got {line!r:.64}") from None
+        raise ValueError(f"expected the greeting of an embedded node, got {line!r:.64}") from None

@@ -136,9 +136,9 @@ def require_own(config: NodeConfig) -> None:
 
 
 def link_port_taken(config: NodeConfig, error: OSError) -> StartError:
-    """The error of a port for links that can't be had, with a remedy."""
+    """The error of a port for links that is not available, with a remedy."""
     second = "; a second node on this machine may --bind 127.0.0.2" if config.bind == "127.0.0.1" else ""
     return StartError(
-        f"link port {config.link_port} on {config.bind} can't be had: {address_failure(error)}; "
+        f"link port {config.link_port} on {config.bind} is not available: {address_failure(error)}; "
         f"set another by {how_to_set('link_port')}{second}"
     )

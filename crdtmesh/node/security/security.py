@@ -200,7 +200,7 @@ class NodeSecurity:
             self._join_port = await self._joining.start(config.bind, config.join_port)
         except OSError as error:
             raise StartError(
-                f"join port {config.join_port} on {config.bind} can't be had: {address_failure(error)}; "
+                f"join port {config.join_port} on {config.bind} is not available: {address_failure(error)}; "
                 f"set another by {how_to_set('join_port')}"
             ) from None
         self._gossip_address = gossip_address

@@ -69,7 +69,7 @@ def test_a_flipped_bit_stops_the_start_each_time(crashed: Path) -> None:
     flip(log, 32 + FRAME + 24 + 100)
 
     for _ in range(2):
-        with pytest.raises(CorruptRecord, match="whole commits stand behind frame 2"):
+        with pytest.raises(CorruptRecord, match="complete commits follow frame 2"):
             rows(crashed)
 
 
