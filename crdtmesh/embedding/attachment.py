@@ -32,7 +32,7 @@ START_TIMEOUT_S: Final = 60.0
 
 _PERIOD_S: Final = 0.05
 # How soon the end of a node is noticed that `crdtmesh up` runs: it has no socket for users.
-_LOOK_S: Final = 0.5
+_POLL_S: Final = 0.5
 # After a start that failed; the next user's request waits that long at most.
 _RETRY_S: Final = 1.0
 _LOG_TAIL_CHARS: Final = 2_000
@@ -103,7 +103,7 @@ class Attachment:
     def _wait_for_end(self) -> None:
         connection = self._connection
         if connection is None:
-            while self._is_served() and not self._is_closed.wait(_LOOK_S):
+            while self._is_served() and not self._is_closed.wait(_POLL_S):
                 pass
             return
         with contextlib.suppress(OSError):
@@ -159,7 +159,7 @@ class Attachment:
                     ) from None
                 if self._is_closed.wait(_PERIOD_S):
                     os.close(lock)
-                    raise StartError("nobody waits for the node any more") from None
+                    raise StartError("the embedded node was closed while it was starting") from None
             else:
                 return lock
 

@@ -67,7 +67,7 @@ async def spread(engine: Engine) -> None:
     await asyncio.gather(*reads, return_exceptions=True)
 
 
-async def _heard(voters: Voters, peers: Collection[str]) -> None:
+async def _await_voter_status(voters: Voters, peers: Collection[str]) -> None:
     """Waits until this node knows which of its peers vote; gives up after a while.
 
     A node counts while it is alone. If it stops as soon as others have found it, it would take itself for the last
@@ -95,7 +95,7 @@ async def leave(
     voters = removals.voters
     if lacking is not None:
         await handed_over(lacking, heirs(voters, peers), linked=linked)
-    await _heard(voters, peers)
+    await _await_voter_status(voters, peers)
     await spread(removals.engine)
     voters.leave()
     try:
@@ -148,7 +148,7 @@ async def depart(removals: Removals, peers: Collection[str], *, lacking: Lacking
     engine, voters, key = removals.engine, removals.voters, voters_key(MESH_SYSTEM)
     if lacking is not None:
         await handed_over(lacking, peers)
-    await _heard(voters, peers)
+    await _await_voter_status(voters, peers)
     staying = [peer for peer in peers if peer in voters.of(MESH_SYSTEM)]
     try:
         async with asyncio.timeout(DEPARTURE_TIMEOUT_S):

@@ -183,7 +183,7 @@ class Node:
             self._pending.give_up()
         if not self.failure:
             staying = heirs(self._voters, self._membership.peers())
-            await counter_rights.hand_on(self._engine, staying, wall_ms=wall_clock_ms())
+            await counter_rights.transfer_rights(self._engine, staying, wall_ms=wall_clock_ms())
 
     # --- addresses, for the starter of the node
 
@@ -266,7 +266,7 @@ class Node:
                     self._membership,
                     self._voters,
                     self._links,
-                    founder=self._founder,
+                    bootstrapper=self._bootstrapper,
                     announcer=self._announcer,
                 ),
             ],
@@ -279,7 +279,7 @@ class Node:
     async def remove_member(self, name: str, *, is_forced: bool = False) -> list[str]:
         """Takes a node that is gone off the voter lists; see `ClusterView.remove_member`."""
         systems = await remove_member(self._removals, self._membership, name, is_forced=is_forced)
-        self._founder.go_on_without(name)
+        self._bootstrapper.go_on_without(name)
         return systems
 
     async def explain(self, key: EntryKey, peer: str) -> tuple[Explanation, Explanation | None]:
@@ -338,7 +338,7 @@ class Node:
             config.name, self.start_id, self._engine, wall_ms=wall_clock_ms, refused=log_refusal
         )
         self._voters = Voters(config.name, replica, wall_ms=wall_clock_ms, votes=config.votes)
-        self._founder = Bootstrapper(
+        self._bootstrapper = Bootstrapper(
             self._engine,
             config.name,
             relink=self._relink,
@@ -346,7 +346,7 @@ class Node:
             look_s=look_s(config),
             is_empty=not replica.systems(),
         )
-        self._closing.callback(self._founder.close)
+        self._closing.callback(self._bootstrapper.close)
         self._removals = Removals(
             self._engine, self._voters, older=lambda: self._announcer.awaits, wall_ms=wall_clock_ms
         )
@@ -369,7 +369,7 @@ class Node:
         self._closing.push_async_callback(self._actors.stop)  # before the endpoint that they answer to
         self._actors.release(self._engine)
         await self._actors.arrive(self._engine, is_stopping=self._stop_requested.is_set)
-        await self._founder.stated(is_stopping=self._stop_requested.is_set)
+        await self._bootstrapper.stated(is_stopping=self._stop_requested.is_set)
         logs.event(_LOG, logging.INFO, "node.ready", node=config.name, cluster=config.cluster)
 
     def _set_hooks(self) -> None:
@@ -419,7 +419,7 @@ class Node:
             on_message=self._engine.peer_message,
             security=self._security.links,
         )
-        self._links.greeter = self._founder
+        self._links.greeter = self._bootstrapper
         self._closing.push_async_callback(self._links.aclose)
         try:
             self._link_endpoint = await self._links.start(config.bind, config.link_port)
@@ -427,7 +427,7 @@ class Node:
             raise link_port_taken(config, error) from None
 
     def _link_down(self, peer: str, reason: CloseReason) -> None:
-        self._founder.parted(peer)
+        self._bootstrapper.parted(peer)
         self._engine.peer_down(peer)
         self._membership.link_down(peer, reason, heard_ns=self._links.heard_ns(peer))
 
@@ -479,7 +479,7 @@ class Node:
         self._closing.push_async_callback(self._membership.aclose)
         await self._membership.start()
         self._step(phases.ANNOUNCED)
-        self._founder.begin(self._membership.peers)
+        self._bootstrapper.begin(self._membership.peers)
         if self._phase is Phase.READ_ONLY:
             self._membership.went_read_only()
 
@@ -505,11 +505,11 @@ class Node:
             level=config.document_level,
             keeps_deleted=not config.document_gc,
         )
-        door = EditorEndpoint(documents, access, on_rejected=rejected, others=self._page)
+        editors = EditorEndpoint(documents, access, on_rejected=rejected, others=self._page)
         api = HttpApi(
-            self, self._spawn, hosts, on_rejected=rejected, access=access, contracts=self._contracts, page=door
+            self, self._spawn, hosts, on_rejected=rejected, access=access, contracts=self._contracts, page=editors
         )
-        self._http = HttpServer(api, on_rejected=rejected, sockets=door)
+        self._http = HttpServer(api, on_rejected=rejected, sockets=editors)
         await self._http.start(
             host=config.api_address, port=config.http_port, socket_path=config.http_socket_path, context=context
         )
@@ -581,7 +581,7 @@ class Node:
             return "read_only" if self._phase.is_read_only else "draining"
         if self._storage.outage:
             return "store_unreachable"
-        return "starting" if self._actors.are_awaited or self._founder.awaits_state else "ready"
+        return "starting" if self._actors.are_awaited or self._bootstrapper.awaits_state else "ready"
 
     def _counters(self) -> dict[str, int]:
         """Counts since the start, under the names that status shows."""

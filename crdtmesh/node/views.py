@@ -111,7 +111,7 @@ def removal_refused(name: str, majority: MajorityStatus, older: Sequence[str]) -
     if older:
         return (
             f"{name!r:.64} stays on the voter list until all other voters run this version: "
-            f"{', '.join(older):.200} may take nodes off at the same moment. Upgrade them; if they are gone permanently, "
+            f"{', '.join(older):.200} may remove nodes concurrently. Upgrade them; if they are gone permanently, "
             "use --force while nobody else removes a node"
         )
     return (
@@ -139,7 +139,7 @@ def warnings_of(
     voters: Voters,
     manager: LinkManager,
     *,
-    founder: Bootstrapper,
+    bootstrapper: Bootstrapper,
     announcer: Announcer,
 ) -> Iterator[str]:
     """The warnings that are looked up for each status; the announcer knows the nodes that have to be upgraded."""
@@ -166,9 +166,9 @@ def warnings_of(
         yield from (condition.says(name=name) for name in older if name not in told)
         told |= {*older}
     yield from (Condition.VOTER_WITHOUT_DATA.says(name=name) for name in voters.without_disk())
-    yield from (Condition.PEER_AWAITED.says(name=name) for name in founder.awaited)
-    if founder.values_given:
-        yield Condition.VALUES_GIVEN.says(count=founder.values_given)
+    yield from (Condition.PEER_AWAITED.says(name=name) for name in bootstrapper.awaited)
+    if bootstrapper.values_given:
+        yield Condition.VALUES_GIVEN.says(count=bootstrapper.values_given)
 
 
 def named_counters(

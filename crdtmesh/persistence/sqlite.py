@@ -47,7 +47,7 @@ _ROWS_AT_ONCE: Final = 512
 
 # How often the thread looks whether its files were moved or deleted. All that they hold is lost then anyway, so what is
 # acknowledged until the next look makes little difference.
-_LOOK_EVERY_S: Final = 1.0
+_FILE_CHECK_S: Final = 1.0
 
 # So many log rows go in by one statement: three values each, of which SQLite takes 999 at least.
 _LOG_ROWS_AT_ONCE: Final = 64
@@ -129,7 +129,7 @@ class _SqliteBackend:
         self._opened: sqlite3.Connection | None = None
         # The files that are written to, and when to check next that they still have their names.
         self._files: dict[Path, tuple[int, int] | None] = {}
-        self._look_s = 0.0
+        self._check_due_s = 0.0
         self._log_ids = range(1, 1)
 
     @property
@@ -207,8 +207,8 @@ class _SqliteBackend:
     def _require_in_place(self) -> None:
         """Fails if a file was moved or deleted: SQLite would go on writing to it, and a restart would not find it."""
         now_s = time.monotonic()
-        if now_s >= self._look_s:
-            self._look_s = now_s + _LOOK_EVERY_S
+        if now_s >= self._check_due_s:
+            self._check_due_s = now_s + _FILE_CHECK_S
             if gone := [path for path, file in self._files.items() if file_at(path) != file]:
                 raise StoreFailed(f"{gone[0]} was moved or deleted while the node ran")
 

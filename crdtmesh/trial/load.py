@@ -109,21 +109,21 @@ class Load:
         self._made += 1
         if draw < 0.7:
             till = f"{TILL}{name}" if draw < 0.5 else TILL_OF_ALL
-            ledger.counted(till, 1, await self._told(name, till, "sell"))
+            ledger.counted(till, 1, await self._invoke(name, till, "sell"))
         elif draw < 0.8:
             price = self._made
-            ledger.priced(price, await self._told(name, PRICE, "change", price))
+            ledger.priced(price, await self._invoke(name, PRICE, "change", price))
         elif len(mine) > ORDERS_KEPT:
             order = mine.pop(0)
-            ledger.removed(order, await self._told(name, ORDERS, "remove", order))
+            ledger.removed(order, await self._invoke(name, ORDERS, "remove", order))
         else:
             order = f"{name}-{self._made}"
-            outcome = await self._told(name, ORDERS, "add", order)
+            outcome = await self._invoke(name, ORDERS, "add", order)
             ledger.added(order, outcome)
             if outcome == "acknowledged":
                 mine.append(order)
 
-    async def _told(self, name: str, actor: str, action: str, argument: int | str | None = None) -> Outcome:
+    async def _invoke(self, name: str, actor: str, action: str, argument: int | str | None = None) -> Outcome:
         """How a call ended."""
         self.calls[name] += 1
         try:

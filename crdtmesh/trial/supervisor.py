@@ -43,7 +43,7 @@ class Supervisor:
         self.clients = {name: Client(node.grpc, timeout=3.0) for name, node in self.cluster.nodes.items()}
         self.load = Load(self.clients, rng)
         self._changed = asyncio.Event()
-        self._under_way: set[asyncio.Task[None]] = set()
+        self._tasks: set[asyncio.Task[None]] = set()
 
     @contextlib.asynccontextmanager
     async def running(self, port: int) -> AsyncIterator[str]:
@@ -179,5 +179,5 @@ class Supervisor:
             self._tell_at_once()
 
         task = asyncio.create_task(do())
-        self._under_way.add(task)
-        task.add_done_callback(self._under_way.discard)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)

@@ -37,13 +37,13 @@ KEY_PREFIX: Final = "once/"
 """Begins the keys of claims, so that an actor of the same name is another entry."""
 
 # Tries to write a claim, all within the command's timeout: one with an unknown outcome is repeated under its id.
-_TRIES: Final = 3
+_ATTEMPTS: Final = 3
 
 _GIVING_BACK_S: Final = 2.0
 
 # The node may restart while the command ends, as in an upgrade. Without its exit code --retry has nothing to go by.
-_TELLING_S: Final = 60.0
-_TELL_AGAIN_S: Final = 0.25
+_RECORD_TIMEOUT_S: Final = 60.0
+_RECORD_RETRY_S: Final = 0.25
 
 
 @click.command(context_settings={"ignore_unknown_options": True})
@@ -94,7 +94,7 @@ async def command(
     except OSError as error:
         await claims.give_back(claim, before)  # nothing has run
         raise ConfigError(f"COMMAND: {command_line[0]!r:.64} can't be run: {error.strerror}") from None
-    await _note_end(claims, claim, code)
+    await _record_exit(claims, claim, code)
     raise SystemExit(code)
 
 
@@ -114,16 +114,16 @@ class _Claims:
         from crdtmesh.sdk.errors import CallError
 
         operation_id = secrets.token_hex(16)
-        for tries_left in reversed(range(_TRIES)):
+        for attempts_left in reversed(range(_ATTEMPTS)):
             try:
                 return await self._client.state.compare_and_set(
                     *(*self._key, expected, value),
                     ttl=None if value is None else self._ttl,
                     operation_id=operation_id,
-                    timeout=self._client.timeout / _TRIES,
+                    timeout=self._client.timeout / _ATTEMPTS,
                 )
             except CallError as error:
-                if not tries_left:
+                if not attempts_left:
                     if error.outcome == "unknown":
                         hint = f"if the name stays claimed: crdtmesh state delete {'/'.join(self._key)}"
                         raise type(error)(f"{error}; {hint}", outcome="unknown") from None
@@ -164,11 +164,11 @@ async def _run(command_line: tuple[str, ...]) -> int:
     return code if code >= 0 else 128 - code  # as shells report a signal
 
 
-async def _note_end(claims: _Claims, claim: Mapping[str, str], code: int) -> None:
+async def _record_exit(claims: _Claims, claim: Mapping[str, str], code: int) -> None:
     from crdtmesh.sdk.errors import CallError
 
     clock = asyncio.get_running_loop().time
-    until, is_told = clock() + _TELLING_S, False
+    until, is_told = clock() + _RECORD_TIMEOUT_S, False
     ended: dict[str, PlainValue] = {**claim, "ended": _now(), "exit": code}
     while True:
         try:
@@ -180,8 +180,8 @@ async def _note_end(claims: _Claims, claim: Mapping[str, str], code: int) -> Non
                 return
             if not is_told:
                 is_told = True
-                echo(f"{why}; trying for {_TELLING_S:g} s", err=True)
-            await asyncio.sleep(_TELL_AGAIN_S)
+                echo(f"{why}; trying for {_RECORD_TIMEOUT_S:g} s", err=True)
+            await asyncio.sleep(_RECORD_RETRY_S)
         else:
             return
 

@@ -18,7 +18,7 @@ from pathlib import Path
 
 # After SIGTERM a command may end in order for so long, though another holder may have its lock already.
 ENDING_S = 5.0
-_LOOK_S = 0.05
+_POLL_S = 0.05
 
 
 def children(pid: int) -> list[int]:
@@ -55,7 +55,7 @@ def _guard() -> None:
     tell(signal.SIGTERM, _having(variable))
     until_s = time.monotonic() + ENDING_S
     while (left := _having(variable)) and time.monotonic() < until_s:
-        time.sleep(_LOOK_S)
+        time.sleep(_POLL_S)
     tell(signal.SIGKILL, left)
 
 

@@ -63,7 +63,7 @@ class Announcer:
         self.unfenced: list[str] = []
         for key in sorted(filter(is_entry_key, engine.replica.keys(MESH_SYSTEM))):
             self._read(key)
-        self._look_at_voters()
+        self._update_features()
 
     def members_changed(
         self,
@@ -75,7 +75,7 @@ class Announcer:
         """Takes the live members; see `Announcements.set_live`."""
         self.announcements.set_live(starts, abilities, read_only, lost)
         self._refresh()
-        self._look_at_voters()
+        self._update_features()
         has_said = self._has_announced or self.announcements.has_said(self._node)
         if not has_said and (len(starts) > 1 or self.announcements.start_of(self._node) is not None):
             self.announce()  # else the others would take this node for an older one whenever it is away
@@ -83,11 +83,11 @@ class Announcer:
     def entry_changed(self, key: EntryKey) -> None:
         """An entry of the replica has changed; announcements and voter lists matter here."""
         if key.system == MESH_SYSTEM and key.key.startswith(VOTERS_PREFIX):
-            self._look_at_voters()
+            self._update_features()
         if is_entry_key(key):
             self._read(key)
             self._refresh()
-            self._look_at_voters()
+            self._update_features()
             if key.key == self._node and self._has_announced:
                 self._contradict()
 
@@ -102,7 +102,7 @@ class Announcer:
             self._refused(str(error))
         self._engine.wake()
 
-    def _look_at_voters(self) -> None:
+    def _update_features(self) -> None:
         """Turns each feature that needs an ability on while all nodes that it concerns are known to have that."""
         replica = self._engine.replica
         lists = [key.key.removeprefix(VOTERS_PREFIX) for key in replica.keys(MESH_SYSTEM, VOTERS_PREFIX)]
@@ -110,14 +110,14 @@ class Announcer:
         self.awaits = self.announcements.without_ballots(voters - {self._node})
         self._engine.runtime.use_ballots(has_ballots=not self.awaits)
         view = replica.read(ABSTAINING_KEY)
-        abstaining = [] if view is None else [str(name) for name in view.value()]  # type: ignore[union-attr]
-        self.forgetful = self.announcements.without(Ability.CALLS, voters, abstaining)
-        self.idle = self.announcements.without(Ability.WORK, voters, abstaining)
+        non_voters = [] if view is None else [str(name) for name in view.value()]  # type: ignore[union-attr]
+        self.forgetful = self.announcements.without(Ability.CALLS, voters, non_voters)
+        self.idle = self.announcements.without(Ability.WORK, voters, non_voters)
         is_known = self.announcements.are_known
         self._engine.runtime.keep_calls(
             are_kept=is_known and not self.forgetful, is_work_kept=is_known and not self.idle
         )
-        self.unfenced = self.announcements.without(Ability.OWNERSHIP, voters, abstaining)
+        self.unfenced = self.announcements.without(Ability.OWNERSHIP, voters, non_voters)
         self._engine.runtime.record_owners(is_enabled=is_known and not self.unfenced)
 
     def _contradict(self) -> None:

@@ -56,25 +56,25 @@ class DocumentCompaction:
         """An entry has changed."""
         if key.type_name == DOCUMENT_TYPE and key not in self._waiting:
             self._waiting.add(key)
-            self._later(DELAY_S, lambda: self._look(key))
+            self._later(DELAY_S, lambda: self._check(key))
 
     def close(self) -> None:
         """Ends the rewriting."""
         self._is_closed = True
 
-    def _look(self, key: EntryKey) -> None:
+    def _check(self, key: EntryKey) -> None:
         replica = self._engine.replica
         entry = replica.read(key)
         if self._is_closed or not self._is_owner(key) or entry is None:
             self._waiting.discard(key)
         elif replica.is_long(entry):
-            working = asyncio.create_task(self._rewrite_long(key))
+            working = asyncio.create_task(self._rewrite_large(key))
             self._working.add(working)
             working.add_done_callback(self._working.discard)
         else:
             self._rewrite(Update(key, [_REWRITE]))
 
-    async def _rewrite_long(self, key: EntryKey) -> None:
+    async def _rewrite_large(self, key: EntryKey) -> None:
         update = Update(key, [_REWRITE])
         await self._engine.questions.work_out(update)
         if not self._is_closed:
@@ -85,7 +85,7 @@ class DocumentCompaction:
         try:
             done = self._engine.replica.apply(update, wall_ms=wall_clock_ms())
         except SnapshotInUse:  # an action of its actor runs
-            self._later(STEP_S, lambda: self._look(key))
+            self._later(STEP_S, lambda: self._check(key))
             return
         except (CrdtError, ReplicationError):  # the disk has failed; the node says so
             self._waiting.discard(key)
@@ -93,7 +93,7 @@ class DocumentCompaction:
         if done.touched:
             self._engine.wake()
             delay_s = STEP_S if length_of(done.entry) > STEP_BYTES_MAX else DELAY_S
-            self._later(delay_s, lambda: self._look(key))
+            self._later(delay_s, lambda: self._check(key))
         else:
             self._waiting.discard(key)
 

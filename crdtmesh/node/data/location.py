@@ -51,7 +51,7 @@ def free_bytes_at(directory: Path) -> int | None:
     return found.f_bavail * found.f_frsize if found.f_blocks else None
 
 
-def warnings_of_room(directory: Path) -> list[str]:
+def disk_space_warnings(directory: Path) -> list[str]:
     """A warning if the disk is about to be full, while the node still takes updates."""
     room = free_bytes_at(directory)
     if room is None or room >= FREE_BYTES_MIN:

@@ -18,7 +18,7 @@ from crdtmesh.config.settings import NodeConfig, how_to_set
 from crdtmesh.engine.engine import Engine
 from crdtmesh.errors import ConfigError, StartError
 from crdtmesh.node.data.backups import OWN_ROWS
-from crdtmesh.node.data.location import free_bytes_at, goes_with_node, warnings_of_room
+from crdtmesh.node.data.location import disk_space_warnings, free_bytes_at, goes_with_node
 from crdtmesh.node.data.store_access import DatabaseNote, database_in_force, sql_options, storage_keys
 from crdtmesh.node.warnings.table import Condition
 from crdtmesh.observability import logs
@@ -189,7 +189,7 @@ class NodeStorage:
         yield from self._lasting
         yield from filter(None, (self.outage, self._key_problem))
         if self._url is None:
-            yield from warnings_of_room(self.config.data_path)
+            yield from disk_space_warnings(self.config.data_path)
         if missing := [key_id for key_id in self.store.key_ids if key_id != PLAIN and key_id not in self._keys]:
             yield Condition.STORAGE_KEY_DROPPED.says(keys=", ".join(missing))
         if (running := self.store.reencryption) is not None and running.problem:

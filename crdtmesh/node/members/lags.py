@@ -49,7 +49,7 @@ class Lag(NamedTuple):
     ms: int
 
 
-class _Told(NamedTuple):
+class _Report(NamedTuple):
     at_s: float
     vector: Vector
 
@@ -72,7 +72,7 @@ class Lags:
         self._applied = applied
         self._ask = ask
         self._clock_s = clock_s
-        self._told: dict[str, _Told] = {}
+        self._reports: dict[str, _Report] = {}
         # The most that each peer had when its last link went down.
         self._last: dict[str, Vector] = {}
         self._samples: deque[tuple[float, Vector]] = deque(maxlen=SAMPLES_MAX)
@@ -94,23 +94,23 @@ class Lags:
         now_s = self._clock_s()
         if now_s >= self._asked_s + ASK_INTERVAL_S and (self._asking is None or self._asking.done()):
             self._asked_s = now_s
-            self._asking = asyncio.get_running_loop().create_task(self._look())
-        self._told = {name: told for name, told in self._told.items() if name in peers}
+            self._asking = asyncio.get_running_loop().create_task(self._poll())
+        self._reports = {name: told for name, told in self._reports.items() if name in peers}
         self._last = {name: had for name, had in self._last.items() if name in peers}
-        known = {name: told.vector for name, told in self._told.items()}
+        known = {name: told.vector for name, told in self._reports.items()}
         known |= {name: had for name, had in self._last.items() if name in dead}
         return {name: self._lag(had, now_s) for name, had in known.items()}
 
     async def asked(self) -> dict[str, int]:
         """Asks all peers; how many events each one lacks, for those that answer now."""
         began_s = self._clock_s()
-        await self._look()
-        told = {name: told for name, told in self._told.items() if told.at_s >= began_s}
+        await self._poll()
+        told = {name: told for name, told in self._reports.items() if told.at_s >= began_s}
         return {name: self._lag(each.vector, began_s).events for name, each in told.items()}
 
     def lost(self, name: str, *, heard_s: float) -> None:
         """The link to a peer is down; it was last heard at this monotonic time."""
-        told = self._told.get(name, _Told(float("-inf"), {}))
+        told = self._reports.get(name, _Report(float("-inf"), {}))
         if told.at_s >= heard_s - ANSWER_LIFE_S:
             self._last[name] = told.vector
             return
@@ -122,14 +122,14 @@ class Lags:
         if self._asking is not None:
             self._asking.cancel()
 
-    async def _look(self) -> None:
+    async def _poll(self) -> None:
         # Taken before the question, so that events written meanwhile don't count as missing.
         here = _short(self._applied())
         asked_s = self._clock_s()
         self._samples.append((asked_s, here))
         for name, answer in (await self._ask(QUERY, ANSWER_TIMEOUT_S)).items():
             if (told := _read(answer)) is not None:
-                self._told[name] = _Told(asked_s, told)
+                self._reports[name] = _Report(asked_s, told)
 
     def _lag(self, told: Vector, now_s: float) -> Lag:
         if not self._samples:

@@ -80,7 +80,7 @@ class Membership:
         # When members were last heard, as far as no link says it.
         self._heard_ns: dict[str, int] = {}
         self._reader: asyncio.Task[None] | None = None
-        self._follower: asyncio.Task[None] | None = None
+        self._monitor_task: asyncio.Task[None] | None = None
         self._warnings = MemberWarnings(config.name, self._agent, cluster=config.cluster, tagged=tag.cluster)
 
     async def start(self) -> None:
@@ -97,14 +97,14 @@ class Membership:
         except gossip.GossipError as error:
             raise StartError(str(error)) from None
         self._reader = asyncio.create_task(self._read(events), name="membership")
-        self._follower = asyncio.create_task(self._follow(), name="own address")
+        self._monitor_task = asyncio.create_task(self._monitor(), name="own address")
         self._on_change()
 
     def went_read_only(self) -> None:
         """Tells the others that this node stores nothing any more."""
-        self._tell(dataclasses.replace(self._tag, is_read_only=True))
+        self._publish_tag(dataclasses.replace(self._tag, is_read_only=True))
 
-    def _tell(self, tag: MeshTag) -> None:
+    def _publish_tag(self, tag: MeshTag) -> None:
         if tag != self._tag:
             self._tag = tag
             self._agent.set_tags({TAG: tag.encode()})
@@ -130,7 +130,7 @@ class Membership:
     async def aclose(self) -> None:
         """Leaves, and closes the sockets."""
         self._lags.close()
-        await _end(self._follower)  # first: it may be about to start discovery again
+        await _end(self._monitor_task)  # first: it may be about to start discovery again
         if self._reader is not None:
             await self._agent.leave()
         await self._agent.close()
@@ -291,7 +291,7 @@ class Membership:
     def _heard(self, name: str, at_ns: int) -> None:
         self._heard_ns[name] = max(at_ns, self._heard_ns.get(name, 0))
 
-    async def _follow(self) -> None:
+    async def _monitor(self) -> None:
         """Keeps the others informed of this node's address, and of whether it counts in majorities."""
         interface: str | None = None
         while True:
@@ -300,13 +300,13 @@ class Membership:
                     known = addresses()
                     # Looked up each time: an address may pass to a bridge that is made of its interface.
                     interface = known.get(self._agent.local.endpoint.host, interface)
-                    await self._be_found(successor(self._agent.local.endpoint.host, interface, known))
+                    await self._update_address(successor(self._agent.local.endpoint.host, interface, known))
             await asyncio.sleep(OWN_CHECK_S)
             # Most nodes have caught up by the first look, so that the tag stays as it is.
             if self._replica is not None:
-                self._tell(dataclasses.replace(self._tag, is_uncounted=not self._replica.is_reconciled))
+                self._publish_tag(dataclasses.replace(self._tag, is_uncounted=not self._replica.is_reconciled))
 
-    async def _be_found(self, now: str | None) -> None:
+    async def _update_address(self, now: str | None) -> None:
         before = self._agent.local.endpoint.host
         if before == now:
             self._warnings.lost_address(None)

@@ -32,7 +32,7 @@ def guess_address(version: int) -> str:
     Raises:
         ConfigError: there is no network.
     """
-    found = _on_the_way(version) or _on_an_interface(version, addresses())
+    found = _from_route(version) or _on_an_interface(version, addresses())
     if found is not None:
         return found
     other, bind = (6, "::") if version == 4 else (4, "0.0.0.0")  # noqa: S104 - only named
@@ -42,13 +42,13 @@ def guess_address(version: int) -> str:
     raise ConfigError(message)
 
 
-def _on_the_way(version: int) -> str | None:
+def _from_route(version: int) -> str | None:
     """The address that the kernel would send from."""
     family = socket.AF_INET if version == 4 else socket.AF_INET6
     with contextlib.suppress(OSError), contextlib.closing(socket.socket(family, socket.SOCK_DGRAM)) as probe:
         probe.connect(_PROBE_ADDRESSES[version])
         found = str(probe.getsockname()[0])
-        if _is_found_by_others(found):
+        if _is_externally_usable(found):
             return found
     return None
 
@@ -58,7 +58,7 @@ def _on_an_interface(version: int, known: Mapping[str, str]) -> str | None:
     usable = [
         address
         for address, name in known.items()
-        if ipaddress.ip_address(address).version == version and _is_found_by_others(address) and _is_up(name)
+        if ipaddress.ip_address(address).version == version and _is_externally_usable(address) and _is_up(name)
     ]
     return min(
         usable,
@@ -67,7 +67,7 @@ def _on_an_interface(version: int, known: Mapping[str, str]) -> str | None:
     )
 
 
-def _is_found_by_others(host: str) -> bool:
+def _is_externally_usable(host: str) -> bool:
     """Whether other machines can use an address as it is written."""
     address = ipaddress.ip_address(host)
     is_scoped = address.version == 6 and address.is_link_local
@@ -129,7 +129,7 @@ def require_own(config: NodeConfig) -> None:
         except OSError as error:
             if error.errno != errno.EADDRNOTAVAIL:
                 continue  # the server that is to listen there says what is wrong
-            own = ", ".join(filter(_is_found_by_others, addresses())) or "none beyond loopback"
+            own = ", ".join(filter(_is_externally_usable, addresses())) or "none beyond loopback"
             raise ConfigError(
                 f"{setting}: {host} is no address of this machine, which has {own}; set it by {how_to_set(setting)}"
             ) from None

@@ -32,7 +32,7 @@ _ASK_TIMEOUT_NS: Final = 1_000_000_000
 _AT_ONCE: Final = 256
 
 
-async def hand_on(engine: Engine, peers: Iterable[str], *, wall_ms: int) -> int:
+async def transfer_rights(engine: Engine, peers: Iterable[str], *, wall_ms: int) -> int:
     """Transfers all rights of this node to the first peer that answers; the number of counters.
 
     Without such a peer they stay where they are: another run of a node can `reclaim` them.
@@ -43,7 +43,7 @@ async def hand_on(engine: Engine, peers: Iterable[str], *, wall_ms: int) -> int:
         return 0
     try:
         async with asyncio.timeout(TRANSFER_TIMEOUT_S):
-            if peer := await _hand_on(engine, peers, rights, wall_ms):
+            if peer := await _transfer_all(engine, peers, rights, wall_ms):
                 logs.event(_LOG, logging.INFO, "rights.handed_on", counters=len(rights), peer=peer)
                 return len(rights)
     except (CommitLost, TimeoutError):
@@ -52,7 +52,7 @@ async def hand_on(engine: Engine, peers: Iterable[str], *, wall_ms: int) -> int:
     return 0
 
 
-async def _hand_on(engine: Engine, peers: Iterable[str], rights: dict[EntryKey, int], wall_ms: int) -> str | None:
+async def _transfer_all(engine: Engine, peers: Iterable[str], rights: dict[EntryKey, int], wall_ms: int) -> str | None:
     """Transfers all held rights; the peer that has them, or None."""
     key = next(iter(rights))
     heir = await first_answer(engine, peers, key)

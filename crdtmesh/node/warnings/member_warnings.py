@@ -16,7 +16,7 @@ from crdtmesh.node.warnings.failed_joins import FailedJoins
 from crdtmesh.node.warnings.table import Condition
 from crdtmesh.node.warnings.voter_warnings import voter_warnings
 
-_OF_STRANGERS: Final = (Condition.OTHER_KEYS, Condition.HIDDEN)
+_REJECTED_PACKETS: Final = (Condition.OTHER_KEYS, Condition.HIDDEN)
 _OTHER_KEYS: Final = frozenset({gossip.RejectReason.DECRYPTION, gossip.RejectReason.LABEL})
 
 
@@ -40,7 +40,7 @@ class MemberWarnings:
         if isinstance(event, gossip.MemberEvent):
             if event.change is gossip.MemberChange.JOINED:
                 self._noted.end(Condition.NAME_TAKEN, event.member.name)
-                if is_out_of_reach(self._address, event.member.endpoint.host):
+                if is_unreachable_from(self._address, event.member.endpoint.host):
                     self._noted.log(Condition.APART, self._apart(event.member))
                 if self._is_of_another_cluster(event.member):
                     self._noted.log(Condition.OTHER_CLUSTER, self._ignored(event.member))
@@ -49,7 +49,7 @@ class MemberWarnings:
         elif isinstance(event, gossip.ProbeFinished):
             member = self._agent.member(event.target)
             if member is not None and event.outcome is gossip.ProbeOutcome.ACKED:
-                for condition in _OF_STRANGERS:
+                for condition in _REJECTED_PACKETS:
                     self._noted.end(condition, member.endpoint.host)
         elif isinstance(event, gossip.JoinFinished):
             self._contacted(event)
@@ -83,7 +83,7 @@ class MemberWarnings:
             unlinked: those of the present members to which no link is up: they confirm nothing, regardless of gossip.
         """
         found = self._noted.shown()
-        found += [self._apart(each) for each in present if is_out_of_reach(self._address, each.endpoint.host)][:1]
+        found += [self._apart(each) for each in present if is_unreachable_from(self._address, each.endpoint.host)][:1]
         if len(present) <= 1:  # else the clusters may share one network of gossip on purpose
             others = (each for each in self._agent.members() if each.is_present and self._is_of_another_cluster(each))
             found += [self._ignored(each) for each in others][:1] or self._contacts.shown(now_s=time.monotonic())
@@ -94,7 +94,7 @@ class MemberWarnings:
         return self._agent.local.endpoint.host
 
     def _contacted(self, event: gossip.JoinFinished) -> None:
-        if event.error is not None and self._noted.shown(*_OF_STRANGERS):
+        if event.error is not None and self._noted.shown(*_REJECTED_PACKETS):
             return  # the reason is told already, and it is no closed port
         is_alone = not any(each.is_present and each.name != self._node for each in self._agent.members())
         self._contacts.finished(str(event.endpoint), event.error, is_alone=is_alone, now_s=time.monotonic())
@@ -110,7 +110,7 @@ class MemberWarnings:
         return Condition.APART.says(address=self._address, name=member.name, host=member.endpoint.host)
 
 
-def is_out_of_reach(own: str, other: str) -> bool:
+def is_unreachable_from(own: str, other: str) -> bool:
     """Whether a node on another machine was told an address that only this machine reaches."""
     return is_loopback(own) and not is_loopback(other) and not is_here(other)
 

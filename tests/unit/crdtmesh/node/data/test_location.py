@@ -5,7 +5,7 @@ import pytest
 
 from crdtmesh.common.entry_keys import MESH_SYSTEM
 from crdtmesh.config.settings import NodeConfig
-from crdtmesh.node.data.location import data_elsewhere, goes_with_node, missed_data, warnings_of_room
+from crdtmesh.node.data.location import data_elsewhere, disk_space_warnings, goes_with_node, missed_data
 from crdtmesh.persistence.directory_lock import lock
 from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore
 from crdtmesh.replication.outputs import EntryKey
@@ -85,9 +85,9 @@ def test_a_disk_that_is_nearly_full_is_told_of_before_it_refuses_a_write(
         monkeypatch.setattr(os, "statvfs", lambda _: found)
 
     with_blocks(20_000)
-    assert [] == warnings_of_room(tmp_path)
+    assert [] == disk_space_warnings(tmp_path)
     with_blocks(3_000)
-    (text,) = warnings_of_room(tmp_path)
+    (text,) = disk_space_warnings(tmp_path)
     assert f"the disk of {tmp_path} has 11 MiB left" in text
     with_blocks(0, of=0)
-    assert [] == warnings_of_room(tmp_path), "the file system does not say"
+    assert [] == disk_space_warnings(tmp_path), "the file system does not say"

@@ -60,7 +60,7 @@ def test_without_a_gateway_an_interface_that_is_up_gives_the_address(
         (tmp_path / name / "operstate").write_text(f"{state}\n")
     (tmp_path / "docker0" / "bridge").mkdir()
     monkeypatch.setattr(own_address, "_INTERFACES", tmp_path)
-    monkeypatch.setattr(own_address, "_on_the_way", lambda version: None)
+    monkeypatch.setattr(own_address, "_from_route", lambda version: None)
     known = {"127.0.0.1": "lo", "10.9.9.9": "eth1", **BEFORE, "169.254.3.3": "eth0", "fd00::4": "eth0"}
     monkeypatch.setattr(own_address, "addresses", lambda: known)
 
@@ -70,7 +70,7 @@ def test_without_a_gateway_an_interface_that_is_up_gives_the_address(
 
 
 def test_a_machine_with_the_other_ip_version_alone_is_told_how_to_use_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(own_address, "_on_the_way", lambda version: None)
+    monkeypatch.setattr(own_address, "_from_route", lambda version: None)
     monkeypatch.setattr(own_address, "addresses", lambda: {"127.0.0.1": "lo", "fd00::4": "eth0"})
 
     with pytest.raises(ConfigError, match="set bind to ::"):

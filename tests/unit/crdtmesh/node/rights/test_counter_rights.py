@@ -79,7 +79,7 @@ async def test_heir_may_take_what_the_stopping_node_held() -> None:
     change(both["a"], KEY, "decrement", 3)
     change(both["a"], OTHER, "increment", 5)
 
-    assert 1 == await counter_rights.hand_on(both["a"], ["b"], wall_ms=1_000)
+    assert 1 == await counter_rights.transfer_rights(both["a"], ["b"], wall_ms=1_000)
 
     change(both["b"], KEY, "decrement", 7)
     view = both["b"].replica.read(KEY)
@@ -92,16 +92,16 @@ async def test_a_peer_that_stops_as_well_is_no_heir() -> None:
     change(three["a"], KEY, "increment", 10)
     await three["b"].drain()
 
-    assert 1 == await counter_rights.hand_on(three["a"], ["b", "c"], wall_ms=1_000)
+    assert 1 == await counter_rights.transfer_rights(three["a"], ["b", "c"], wall_ms=1_000)
 
     change(three["c"], KEY, "decrement", 10)
 
 
 async def test_rights_stay_where_they_are_without_an_heir(caplog: pytest.LogCaptureFixture) -> None:
     alone = engines("a")["a"]
-    assert 0 == await counter_rights.hand_on(alone, [], wall_ms=1_000)
+    assert 0 == await counter_rights.transfer_rights(alone, [], wall_ms=1_000)
     assert "rights.stranded" not in caplog.text
     change(alone, KEY, "increment", 10)
-    assert 0 == await counter_rights.hand_on(alone, ["gone"], wall_ms=1_000)
+    assert 0 == await counter_rights.transfer_rights(alone, ["gone"], wall_ms=1_000)
     assert "rights.stranded" in caplog.text
     change(alone, KEY, "decrement", 10)

@@ -4,7 +4,7 @@ import pytest
 
 import gossip
 from crdtmesh.node.mesh_tag import TAG, MeshTag, cluster_hash
-from crdtmesh.node.warnings.member_warnings import MemberWarnings, is_out_of_reach
+from crdtmesh.node.warnings.member_warnings import MemberWarnings, is_unreachable_from
 
 
 @pytest.mark.parametrize(
@@ -12,7 +12,7 @@ from crdtmesh.node.warnings.member_warnings import MemberWarnings, is_out_of_rea
     [("127.0.0.1", "192.0.2.1", True), ("127.0.0.1", "127.0.0.2", False), ("192.0.2.2", "192.0.2.1", False)],
 )
 def test_a_node_on_loopback_is_out_of_reach_of_other_machines(own: str, other: str, expected: bool) -> None:
-    assert expected is is_out_of_reach(own, other)
+    assert expected is is_unreachable_from(own, other)
 
 
 def agent_of(name: str, cluster: str, *join: gossip.Endpoint) -> gossip.Agent:
