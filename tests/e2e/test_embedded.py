@@ -247,7 +247,7 @@ async def test_a_node_that_can_not_start_says_why(tmp_path: Path) -> None:
     data = tmp_path / "home"
     data.mkdir()
     (data / DATABASE_NAME).write_text("no database")
-    with pytest.raises(StartError, match=r"did not start: error: .*no store of crdtmesh"):
+    with pytest.raises(StartError, match=r"did not start: error: .*not a crdtmesh store"):
         await crdtmesh.embedded("home", data_dir=data).__aenter__()
 
 

@@ -97,14 +97,14 @@ def test_file_that_is_no_database_is_refused_and_not_touched(tmp_path: Path) -> 
     (tmp_path / DATABASE_NAME).write_bytes(b"not a database" * 1000)
     (tmp_path / LOCK_NAME).touch()
     before = contents(tmp_path)
-    with pytest.raises(CorruptRecord, match="no store of crdtmesh"):
+    with pytest.raises(CorruptRecord, match="not a crdtmesh store"):
         SqliteStore(options(tmp_path), ignore).open()
     assert before == contents(tmp_path)
 
 
 def test_database_of_something_else_is_refused(tmp_path: Path) -> None:
     change(tmp_path / DATABASE_NAME, "CREATE TABLE bookmarks (url TEXT)")
-    with pytest.raises(CorruptRecord, match="no store of crdtmesh"):
+    with pytest.raises(CorruptRecord, match="not a crdtmesh store"):
         SqliteStore(options(tmp_path), ignore).open()
 
 
