@@ -9,7 +9,7 @@ from typing import Final
 
 from crdtmesh.config.settings import NodeConfig
 from crdtmesh.engine.engine import wall_clock_ms
-from crdtmesh.replication.options import OFFLOAD_BYTES_MIN, PUSHES_GATHERED_NS, ReplicationOptions
+from crdtmesh.replication.options import OFFLOAD_BYTES_MIN, PUSH_BATCH_NS, ReplicationOptions
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.options import RuntimeOptions
 from crdtmesh.runtime.registry.placement import Placement
@@ -23,14 +23,14 @@ def make_replica(config: NodeConfig) -> Replica:
     """An empty replica under a fresh id, to be loaded from the disk."""
     return Replica(
         ReplicationOptions(
-            apart_bytes_min=OFFLOAD_BYTES_MIN,
+            offload_bytes_min=OFFLOAD_BYTES_MIN,
             expected_nodes=config.expected_nodes,
             ttl_rules=config.ttl_rules,
             expiry_wait_ms_max=config.ttl_wait_s * 1000,
             durability_rules=config.durability_rules,
             document_bytes_max=config.document_mb_max * 1024 * 1024,
             keeps_deleted=not config.document_gc,
-            pushes_gathered_ns=PUSHES_GATHERED_NS,
+            push_batch_ns=PUSH_BATCH_NS,
             push_interval_ns=config.push_interval_ms * _MILLISECOND_NS,
         ),
         node=config.name,

@@ -16,7 +16,7 @@ from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.log.checkpoint import Checkpoints, clock_record, counted_bytes
 from crdtmesh.replication.log.durability import Durability
 from crdtmesh.replication.log.formats import FormatTracker
-from crdtmesh.replication.options import POSTPONED_BYTES_MAX, PUSHES_GATHERED_MS
+from crdtmesh.replication.options import POSTPONED_BYTES_MAX, PUSH_WRITE_DELAY_MS
 from crdtmesh.replication.outputs import Changed, EntryKey, Persist
 from crdtmesh.replication.push.outbox import FrameEncoder
 from crdtmesh.replication.push.recent_frames import RecentFrames
@@ -71,7 +71,7 @@ class EventWriter:
             event: the event's dots and deltas.
             push: the body of a PUSH that contains only this event, if it is already encoded.
         """
-        self._kernel.due.add(FlushStep.OUTLET)
+        self._kernel.due.add(FlushStep.EVENT_WRITER)
         for part in event.parts:
             self.formats.check(part.name, part.delta.store)
         if shard.system == MESH_SYSTEM:
@@ -119,7 +119,7 @@ class EventWriter:
         if interval_ms == SYNC_MS and self.relay.is_on:  # events are forwarded only once they are on disk
             self.log(message, len(events))
         elif interval_ms == SYNC_MS:
-            self._postpone(PUSHES_GATHERED_MS)
+            self._postpone(PUSH_WRITE_DELAY_MS)
             self._log_later(message, len(events), self._kernel.barrier.defer)
         else:
             self._postpone(interval_ms)
@@ -135,7 +135,7 @@ class EventWriter:
         self._log_rows += 1
         self._log_bytes += counted
         self.checkpoints.logged(counted)
-        self._kernel.due.add(FlushStep.OUTLET)
+        self._kernel.due.add(FlushStep.EVENT_WRITER)
 
     def _postpone(self, interval_ms: int) -> None:
         if interval_ms != NEVER_MS:
@@ -145,9 +145,9 @@ class EventWriter:
     def settle(self) -> None:
         """Makes the next flush write all postponed records."""
         self._is_settling = True
-        self._kernel.due.add(FlushStep.OUTLET)
+        self._kernel.due.add(FlushStep.EVENT_WRITER)
 
-    def give_up(self) -> None:
+    def drop_unsent(self) -> None:
         """Drops the events that are waiting to be written or sent. Called when the disk has failed."""
         self._kernel.timers.cancel((Timer.WRITE, None))
         self._unsent.clear()
@@ -188,13 +188,13 @@ class EventWriter:
         if not kernel.is_tainted:
             kernel.group = self._close_group()
             if self.checkpoints.is_running:
-                kernel.due.add(FlushStep.OUTLET)
+                kernel.due.add(FlushStep.EVENT_WRITER)
             else:
-                kernel.due.discard(FlushStep.OUTLET)  # records logged during this flush are already in the group
+                kernel.due.discard(FlushStep.EVENT_WRITER)  # records logged during this flush are already in the group
         if self.relay.is_on:
-            gathered = self.relay.take(kernel.now_ns)
-            if gathered is not None:
-                kernel.wait(gathered)
+            relayed = self.relay.take(kernel.now_ns)
+            if relayed is not None:
+                kernel.wait(relayed)
 
     def _close_group(self) -> Persist | None:
         if self._unsent:
@@ -245,27 +245,27 @@ class EventWriter:
 
     # --- forwarding along the push tree
 
-    def gather(self, system: str, sections: Iterable[messages.ShardEvents], size_bytes: int, peer: str) -> None:
+    def add_to_relay(self, system: str, sections: Iterable[messages.ShardEvents], size_bytes: int, peer: str) -> None:
         """Adds the events that a peer pushed to the batch for this node's tree neighbours."""
         self.relay.add(system, sections, size_bytes, peer)
-        self._kernel.due.add(FlushStep.OUTLET)
+        self._kernel.due.add(FlushStep.EVENT_WRITER)
 
     def hurry(self) -> None:
         """Stops delaying pushes for batching, because this node is about to stop."""
         self.relay.hurry()
         self._kernel.outbox.hurry()
-        self._kernel.due.add(FlushStep.OUTLET)
+        self._kernel.due.add(FlushStep.EVENT_WRITER)
 
-    def pass_on(self, gathered: RelayBatch, error: str | None) -> None:
+    def forward(self, relayed: RelayBatch, error: str | None) -> None:
         """Forwards a batch of events to the tree neighbours once it is on disk. Does nothing if the commit failed."""
         if error is not None:
             return
         systems, outbox = self._kernel.systems, self._kernel.outbox
-        for name in gathered.systems:
+        for name in relayed.systems:
             system = systems.get(name)
             assert system is not None
             head = messages.header(messages.Kind.PUSH, systems.shards, name)
             for peer in self.relay.neighbours(outbox.peers):
-                for sections in self.relay.pushes(gathered, system, peer):
-                    for body, _ in self._frames.encode_apart(system.table, systems.clock.time, sections):
+                for sections in self.relay.pushes(relayed, system, peer):
+                    for body, _ in self._frames.encode_separately(system.table, systems.clock.time, sections):
                         outbox.push(head + body, peer)

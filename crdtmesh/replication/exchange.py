@@ -1,8 +1,8 @@
 """Exchanges events with peers: applies the events that they send, and sends the events that they lack.
 
 `anti_entropy` decides which messages to send, and `state.stability` decides how far the dot index may be trimmed. This
-module drives both, from timers (`on_chore`) and from incoming messages (`Receiver`). A peer that lacks events which
-were already trimmed from the index gets a shard transfer (`transfer`).
+module drives both, from timers (`on_maintenance`) and from incoming messages (`Receiver`). A peer that lacks events
+which were already trimmed from the index gets a shard transfer (`transfer`).
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -33,61 +33,61 @@ class Exchange:
     """Keeps this replica and its peers converged.
 
     Args:
-        outlet: logs the events received from peers.
+        event_writer: logs the events received from peers.
         repairer: schedules anti-entropy rounds and repairs.
         quorum: provides the voter lists.
         transfer: transfers whole shards.
-        long_messages: decodes large messages in a worker thread.
+        offloaded_messages: decodes large messages in a worker thread.
 
     Attributes:
         trimmer: trims old events from the dot indexes.
-        on_chore: the handler of each maintenance task.
+        on_maintenance: the handler of each maintenance task.
     """
 
     def __init__(
         self,
         kernel: Kernel,
-        outlet: EventWriter,
+        event_writer: EventWriter,
         repairer: Repairer,
         quorum: Quorum,
         transfer: Transfer,
-        long_messages: OffloadedMessages,
+        offloaded_messages: OffloadedMessages,
     ) -> None:
         self.trimmer: Final = Trimmer(kernel.options, quorum.voters.of, node=kernel.node, now_ns=kernel.now_ns)
-        kernel.chores.arm(MaintenanceTask.TRIM, self.trimmer.next_ns)
+        kernel.maintenance.arm(MaintenanceTask.TRIM, self.trimmer.next_ns)
         self._kernel: Final = kernel
         self._systems: Final = kernel.systems
-        self._outlet: Final = outlet
+        self._event_writer: Final = event_writer
         self._repairer: Final = repairer
         self._quorum: Final = quorum
         self._transfer: Final = transfer
-        self._long_messages: Final = long_messages
-        self.on_chore: Final[Mapping[MaintenanceTask, Callable[[], None]]] = {
+        self._offloaded_messages: Final = offloaded_messages
+        self.on_maintenance: Final[Mapping[MaintenanceTask, Callable[[], None]]] = {
             MaintenanceTask.ROUND: self._begin_round,
-            MaintenanceTask.LACK: repairer.ask_for_lacks,
+            MaintenanceTask.LACK: repairer.request_missing,
             MaintenanceTask.TRIM: self._trim,
         }
         # Shards that anti-entropy skips because a large message that is being decoded may contain their missing events.
         # The value is the time at which skipping began, or at which the shard was last compared.
-        self._spared: dict[tuple[str, int], int] = {}
+        self._skipped: dict[tuple[str, int], int] = {}
 
     # --- maintenance tasks
 
     def _begin_round(self) -> None:
         """Starts an anti-entropy round, and lets quorum requests and shard transfers retry or time out."""
-        self._repairer.begin_round(self._outlet.relay)
+        self._repairer.begin_round(self._event_writer.relay)
         self._quorum.ask_again()
         self._transfer.advance()
 
     def _trim(self) -> None:
         """Trims the events that all members have applied from the dot indexes."""
-        is_writing, transfer = self._outlet.checkpoints.is_running, self._transfer
+        is_writing, transfer = self._event_writer.checkpoints.is_running, self._transfer
         trimmed = self.trimmer.tick(
             self._systems, is_held=lambda shard: is_writing or transfer.holds(shard), now_ns=self._kernel.now_ns
         )
         for shard in trimmed:
             self._repairer.trimmed(shard)
-        self._kernel.chores.arm(MaintenanceTask.TRIM, self.trimmer.next_ns)
+        self._kernel.maintenance.arm(MaintenanceTask.TRIM, self.trimmer.next_ns)
 
     # --- peer messages, by kind
 
@@ -96,26 +96,26 @@ class Exchange:
         digests = unpack_digests(packed, self._systems.shards)
         for system, numbers in self._repairer.differing(digests, self._systems).items():
             held = self._systems.get(system)
-            if any(held is None or not self._is_spared(held.find(number)) for number in numbers):
+            if any(held is None or not self._is_skipped(held.find(number)) for number in numbers):
                 mark = digests[system].mark if system in digests else b""
-                answer = self._repairer.vectors(system, numbers, self._systems, peer=source, mark=mark)
-                self._kernel.send(source, answer)
+                response = self._repairer.vectors(system, numbers, self._systems, peer=source, mark=mark)
+                self._kernel.send(source, response)
             if system in digests and system in self._systems:
                 equal = set(range(self._systems.shards)).difference(numbers)
-                self._agreed(system, equal)
+                self._mark_equal(system, equal)
                 for shard in self._systems.get(system) or ():
                     if shard.number in equal:
                         self.trimmer.agreed(source, shard)
 
     def on_push(self, source: str, push: wire.Push, system: System, frame: wire.Frame) -> None:
         """Handles a PUSH: applies the peer's own events, or the events that it forwards for other nodes."""
-        if self._long_messages.hold_back(frame, source, push):
+        if self._offloaded_messages.hold_back(frame, source, push):
             return
-        if self._long_messages.join_apart(frame, source, push, system):
+        if self._offloaded_messages.offload_join(frame, source, push, system):
             return
         self._systems.keep(system)
         self._kernel.witness(push.clock, source)
-        recent = self._outlet.recent(system.name)
+        recent = self._event_writer.recent(system.name)
         fresh: list[tuple[Shard, Event]] = []
         count = 0
         for number, events in push.sections:
@@ -134,27 +134,27 @@ class Exchange:
         for shard, event in fresh:
             for part in event.parts:
                 shard.entries.make(part.name, part.data_type)
-        if self._outlet.relay.is_on:
-            self._outlet.gather(system.name, push.sections, len(frame.message), source)
+        if self._event_writer.relay.is_on:
+            self._event_writer.add_to_relay(system.name, push.sections, len(frame.message), source)
         if not fresh:
             return
         recent.remember(frame.message, push.sections)
-        self._outlet.log_push(frame.message, system.name, [event for _, event in fresh])
+        self._event_writer.log_push(frame.message, system.name, [event for _, event in fresh])
         size_bytes = len(frame.message) * len(fresh) // count
-        apply_events(self._outlet, fresh, size_bytes, ready=self._long_messages.ready)
+        apply_events(self._event_writer, fresh, size_bytes, ready=self._offloaded_messages.ready)
 
     def on_vectors(self, source: str, vectors: Vectors, system: System, _: wire.Frame) -> None:
         """Handles a VECTORS, which has the peer's applied sets of the shards that differ."""
-        self._systems.require_slot(system.name)  # first, because `told` remembers the vectors
-        told = self._repairer.told(source, system.name, vectors)
-        if told is None:
+        self._systems.require_slot(system.name)  # first, because `expand` caches the vectors
+        expanded = self._repairer.expand(source, system.name, vectors)
+        if expanded is None:
             self._kernel.reject(source, "stale_vectors", "they build on vectors that are not remembered here")
             return
         self._systems.keep(system)
-        named = [number for number, _ in told]
-        self._compare([(system.shard(number), theirs) for number, theirs in told], source, is_back=False)
+        named = [number for number, _ in expanded]
+        self._compare([(system.shard(number), theirs) for number, theirs in expanded], source, is_back=False)
         # The response lists every shard that differs, so the remaining shards are equal.
-        self._agreed(system.name, set(range(self._systems.shards)).difference(named))
+        self._mark_equal(system.name, set(range(self._systems.shards)).difference(named))
 
     def on_repair(self, source: str, repair: wire.Repair, system: System, frame: wire.Frame) -> None:
         """Handles a REPAIR: joins the states of entries for which this replica was missing events."""
@@ -167,12 +167,12 @@ class Exchange:
         for state in repair.entries:
             self._kernel.check_own_dots(shard, state.context, source)
         changes, has_grown = apply_repair(
-            self._outlet, shard, repair, len(frame.message), ready=self._long_messages.ready
+            self._event_writer, shard, repair, len(frame.message), ready=self._offloaded_messages.ready
         )
         if changes or has_grown:
             if repair.session != NO_SESSION:
                 self._repairer.troubled()
-            self._outlet.log(frame.message)
+            self._event_writer.log(frame.message)
         if repair.wants_ack:
             self._kernel.tell(
                 source, wire.Kind.ACK, body_of(ReplicaTable(), wire.ACK.write, wire.Ack(repair.session, repair.chunk))
@@ -183,36 +183,36 @@ class Exchange:
     def on_ack(self, source: str, ack: wire.Ack) -> None:
         """Handles an ACK for a chunk of a repair or a shard transfer, and sends the next chunks."""
         self._repairer.on_ack(source, ack)
-        self._hand_over(source)
-        self._transfer.handovers.on_ack(source, ack)
+        self._transfer_overfull(source)
+        self._transfer.outgoing.on_ack(source, ack)
         self._transfer.advance()
 
     def _compare(self, vectors: Sequence[tuple[Shard, CausalContext]], source: str, *, is_back: bool) -> None:
         """Sends a peer the events that it lacks, and records its applied sets. Ignores shards that are skipped."""
-        handovers = self._transfer.handovers
-        vectors = [(shard, theirs) for shard, theirs in vectors if not self._is_spared(shard)]
+        outgoing = self._transfer.outgoing
+        vectors = [(shard, theirs) for shard, theirs in vectors if not self._is_skipped(shard)]
         reachable: list[tuple[Shard, CausalContext]] = []
         for shard, theirs in vectors:
             self._kernel.check_own_dots(shard, theirs, source)
             self.trimmer.reported(source, shard, theirs)
             self._repairer.catch_up.compared(shard, theirs)
             if not shard.reaches(theirs):
-                handovers.begin(source, shard, theirs)
-            elif not handovers.serves(source, shard):
+                outgoing.begin(source, shard, theirs)
+            elif not outgoing.serves(source, shard):
                 reachable.append((shard, theirs))
         self._repairer.on_vectors(source, reachable, is_back=is_back)
-        self._hand_over(source)
+        self._transfer_overfull(source)
         self._transfer.advance()
 
     # --- internals
 
-    def _hand_over(self, peer: str) -> None:
+    def _transfer_overfull(self, peer: str) -> None:
         """Starts a shard transfer for each repair that omitted entries because they did not fit in a message."""
         for session in self._repairer.overfull:
-            self._transfer.handovers.begin(peer, session.shard, session.theirs)
+            self._transfer.outgoing.begin(peer, session.shard, session.theirs)
         self._repairer.overfull.clear()
 
-    def _is_spared(self, shard: Shard | None) -> bool:
+    def _is_skipped(self, shard: Shard | None) -> bool:
         """Returns True if anti-entropy should skip a shard because a large message for it is being decoded.
 
         That message may contain the missing events. If large messages arrive continuously, the shard is still compared
@@ -221,16 +221,16 @@ class Exchange:
         if shard is None:
             return False
         name = shard.system, shard.number
-        if not self._long_messages.is_reading(shard):
-            self._spared.pop(name, None)
+        if not self._offloaded_messages.is_reading(shard):
+            self._skipped.pop(name, None)
             return False
         now_ns = self._kernel.now_ns
-        if now_ns - self._spared.setdefault(name, now_ns) < self._kernel.options.repair_timeout_ns:
+        if now_ns - self._skipped.setdefault(name, now_ns) < self._kernel.options.repair_timeout_ns:
             return True
-        self._spared[name] = now_ns
+        self._skipped[name] = now_ns
         return False
 
-    def _agreed(self, system: str, numbers: set[int]) -> None:
-        for number in numbers if self._spared else ():
-            self._spared.pop((system, number), None)
+    def _mark_equal(self, system: str, numbers: set[int]) -> None:
+        for number in numbers if self._skipped else ():
+            self._skipped.pop((system, number), None)
         self._repairer.catch_up.agreed(system, numbers)

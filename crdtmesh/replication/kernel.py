@@ -53,7 +53,7 @@ class Kernel:
         now_ns, wall_ms: the monotonic and wall-clock time that the driver last supplied.
         turn_ns: the time of the driver's last `tick`.
         timers: deadlines of waiting calls and postponed work.
-        chores: deadlines of the maintenance tasks that keep replicas converged.
+        maintenance: deadlines of the maintenance tasks that keep replicas converged.
         due: the components that have work to do before the open commit group is closed. A component is added by itself
             or by the code that changes its inputs. The other components are not called.
         takers: callbacks for internal tickets, by ticket type. A callback receives the ticket, and None on success or
@@ -83,12 +83,12 @@ class Kernel:
         self.now_ns = self.turn_ns = now_ns
         self.wall_ms = wall_ms
         self.timers: Final[Timers[TimerKey]] = Timers()
-        self.chores: Final[Timers[MaintenanceTask]] = Timers()
+        self.maintenance: Final[Timers[MaintenanceTask]] = Timers()
         self.due: Final[set[FlushStep]] = set()
         self.takers: Final[dict[type, Callable[[Any, str | None], None]]] = {}
         self.barrier: Final = CommitBarrier()
         self.group: Persist | None = None
-        self.outbox: Final = Outbox(options.outgoing_bytes_per_peer_max, options.pushes_gathered_ns)
+        self.outbox: Final = Outbox(options.outgoing_bytes_per_peer_max, options.push_batch_ns)
         self.events: Final = events
         self.read_only_reason: str | None = "read_only is set in the options" if options.read_only else None
         self.is_tainted = False
@@ -98,8 +98,8 @@ class Kernel:
     def next_deadline_ns(self, expiring_ms: int) -> int | None:
         """Returns the earliest deadline, or None if there is none. `expiring_ms` is a wall-clock time."""
         due_ns = self.timers.due_ns
-        if self.chores.due_ns < due_ns and self.outbox and self.read_only_reason is None:
-            due_ns = self.chores.due_ns
+        if self.maintenance.due_ns < due_ns and self.outbox and self.read_only_reason is None:
+            due_ns = self.maintenance.due_ns
         if expiring_ms != NEVER_DUE_MS:
             due_ns = min(due_ns, self.now_ns + max(0, expiring_ms - self.wall_ms) * _MILLISECOND_NS)
         return None if due_ns == NEVER_NS else due_ns
@@ -191,13 +191,13 @@ class Kernel:
         if ticket is None:
             return
         if self.is_tainted:
-            self._give_back(ticket, self.read_only_reason or "")
+            self._complete(ticket, self.read_only_reason or "")
         elif not self.barrier.wait(ticket):
-            self._give_back(ticket, None)
+            self._complete(ticket, None)
         elif self.barrier.is_open_awaited:
-            self.due.add(FlushStep.OUTLET)
+            self.due.add(FlushStep.EVENT_WRITER)
 
-    def _give_back(self, ticket: Hashable, error: str | None) -> None:
+    def _complete(self, ticket: Hashable, error: str | None) -> None:
         taker = self.takers.get(type(ticket))
         if taker is not None:
             taker(ticket, error)
@@ -211,7 +211,7 @@ class Kernel:
         if not self.barrier.hold(peer, message):
             self.outbox.send(peer, message)
         elif self.barrier.is_open_awaited:
-            self.due.add(FlushStep.OUTLET)
+            self.due.add(FlushStep.EVENT_WRITER)
 
     def tell(self, peer: str, kind: messages.Kind, body: bytes, system: str = "") -> None:
         """Adds a header to a body and passes it to `send`. `system` is empty if the message concerns no system."""
@@ -222,7 +222,7 @@ class Kernel:
     def keep(self, record: Record) -> None:
         """Adds a record to the open commit group."""
         self.barrier.record(record)
-        self.due.add(FlushStep.OUTLET)
+        self.due.add(FlushStep.EVENT_WRITER)
 
     def require_writable(self) -> None:
         """Checks that this replica can create events now.
@@ -251,7 +251,7 @@ class Kernel:
                 else:
                     self.outbox.send(peer, message)
             for ticket in group.tickets:
-                self._give_back(ticket, None)
+                self._complete(ticket, None)
         return self.has_news
 
     def persist_failed(self, reason: str) -> None:
@@ -262,5 +262,5 @@ class Kernel:
         self.read_only_reason = reason
         for group in self.barrier.abandon():
             for ticket in group.tickets:
-                self._give_back(ticket, reason)
+                self._complete(ticket, reason)
         self.events.append(ReadOnly(reason))

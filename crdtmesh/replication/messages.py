@@ -59,7 +59,7 @@ class Kind(enum.IntEnum):
     TAKEOVER = 25
     AUDIT = 26
     # Has no body. The sender accepts compressed pushes, and has no reference pushes yet (`push.compression`).
-    ANEW = 27
+    PUSH_RESET = 27
     # Requests to voters and their responses; see `quorum.messages`.
     CONFIRM = 32
     CONFIRMED = 33
@@ -157,22 +157,22 @@ class Ack(NamedTuple):
 class NameWriter:
     """Writes each distinct string once, and refers to it by index after that."""
 
-    __slots__ = ("_places", "_writer")
+    __slots__ = ("_indexes", "_writer")
 
     def __init__(self, writer: Writer) -> None:
         self._writer = writer
-        self._places: dict[str, int] = {}
+        self._indexes: dict[str, int] = {}
 
     def write(self, name: EntryName) -> None:
         """Writes the key and the type of an entry."""
-        places = self._places
+        indexes = self._indexes
         for text in name:
-            place = places.get(text)
-            if place is None:
-                places[text] = len(places)
+            index = indexes.get(text)
+            if index is None:
+                indexes[text] = len(indexes)
                 self._writer.text(text)
             else:
-                self._writer.integer(place)
+                self._writer.integer(index)
 
 
 class NameReader:
@@ -327,11 +327,11 @@ def _read_event(reader: Reader, names: NameReader, following: Dot) -> Event:
     else:
         first, last = _read_run(reader)
     parts = [_read_part(reader, names) for _ in range(keys or 1)]
-    spoken = parts[0].delta.context
+    covered = parts[0].delta.context
     for part in parts[1:]:
-        spoken = spoken.union(part.delta.context)
-    is_joined = len(parts) == 1 and first in spoken and last in spoken
-    if not is_joined and not covers(spoken, first, last):
+        covered = covered.union(part.delta.context)
+    is_joined = len(parts) == 1 and first in covered and last in covered
+    if not is_joined and not covers(covered, first, last):
         raise CodecError("an event's deltas don't speak for all of its dots")
     return Event(first, last, tuple(parts))
 

@@ -11,7 +11,7 @@ from crdtmesh.crdts.core.base import Delta
 from crdtmesh.persistence.errors import CorruptRecord
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.state.entry import Entry
-from crdtmesh.replication.state.events import EntryName, KeyDelta, are_applied, spoken_by
+from crdtmesh.replication.state.events import EntryName, KeyDelta, are_applied, combined_context
 from crdtmesh.replication.state.large_pieces import DOCUMENT_TYPE
 from crdtmesh.replication.state.shard import Ready, Shard
 from crdtmesh.replication.state.systems import System
@@ -37,7 +37,7 @@ class OffloadedJoin:
     def __init__(self, shard: Shard, deltas: Iterable[KeyDelta]) -> None:
         self._shard: Final = shard
         self._known: Final = shard.known.copy()
-        self._parts: Final = [_noted(shard.entries.find(delta.name), delta) for delta in deltas]
+        self._parts: Final = [_capture(shard.entries.find(delta.name), delta) for delta in deltas]
         self.ready: dict[EntryName, Ready] = {}
 
     @classmethod
@@ -57,8 +57,8 @@ class OffloadedJoin:
             shard = system.shard(message.shard)
             if are_applied(message.entries, shard.applied):
                 return None
-            spoken = spoken_by(message.base, message.entries)
-            deltas = [KeyDelta(each.name, each.data_type, Delta(each.store, spoken)) for each in message.entries]
+            context = combined_context(message.base, message.entries)
+            deltas = [KeyDelta(each.name, each.data_type, Delta(each.store, context)) for each in message.entries]
         names = {delta.name for delta in deltas}
         if not deltas or len(names) < len(deltas) or any(name.type_name == DOCUMENT_TYPE for name in names):
             return None
@@ -75,14 +75,14 @@ class OffloadedJoin:
     @property
     def is_current(self) -> bool:
         """Whether the join has been computed and its inputs have not changed since."""
-        news = self._shard.known.difference(self._known)
+        added = self._shard.known.difference(self._known)
         return bool(self.ready) and all(
-            _is_same(self._shard.entries.find(delta.name), version) and news.isdisjoint(delta.delta.context)
+            _is_same(self._shard.entries.find(delta.name), version) and added.isdisjoint(delta.delta.context)
             for delta, _, version in self._parts
         )
 
 
-def _noted(entry: Entry | None, delta: KeyDelta) -> _Part:
+def _capture(entry: Entry | None, delta: KeyDelta) -> _Part:
     if entry is None or entry.is_bottom:
         return _Part(delta, delta.data_type.bottom(), None)
     return _Part(delta, delta.data_type.copy(entry.store), entry.version)

@@ -42,7 +42,7 @@ _DOTS_MAX: Final = 1_024
 _JOINS_MAX: Final = 4
 
 # Limit on the pushes (usually at most 32 KiB each) that wait for one large message. Further pushes do not wait.
-_BEHIND_MAX: Final = 1_024
+_HELD_BACK_MAX: Final = 1_024
 
 _READ: Final[Mapping[wire.Kind, Callable[[Reader], Any]]] = {
     wire.Kind.PUSH: wire.read_push,
@@ -67,7 +67,7 @@ class OffloadedMessage(OffloadedWork):
         result: the decoded message; None until it is decoded.
         error: the reason why decoding failed.
         contexts: for a shard chunk, the contexts of its rows.
-        behind: later pushes or chunks that wait for this message.
+        held_back: later pushes or chunks that wait for this message.
         join: the join with its entries; None before decoding, and if the message is joined on the loop.
         is_waiting: whether the message is decoded and waits for an earlier message of its shard.
         key: the key of the first entry. Most large messages have only one entry.
@@ -78,10 +78,10 @@ class OffloadedMessage(OffloadedWork):
         "_items",
         "_joins",
         "_take_back",
-        "behind",
         "contexts",
         "error",
         "frame",
+        "held_back",
         "is_known",
         "is_waiting",
         "join",
@@ -107,7 +107,7 @@ class OffloadedMessage(OffloadedWork):
         self.result: wire.Push | wire.Repair | shard_wire.Stage | None = push
         self.contexts: tuple[CausalContext, ...] = ()
         self.error: CrdtError | None = None
-        self.behind: list[wire.Frame] = []
+        self.held_back: list[wire.Frame] = []
         self.join: OffloadedJoin | None = None
         self.is_waiting = False
         self._joins = 0
@@ -115,9 +115,9 @@ class OffloadedMessage(OffloadedWork):
         self._ids = named_replica_ids(body) or []
         self.key: Final = _first_text(body) if push is None else push.sections[0][1][0].parts[0].name.key
         self.is_known = False
-        self.look()
+        self.check_ids()
 
-    def look(self) -> None:
+    def check_ids(self) -> None:
         """Checks whether the system knows all replica ids of the message. If not, it is decoded twice (`is_read`)."""
         self.is_known = all(each in self.system.table for each in self._ids)
 
@@ -158,7 +158,7 @@ class OffloadedMessage(OffloadedWork):
         self.result = self.join = None
         for each in self._ids:
             system.table.intern(each)
-        self.look()
+        self.check_ids()
         return False
 
     def begin_join(self, shards: int) -> bool:
@@ -190,7 +190,7 @@ class OffloadedMessages:
     """Tracks the large messages that are being decoded or joined in worker threads.
 
     Args:
-        tell: passes work to the driver.
+        emit: passes work to the driver.
         options: define which messages are large.
 
     Attributes:
@@ -198,45 +198,45 @@ class OffloadedMessages:
         apply: called with a message after each of its steps; see `take_back`.
     """
 
-    def __init__(self, systems: Systems, tell: Callable[[OffloadedWork], None], options: ReplicationOptions) -> None:
+    def __init__(self, systems: Systems, emit: Callable[[OffloadedWork], None], options: ReplicationOptions) -> None:
         self._options: Final = options
         self.resumed: OffloadedMessage | None = None
         self.apply: Callable[[OffloadedMessage], None]
         self._systems = systems
-        self._tell = tell
+        self._emit = emit
         self._messages: list[OffloadedMessage] = []
         # How many of `_messages` arrived after the message that is being applied right now.
         self._later = 0
 
-    def set_aside(self, frame: wire.Frame, source: str) -> bool:
+    def offload_decoding(self, frame: wire.Frame, source: str) -> bool:
         """Starts decoding a large message in a thread. Returns False if the caller must handle it on the loop."""
         size_bytes = len(frame.message)
         is_long = self._options.is_long(size_bytes) and frame.kind in _READ
         if not is_long or not isinstance(frame.body, bytes):  # a compressed push arrives already unpacked
             return False
-        if frame.shards != self._systems.shards or not self._has_room(size_bytes):
+        if frame.shards != self._systems.shards or not self._has_capacity(size_bytes):
             return False
         message = OffloadedMessage(frame, source, self._systems.draft(frame.system), self.apply)
         self._messages.append(message)
-        self._tell(message)
+        self._emit(message)
         return True
 
-    def _has_room(self, size_bytes: int) -> bool:
+    def _has_capacity(self, size_bytes: int) -> bool:
         """Returns True if the limits allow another message of this size to wait."""
         waiting_bytes = sum(len(message.frame.message) for message in self._messages)
         return len(self._messages) < _WAITING_MAX and waiting_bytes + size_bytes <= _WAITING_BYTES_MAX
 
-    def join_apart(self, frame: wire.Frame, source: str, push: wire.Push, system: System) -> bool:
+    def offload_join(self, frame: wire.Frame, source: str, push: wire.Push, system: System) -> bool:
         """Offloads the join of a push that supersedes many dots, whatever its size. Returns True if it did so."""
-        is_apart = self._options.apart_bytes_min > 0 and self.resumed is None and system.name in self._systems
-        if not is_apart or not _is_heavy(push) or not self._has_room(len(frame.message)):
+        may_offload = self._options.offload_bytes_min > 0 and self.resumed is None and system.name in self._systems
+        if not may_offload or not _is_heavy(push) or not self._has_capacity(len(frame.message)):
             return False
         message = OffloadedMessage(frame, source, system, self.apply, push)
         self._messages.append(message)
         if message is not self._first_like(message):
             message.is_waiting = True
         elif message.begin_join(self._systems.shards):
-            self._tell(message)
+            self._emit(message)
         else:
             self._messages.pop()
             return False
@@ -256,12 +256,12 @@ class OffloadedMessages:
             message.is_waiting = True
             return []
         if not is_read or (message.error is None and message.begin_join(self._systems.shards)):
-            self._tell(message)
+            self._emit(message)
             return []
         at = self._messages.index(message)
         del self._messages[at]
         self._later = len(self._messages) - at
-        return [message.frame, *message.behind]
+        return [message.frame, *message.held_back]
 
     def _first_like(self, message: OffloadedMessage) -> OffloadedMessage:
         """Returns the oldest pending message of the same shard, or for a shard chunk the oldest from the same peer."""
@@ -273,7 +273,7 @@ class OffloadedMessages:
             return message.source, -1
         return message.frame.system, shard_number(message.key, self._systems.shards)
 
-    def went_on(self) -> None:
+    def resume_waiting(self) -> None:
         """Resumes the messages that are now first in their queues.
 
         Called after the frames of `take_back` are applied.
@@ -283,7 +283,7 @@ class OffloadedMessages:
         for message in self._messages:
             if message.is_waiting and message is self._first_like(message):
                 message.is_waiting = False
-                self._tell(message)
+                self._emit(message)
 
     @property
     def ready(self) -> Mapping[EntryName, Ready]:
@@ -311,11 +311,11 @@ class OffloadedMessages:
 
         Returns True if the message was queued, and False if it need not wait or too many messages are waiting.
         """
-        for long in reversed(self._messages[: len(self._messages) - self._later]):
-            if long.source == source and long.comes_first(frame.system, message):
-                if len(long.behind) == _BEHIND_MAX:
+        for earlier in reversed(self._messages[: len(self._messages) - self._later]):
+            if earlier.source == source and earlier.comes_first(frame.system, message):
+                if len(earlier.held_back) == _HELD_BACK_MAX:
                     return False
-                long.behind.append(frame)
+                earlier.held_back.append(frame)
                 return True
         return False
 

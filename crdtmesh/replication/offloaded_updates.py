@@ -71,7 +71,7 @@ class OffloadedUpdate(OffloadedWork):
         self.event: Event | None = None
         self.push, self.is_idle = b"", False
         self._update = update
-        self._parts = [_noted(entry, operations, update.view) for entry, operations in parts]
+        self._parts = [_capture(entry, operations, update.view) for entry, operations in parts]
         self._first = shard.mutation.next
         self._clock = shard.mutation.clock.copy()
         self._keeps_deleted = shard.mutation.keeps_deleted
@@ -137,13 +137,14 @@ class OffloadedUpdate(OffloadedWork):
 
     def fits(self, update: Update) -> bool:
         """Returns True if the precomputed event is still the correct result of `update`."""
-        noted = self._update
+        captured = self._update
         return (
             (self.event is not None or self.is_idle)
-            and (update.view, update.operation_id, update.ttl_ms) == (noted.view, noted.operation_id, noted.ttl_ms)
-            and (update.beside, update.answer) == (noted.beside, noted.answer)
-            and len(update.others) == len(noted.others)
-            and all(theirs[1] is ours[1] for theirs, ours in zip(update.parts, noted.parts, strict=True))
+            and (update.view, update.operation_id, update.ttl_ms)
+            == (captured.view, captured.operation_id, captured.ttl_ms)
+            and (update.beside, update.answer) == (captured.beside, captured.answer)
+            and len(update.others) == len(captured.others)
+            and all(theirs[1] is ours[1] for theirs, ours in zip(update.parts, captured.parts, strict=True))
             and self.is_current
         )
 
@@ -172,6 +173,6 @@ def view_of(entry: Entry, view: Snapshot | None) -> Snapshot | None:
     return view if view is not None and view.entry is entry else None
 
 
-def _noted(entry: Entry, operations: Sequence[Operation], view: Snapshot | None) -> _Part:
+def _capture(entry: Entry, operations: Sequence[Operation], view: Snapshot | None) -> _Part:
     copy, own = entry.copied(), view_of(entry, view)
     return _Part(entry, copy, copy if own is None or not own.is_detached else own.copied(), operations)

@@ -98,11 +98,11 @@ POSTPONED_BYTES_MAX: Final = 1024 * 1024
 
 # Unless something waits for them, pushes from peers are written up to this long after the last tick, so that a stream
 # of updates shares commits. A single push after a pause is written immediately.
-PUSHES_GATHERED_MS: Final = 20
+PUSH_WRITE_DELAY_MS: Final = 20
 
-# The value of `pushes_gathered_ns` in real nodes. At one update every 1 to 2 ms, batching halves a peer's cost per
+# The value of `push_batch_ns` in real nodes. At one update every 1 to 2 ms, batching halves a peer's cost per
 # update because the peer wakes less often. The delay is less than one frame of a 60 Hz display.
-PUSHES_GATHERED_NS: Final = 10_000_000
+PUSH_BATCH_NS: Final = 10_000_000
 
 # Ten years. A longer ttl is effectively no expiry.
 TTL_MS_MAX: Final = 10 * 366 * 86_400_000
@@ -124,7 +124,7 @@ class ReplicationOptions:
     Attributes:
         shards: shards per system. It must be the same in the whole cluster for the lifetime of the data; peers and
             disks with a different number are rejected.
-        pushes_gathered_ns: after pushes are sent, further pushes are batched for this long. A longer time reduces the
+        push_batch_ns: after pushes are sent, further pushes are batched for this long. A longer time reduces the
             load on the peers of a busy node, but they see its updates later.
         push_interval_ns: if 0, updates are pushed to all peers directly. Otherwise they are batched for this long and
             forwarded between neighbours (`push.tree`), which uses the fewest bytes but takes several intervals to reach
@@ -168,14 +168,14 @@ class ReplicationOptions:
         document_bytes_max: the size up to which local updates may grow a Yjs document.
         keeps_deleted: whether Yjs documents keep deleted content when this node rewrites them. Must be the same on all
             nodes.
-        apart_bytes_min: work on entries, updates and messages of at least this size is offloaded to a thread; 0 turns
+        offload_bytes_min: work on entries, updates and messages of at least this size is offloaded to a thread; 0 turns
             offloading off. Real nodes use `OFFLOAD_BYTES_MIN`, and the simulator also uses much smaller values.
         read_only: refuse updates and ignore peers from the start. A node uses this to serve the data that is left on a
             failed disk.
     """
 
     shards: int = SHARDS_DEFAULT
-    pushes_gathered_ns: int = 0
+    push_batch_ns: int = 0
     push_interval_ns: int = 0
     push_tree: bool = True
     repair_interval_ns: int = SECOND_NS
@@ -201,12 +201,12 @@ class ReplicationOptions:
     durability_rules: tuple[tuple[str, int], ...] = ()
     document_bytes_max: int = DOCUMENT_BYTES_MAX
     keeps_deleted: bool = False
-    apart_bytes_min: int = 0
+    offload_bytes_min: int = 0
     read_only: bool = False
 
     def is_long(self, size_bytes: int) -> bool:
         """Returns True if an entry, update or message of this size is offloaded to a thread."""
-        return 0 < self.apart_bytes_min <= size_bytes
+        return 0 < self.offload_bytes_min <= size_bytes
 
     def __post_init__(self) -> None:
         """Rejects values that are out of range or inconsistent."""

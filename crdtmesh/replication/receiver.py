@@ -34,7 +34,7 @@ FORMS: Final[Mapping[Kind, Form]] = {
     **quorum_wire.FORMS,
     **explain.FORMS,
 }
-"""The decoder of each message kind. ANEW is missing because it has no body."""
+"""The decoder of each message kind. PUSH_RESET is missing because it has no body."""
 
 
 class Receiver:
@@ -47,13 +47,13 @@ class Receiver:
         transfer: Transfer,
         quorum: Quorum,
         explainer: PeerExplainer,
-        long_messages: OffloadedMessages,
+        offloaded_messages: OffloadedMessages,
     ) -> None:
         self._kernel: Final = kernel
         self._transfer: Final = transfer
         self._quorum: Final = quorum
-        self._long_messages: Final = long_messages
-        long_messages.apply = self._take_back
+        self._offloaded_messages: Final = offloaded_messages
+        offloaded_messages.apply = self._take_back
         self._incoming: Final[dict[str, Incoming]] = {}
         # A handler receives the peer's name and the message. If the message concerns a system, it also receives the
         # system (a draft until `Systems.keep`) and the frame. TAKEOVER is missing because it occurs only in the log.
@@ -67,7 +67,7 @@ class Receiver:
             Kind.WANT: transfer.on_want,
             Kind.STAGE: transfer.on_stage,
             Kind.AUDIT: transfer.on_audit,
-            Kind.ANEW: kernel.outbox.anew,
+            Kind.PUSH_RESET: kernel.outbox.reset_references,
             Kind.CONFIRM: quorum.on_question,
             Kind.CONFIRMED: quorum.coordinator.on_confirmed,
             Kind.LACKS: quorum.on_lacks,
@@ -81,15 +81,15 @@ class Receiver:
             Kind.ACCEPT: quorum.on_question,
             Kind.ACCEPTED: quorum.coordinator.on_accepted,
             Kind.INHERIT: quorum.on_inherit,
-            Kind.EXPLAIN: explainer.on_question,
-            Kind.EXPLAINED: explainer.on_answer,
+            Kind.EXPLAIN: explainer.on_request,
+            Kind.EXPLAINED: explainer.on_response,
         }
 
     def peer_up(self, peer: str) -> None:
         """Handles a new link, and tells the peer that this node accepts compressed pushes."""
         self._incoming[peer] = Incoming()
         if self._kernel.read_only_reason is None:
-            self._kernel.tell(peer, Kind.ANEW, b"")
+            self._kernel.tell(peer, Kind.PUSH_RESET, b"")
 
     def peer_down(self, peer: str) -> None:
         """Drops the incomplete messages and reference pushes of a peer whose link is down."""
@@ -105,7 +105,7 @@ class Receiver:
             frame = incoming.receive(payload)
             if frame is None:
                 self._transfer.stagings.heard(source, self._kernel.now_ns)
-            elif not self._long_messages.set_aside(frame, source):
+            elif not self._offloaded_messages.offload_decoding(frame, source):
                 self._take(frame, source)
         except (UnknownReference, MalformedFragment, CrdtError, LimitExceeded) as error:
             self._reject(source, error)
@@ -113,19 +113,19 @@ class Receiver:
     def _take_back(self, message: OffloadedMessage) -> None:
         """Applies a large message that was decoded in a thread, and then the messages that waited for it."""
         try:
-            for frame in self._long_messages.take_back(message):
-                self._long_messages.resumed = message if frame is message.frame else None
+            for frame in self._offloaded_messages.take_back(message):
+                self._offloaded_messages.resumed = message if frame is message.frame else None
                 try:
                     self._take(frame, message.source)
                 except (CrdtError, LimitExceeded) as error:
                     self._reject(message.source, error)
         finally:  # otherwise later messages would be mistaken for this message
-            self._long_messages.went_on()
+            self._offloaded_messages.resume_waiting()
 
     def _reject(self, source: str, error: Exception) -> None:
         if isinstance(error, UnknownReference):
             self._kernel.reject(source, "unknown_model", str(error))
-            self._kernel.tell(source, Kind.ANEW, b"")
+            self._kernel.tell(source, Kind.PUSH_RESET, b"")
         elif isinstance(error, MalformedFragment):
             self._kernel.reject(source, "malformed_part", str(error))
         elif isinstance(error, CrdtError):
@@ -150,7 +150,7 @@ class Receiver:
             take(source, messages.decode(frame.body, ReplicaTable(), form.read))
         else:
             # A new system is only a draft here. The handler keeps it once the message has proved valid.
-            system = self._long_messages.system_of(frame)
+            system = self._offloaded_messages.system_of(frame)
             take(source, self._read(frame, form, system), system, frame)
 
     def _read(self, frame: Frame, form: Form, system: System) -> Any:
@@ -159,12 +159,12 @@ class Receiver:
         def read_named(reader: Reader) -> Any:
             return self._checked(form.read(reader), form)
 
-        long = self._long_messages.resumed
-        if long is None:
+        offloaded = self._offloaded_messages.resumed
+        if offloaded is None:
             return messages.decode(frame.body, system.table, read_named)
-        if long.error is not None:
-            raise long.error
-        return self._checked(long.result, form)
+        if offloaded.error is not None:
+            raise offloaded.error
+        return self._checked(offloaded.result, form)
 
     def _checked(self, message: Any, form: Form) -> Any:
         shards = self._kernel.systems.shards

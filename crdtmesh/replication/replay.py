@@ -20,9 +20,9 @@ FORMS: Final[Mapping[wire.Kind, wire.Form]] = {**wire.FORMS, **shard_wire.FORMS}
 class Replay:
     """Applies the messages of the log again."""
 
-    def __init__(self, systems: Systems, outlet: EventWriter) -> None:
+    def __init__(self, systems: Systems, event_writer: EventWriter) -> None:
         self._systems: Final = systems
-        self._outlet: Final = outlet
+        self._event_writer: Final = event_writer
         # The chunks of each shard transfer, held until the TAKEOVER row that applies them.
         self._staged: Final[dict[tuple[str, int], list[shard_wire.Stage]]] = {}
         self._takers: Final[Mapping[wire.Kind, Callable[[Any, System, int], None]]] = {
@@ -54,10 +54,10 @@ class Replay:
 
     def _push(self, push: wire.Push, system: System, size_bytes: int) -> None:
         events = [(system.shard(number), event) for number, section in push.sections for event in section]
-        apply_events(self._outlet, events, size_bytes)
+        apply_events(self._event_writer, events, size_bytes)
 
     def _repair(self, repair: wire.Repair, system: System, size_bytes: int) -> None:
-        apply_repair(self._outlet, system.shard(repair.shard), repair, size_bytes)
+        apply_repair(self._event_writer, system.shard(repair.shard), repair, size_bytes)
 
     def _stage(self, stage: shard_wire.Stage, system: System, _: int) -> None:
         self._staged.setdefault((system.name, stage.shard), []).append(stage)
@@ -71,7 +71,7 @@ class Replay:
 
 
 def apply_events(
-    outlet: EventWriter,
+    event_writer: EventWriter,
     events: Sequence[tuple[Shard, Event]],
     size_bytes: int,
     *,
@@ -79,15 +79,15 @@ def apply_events(
 ) -> None:
     """Applies the events of a push, skipping those already applied. For `ready`, see `Shard.apply_event`."""
     changes: list[Change] = []
-    outlet.changes.size_bytes = size_bytes // max(1, len(events))
+    event_writer.changes.size_bytes = size_bytes // max(1, len(events))
     for shard, event in events:
         if not shard.has_applied(event):
             changes += shard.apply_event(event, ready=ready)
-    outlet.announce(changes, size_bytes)
+    event_writer.announce(changes, size_bytes)
 
 
 def apply_repair(
-    outlet: EventWriter,
+    event_writer: EventWriter,
     shard: Shard,
     repair: wire.Repair,
     size_bytes: int,
@@ -100,7 +100,7 @@ def apply_repair(
             shard.spans.add(first, last)
     if are_applied(repair.entries, shard.applied):
         return [], False
-    outlet.changes.size_bytes = size_bytes // max(1, len(repair.entries))
+    event_writer.changes.size_bytes = size_bytes // max(1, len(repair.entries))
     changes, has_grown = shard.apply_states(repair.base, repair.entries, ready=ready)
-    outlet.announce(changes, size_bytes)
+    event_writer.announce(changes, size_bytes)
     return changes, has_grown

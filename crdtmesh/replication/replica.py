@@ -45,7 +45,7 @@ from crdtmesh.replication.quorum.voter_registrations import VoterList
 from crdtmesh.replication.receiver import Receiver
 from crdtmesh.replication.replay import Replay
 from crdtmesh.replication.state import operation_ids
-from crdtmesh.replication.state.durable_calls import BLOCK_TYPE, CALL_TYPE, CALLS_MARK, GIVEN_UP_MARK
+from crdtmesh.replication.state.durable_calls import BLOCK_TYPE, CALL_TYPE, CALLS_MARK, DEAD_LETTER_MARK
 from crdtmesh.replication.state.entry import EntryView, Snapshot
 from crdtmesh.replication.state.entry_sizes import length_of
 from crdtmesh.replication.state.events import covers
@@ -102,10 +102,10 @@ class Replica:
         self._systems: Final = Systems(options, clock, events)
         self.recent: Final = self._systems.recent
         self._kernel = kernel = Kernel(options, node, self._systems, events, now_ns=now_ns, wall_ms=wall_ms)
-        self._has_kept_calls = False
+        self._has_outbox_calls = False
         self._expiry: Final = Expiry(options, self._systems, wall_ms=wall_ms, now_ns=now_ns, changed=kernel.changed)
-        self._outlet: Final = EventWriter(kernel, self._expiry)
-        self._updates: Final = Updates(kernel, self._outlet, self._expiry)
+        self._event_writer: Final = EventWriter(kernel, self._expiry)
+        self._updates: Final = Updates(kernel, self._event_writer, self._expiry)
         self.begin_long: Final = self._updates.begin_long
         self.unmeasured: Final = self._updates.unmeasured
         self.takes_long: Final = self._updates.takes_long
@@ -117,24 +117,24 @@ class Replica:
         self._polls: Final = Polls(kernel, self._quorum, self._expiry)
         self._removal: Final = ExpiryRemoval(kernel, self._expiry, self._quorum.voters, self._polls, self._updates)
         self._explainer: Final = PeerExplainer(kernel)
-        long_messages = OffloadedMessages(self._systems, kernel.emit, options)
-        self._transfer: Final = Transfer(kernel, self._outlet, self._repairer, long_messages, rng)
+        offloaded_messages = OffloadedMessages(self._systems, kernel.emit, options)
+        self._transfer: Final = Transfer(kernel, self._event_writer, self._repairer, offloaded_messages, rng)
         self._exchange: Final = Exchange(
-            kernel, self._outlet, self._repairer, self._quorum, self._transfer, long_messages
+            kernel, self._event_writer, self._repairer, self._quorum, self._transfer, offloaded_messages
         )
         self._receiver: Final = Receiver(
-            kernel, self._exchange, self._transfer, self._quorum, self._explainer, long_messages
+            kernel, self._exchange, self._transfer, self._quorum, self._explainer, offloaded_messages
         )
-        self._on_chore: Final = {**self._exchange.on_chore, **self._transfer.on_chore}
+        self._on_maintenance: Final = {**self._exchange.on_maintenance, **self._transfer.on_maintenance}
         kernel.takers[OwnCopy] = self._quorum.own_copy
-        kernel.takers[RelayBatch] = self._outlet.pass_on
+        kernel.takers[RelayBatch] = self._event_writer.forward
         kernel.takers[Poll] = self._polls.on_told
         self._on_timer: Final[Mapping[Timer, Callable[[Any], None]]] = {
             Timer.LEVEL: self._quorum.on_due,
             Timer.TOKEN: self._tokens.expire,
             Timer.EXPLANATION: self._explainer.give_up,
-            Timer.WRITE: lambda _: self._outlet.settle(),
-            Timer.PASS_ON: lambda _: kernel.due.add(FlushStep.OUTLET),
+            Timer.WRITE: lambda _: self._event_writer.settle(),
+            Timer.FORWARD: lambda _: kernel.due.add(FlushStep.EVENT_WRITER),
             Timer.PUSH: lambda _: None,  # waking the driver is enough: `take_outgoing` sends the pushes
             Timer.LEASE: lambda _: self._quorum.renew_lease(),
             Timer.AGE: lambda _: self.founding.grow_older(),
@@ -142,7 +142,7 @@ class Replica:
         self._on_flush: Final[Mapping[FlushStep, Callable[[], None]]] = {
             **self._quorum.on_flush,
             FlushStep.TOKENS: self._tokens.flush,
-            FlushStep.OUTLET: self._outlet.flush,
+            FlushStep.EVENT_WRITER: self._event_writer.flush,
         }
 
     # --- storage
@@ -160,7 +160,9 @@ class Replica:
         """
         self._tokens.disk_id = disk_id
         self.recent.is_on = False
-        loader = load_rows(loaded, self._systems, self._outlet.checkpoints, Replay(self._systems, self._outlet).take)
+        loader = load_rows(
+            loaded, self._systems, self._event_writer.checkpoints, Replay(self._systems, self._event_writer).take
+        )
         if any(shard.known.greatest(shard.mutation.replica) for shard in self._systems):
             raise ValueError("replica_id was used before; pass 16 fresh random bytes at every start")
         self._quorum.promises.load(loader.promises)
@@ -177,11 +179,11 @@ class Replica:
     def persisted(self, seq: int, *, now_ns: int) -> bool:
         """Records that the commit groups up to `seq` are on disk. Returns True if there is output to take."""
         self._kernel.now_ns = now_ns
-        return self._kernel.persisted(seq) or self._outlet.checkpoints.is_running
+        return self._kernel.persisted(seq) or self._event_writer.checkpoints.is_running
 
     def persist_failed(self, seq: int, reason: str) -> None:
         """Records that commit group `seq` and all later groups are lost. The replica becomes read-only."""
-        self._outlet.give_up()
+        self._event_writer.drop_unsent()
         self._kernel.persist_failed(reason)
 
     # --- peers
@@ -206,7 +208,7 @@ class Replica:
         """Handles the loss of a link. Messages queued for the peer are dropped."""
         self._kernel.outbox.down(peer)
         self._kernel.ahead.pop(peer, None)
-        self._outlet.relay.forget(peer)
+        self._event_writer.relay.forget(peer)
         self._repairer.forget(peer)
         self._receiver.peer_down(peer)
         self._exchange.trimmer.linked(peer, is_up=False)
@@ -218,12 +220,12 @@ class Replica:
         """Records that a full link dropped a `SendTo`, so that one of the next rounds repairs the peer."""
         self._kernel.outbox.refused(peer)
 
-    def worked(self, aside: OffloadedWork, *, now_ns: int, wall_ms: int) -> None:
+    def worked(self, work: OffloadedWork, *, now_ns: int, wall_ms: int) -> None:
         """Applies the result of an `OffloadedWork` after its `work` has finished."""
         kernel = self._kernel
-        if kernel.read_only_reason is None or not aside.changes_state():
+        if kernel.read_only_reason is None or not work.changes_state():
             kernel.now_ns, kernel.wall_ms, self.recent.at_ms = now_ns, wall_ms, wall_ms
-            aside.use()
+            work.use()
 
     def receive(self, payload: bytes, source: str, *, now_ns: int, wall_ms: int) -> None:
         """Handles a payload from a peer. An invalid payload produces a `Rejected` event and changes nothing."""
@@ -264,7 +266,7 @@ class Replica:
 
     def require_format(self, version: int) -> None:
         """Raises the store's format with the open commit group; for data that `log.formats` has no rule for."""
-        self._outlet.formats.require(version)
+        self._event_writer.formats.require(version)
 
     def await_store(self) -> None:
         """Holds all later replies and messages until the store has confirmed a commit, also if nothing is written."""
@@ -273,8 +275,8 @@ class Replica:
 
     def note_kept_calls(self) -> None:
         """Marks the store as containing outbox calls, so that older versions refuse it instead of dropping them."""
-        if not self._has_kept_calls:
-            self._has_kept_calls = True
+        if not self._has_outbox_calls:
+            self._has_outbox_calls = True
             self._kernel.keep(StateRecord(CALLS_KEY, b""))
 
     def snapshot(self, key: EntryKey, *, is_agreed: bool = False) -> Snapshot:
@@ -291,9 +293,9 @@ class Replica:
         """Returns True if an entry is so large that it should be read in a worker thread."""
         return self.options.is_long(length_of(view))
 
-    def work_apart(self, aside: OffloadedWork) -> None:
+    def work_apart(self, work: OffloadedWork) -> None:
         """Asks the driver to run an `OffloadedWork` in a thread and then pass it to `worked`."""
-        self._kernel.emit(aside)
+        self._kernel.emit(work)
 
     def expires_ms(self, key: EntryKey) -> int | None:
         """Returns when an entry expires, in milliseconds since 1970, or None if it does not expire."""
@@ -324,7 +326,7 @@ class Replica:
         A stopping peer uses EXPLAIN to find an heir for its counter rights, and must not choose this node.
         """
         self._explainer.is_silent = True
-        self._outlet.hurry()
+        self._event_writer.hurry()
 
     def barrier(self, ticket: Hashable | None) -> None:
         """Emits `Committed(ticket)` once all events that are visible now are on disk, which may be immediately."""
@@ -343,7 +345,7 @@ class Replica:
     @property
     def awaits_disk(self) -> bool:
         """Whether anything waits for a commit in flight. If not, the driver may delay calling `persisted`."""
-        return self._kernel.barrier.is_awaited or self._outlet.checkpoints.is_running
+        return self._kernel.barrier.is_awaited or self._event_writer.checkpoints.is_running
 
     def acknowledge(
         self,
@@ -498,7 +500,7 @@ class Replica:
     def renew_replica_id(self, replica_id: bytes) -> None:
         """Switches to a new replica id of 16 fresh random bytes. The driver calls this after `ReplicaIdNeeded`."""
         require_replica_id(replica_id)
-        self._outlet.encode_unsent()  # events of different replica ids cannot be coalesced
+        self._event_writer.encode_unsent()  # events of different replica ids cannot be coalesced
         bound_ms = self._systems.clock.time >> 16
         drift_max_ms = self.options.drift_max_ms
         self._systems.renew(HybridClock(replica_id, drift_ms_max=drift_max_ms, bound_ms=bound_ms + 1))
@@ -541,9 +543,9 @@ class Replica:
         """Returns the entry, or None if it has no state or has expired."""
         return self._systems.read(key)
 
-    def remove_with(self, belongings: Callable[[EntryKey], Sequence[EntryKey]]) -> None:
+    def remove_with(self, companions_of: Callable[[EntryKey], Sequence[EntryKey]]) -> None:
         """Registers the function that lists an entry's companion entries, which are removed when the entry expires."""
-        self._updates.belongings = belongings
+        self._updates.companions_of = companions_of
 
     def peek(self, key: EntryKey) -> EntryView | None:
         """Like `read`, but leaves an undecoded entry as its row, so that scanning all entries does not grow memory."""
@@ -590,9 +592,9 @@ class Replica:
         """Yields the keys of all outbox calls (`state.durable_calls`). Decodes no entries."""
         return self.marked(CALL_TYPE, CALLS_MARK)
 
-    def given_up_calls(self) -> Iterator[EntryKey]:
+    def dead_letter_keys(self) -> Iterator[EntryKey]:
         """Yields the keys of all dead letters that are still stored. Decodes no entries."""
-        return self.marked(CALL_TYPE, GIVEN_UP_MARK)
+        return self.marked(CALL_TYPE, DEAD_LETTER_MARK)
 
     def message_blocks(self) -> Iterator[EntryKey]:
         """Yields the keys of all entries that hold durable messages (`state.durable_calls`). Decodes no entries."""
@@ -670,8 +672,8 @@ class Replica:
             return
         if now_ns >= self._repairer.history.next_ns:
             self._repairer.history.look(self._systems, now_ns)
-        while now_ns >= kernel.chores.due_ns and (chore := kernel.chores.pop_due(now_ns)) is not None:
-            self._on_chore[chore[0]]()
+        while now_ns >= kernel.maintenance.due_ns and (task := kernel.maintenance.pop_due(now_ns)) is not None:
+            self._on_maintenance[task[0]]()
 
     def next_deadline_ns(self) -> int | None:
         """Returns when `tick` must be called next, or None if nothing is scheduled."""
@@ -684,7 +686,7 @@ class Replica:
 
     def settle(self) -> None:
         """Makes the next `take_outgoing` write all postponed records. Call it before shutting down."""
-        self._outlet.settle()
+        self._event_writer.settle()
 
     def take_outgoing(self) -> list[Outgoing]:
         """Flushes the components. Returns at most one `Persist`, followed by the payloads that may be sent now."""

@@ -23,7 +23,7 @@ class FlushStep(enum.IntEnum):
     COORDINATOR = enum.auto()
     LEASE = enum.auto()
     TOKENS = enum.auto()
-    OUTLET = enum.auto()
+    EVENT_WRITER = enum.auto()
     """The event writer runs last, because it closes the commit group."""
 
 
@@ -45,7 +45,7 @@ class Timer(enum.IntEnum):
     EXPLANATION = enum.auto()
     WRITE = enum.auto()
     """Writes postponed records."""
-    PASS_ON = enum.auto()
+    FORWARD = enum.auto()
     """Forwards batched events to the tree neighbours."""
     PUSH = enum.auto()
     """Sends pushes that were delayed for batching."""

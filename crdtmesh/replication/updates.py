@@ -69,10 +69,10 @@ class UpdateResult:
 class Updates:
     """Turns local updates into replication events."""
 
-    def __init__(self, kernel: Kernel, outlet: EventWriter, expiry: Expiry) -> None:
+    def __init__(self, kernel: Kernel, event_writer: EventWriter, expiry: Expiry) -> None:
         self._kernel: Final = kernel
         self._systems: Final = kernel.systems
-        self._outlet: Final = outlet
+        self._event_writer: Final = event_writer
         self._expiry: Final = expiry
         # Whether the current update created its system.
         self._is_system_new = False
@@ -81,13 +81,17 @@ class Updates:
         self._untouched: list[Entry] = []
         self._untouched_max = UNTOUCHED_MAX
         # Returns the companion entries that must be removed together with an expired entry.
-        self.belongings: Callable[[EntryKey], Sequence[EntryKey]] = lambda _: ()
+        self.companions_of: Callable[[EntryKey], Sequence[EntryKey]] = lambda _: ()
 
     def apply(self, update: Update, *, ticket: Hashable | None, wall_ms: int) -> UpdateResult:
         """Applies an update as one event; see `Replica.apply`."""
         key, operations, view = update.key, update.operations, update.view
-        if (long := update.worked_out) is not None and isinstance(long, OffloadedUpdate) and long.fits(update):
-            return self._join(long, ticket=ticket, wall_ms=wall_ms)
+        if (
+            (offloaded := update.worked_out) is not None
+            and isinstance(offloaded, OffloadedUpdate)
+            and offloaded.fits(update)
+        ):
+            return self._join(offloaded, ticket=ticket, wall_ms=wall_ms)
         if len(update.beside) > COMPANIONS_PER_EVENT_MAX:
             return self._apply_in_parts(update, ticket=ticket, wall_ms=wall_ms)
         shard = self._systems.find_for(key)
@@ -99,7 +103,7 @@ class Updates:
         if not is_alone or (entry is not None and entry.is_hidden) or self._ttl_of(key, update.ttl_ms) is not None:
             return self._apply_all(update, ticket=ticket, wall_ms=wall_ms)
         # Fast path for the common case of one entry without companion entries. It saves a third of the time.
-        outlet = self._outlet
+        event_writer = self._event_writer
         self._begin(wall_ms)
         self._is_system_new = shard is None and key.system not in self._systems
         is_new = entry is None
@@ -118,11 +122,11 @@ class Updates:
             self._kernel.wait(ticket)
             return UpdateResult(None, (), entry)
         event, touched = done
-        outlet.queue(shard, event)
+        event_writer.queue(shard, event)
         self._kernel.wait(ticket)
         self._kernel.events.append(Changed(entry.key, touched, True, entry.version))
         if self._outgrown:
-            self._tell_outgrown()
+            self._report_outgrown()
         return UpdateResult(self._run(shard, event), touched, entry)
 
     def _apply_in_parts(self, update: Update, *, ticket: Hashable | None, wall_ms: int) -> UpdateResult:
@@ -141,14 +145,14 @@ class Updates:
 
     def _apply_all(self, update: Update, *, ticket: Hashable | None, wall_ms: int) -> UpdateResult:
         """Applies an update of any entries of one shard, with their companion entries, unless it is a duplicate."""
-        begun = self._begun(update, wall_ms)
-        if begun is None:
+        prepared = self._prepare(update, wall_ms)
+        if prepared is None:
             self._kernel.wait(ticket)
             found, *others = [self._as_it_is(key) for key, _ in update.parts]
             return UpdateResult(None, (), found, others)
-        shard, made = begun[0], list[Entry]()
+        shard, made = prepared[0], list[Entry]()
         try:
-            parts = self._parts(*begun, made, update.view)
+            parts = self._parts(*prepared, made, update.view)
             run, changes = self._apply(shard, parts, ticket, update.view, made)
         except Exception:
             self._take_back(shard, made)  # these entries were created only for the rejected update
@@ -158,14 +162,14 @@ class Updates:
 
     def _begin(self, wall_ms: int) -> None:
         self._kernel.require_writable()
-        self._kernel.wall_ms = self._outlet.changes.at_ms = wall_ms
-        self._outlet.changes.size_bytes = 0
+        self._kernel.wall_ms = self._event_writer.changes.at_ms = wall_ms
+        self._event_writer.changes.size_bytes = 0
         self._outgrown.clear()
 
     def takes_long(self, parts: Iterable[Part]) -> bool:
         """Returns True if an update should be offloaded, because it is large or does heavy work on a large entry."""
         options = self._kernel.options
-        if not options.apart_bytes_min:
+        if not options.offload_bytes_min:
             return False
         for key, operations in parts:
             if len(operations) > OFFLOAD_OPERATIONS_MIN or options.is_long(size_of(operations)):
@@ -206,29 +210,31 @@ class Updates:
             self._forget_untouched()
         made: list[Entry] = []
         try:
-            begun = self._begun(update, wall_ms)
-            if begun is None:
+            prepared = self._prepare(update, wall_ms)
+            if prepared is None:
                 return None
-            parts = self._parts(*begun, made, update.view)
+            parts = self._parts(*prepared, made, update.view)
         except (CrdtError, ReplicationError):
             return None
         finally:
             self._untouched += made
-        return OffloadedUpdate(update, begun[0], parts, size_bytes=self._outlet.changes.size_bytes, wall_ms=wall_ms)
+        return OffloadedUpdate(
+            update, prepared[0], parts, size_bytes=self._event_writer.changes.size_bytes, wall_ms=wall_ms
+        )
 
-    def _join(self, long: OffloadedUpdate, *, ticket: Hashable | None, wall_ms: int) -> UpdateResult:
+    def _join(self, offloaded: OffloadedUpdate, *, ticket: Hashable | None, wall_ms: int) -> UpdateResult:
         """Applies an update that a worker thread has precomputed."""
-        outlet = self._outlet
+        event_writer = self._event_writer
         self._kernel.require_writable()
-        self._kernel.wall_ms = outlet.changes.at_ms = wall_ms
-        entry, *others = long.entries
-        if long.is_idle:
+        self._kernel.wall_ms = event_writer.changes.at_ms = wall_ms
+        entry, *others = offloaded.entries
+        if offloaded.is_idle:
             self._kernel.wait(ticket)
             return UpdateResult(None, (), entry, others)
-        outlet.changes.size_bytes = long.size_bytes
-        changes = long.join()
-        assert long.event is not None
-        run = self._tell(long.shard, long.event, changes, ticket, push=long.push)
+        event_writer.changes.size_bytes = offloaded.size_bytes
+        changes = offloaded.join()
+        assert offloaded.event is not None
+        run = self._publish(offloaded.shard, offloaded.event, changes, ticket, push=offloaded.push)
         return UpdateResult(run, _touched(changes, entry), entry, others)
 
     def snapshot(self, key: EntryKey, *, is_agreed: bool) -> Snapshot:
@@ -238,7 +244,7 @@ class Updates:
             self.remove_expired(key)
         return Snapshot(entry if entry is not None else self.make_for_turn(key))
 
-    def _begun(
+    def _prepare(
         self, update: Update, wall_ms: int
     ) -> tuple[Shard, list[Part], list[Entry | None], list[tuple[EntryKey, int]]] | None:
         """Validates an update, and removes its entries if they have expired.
@@ -268,11 +274,11 @@ class Updates:
         shard = self._systems.find_for(keys[0]) or self._systems.make(keys[0].system).shard_of(keys[0].key)
         ttls = []
         found = [shard.entries.find(key[1:]) for key in keys]
-        for place, (key, known) in enumerate(zip(keys, found, strict=True)):
+        for index, (key, known) in enumerate(zip(keys, found, strict=True)):
             has_expired = known is not None and known.is_hidden
             if has_expired and not update.is_agreed:
                 self.remove_expired(key)
-            if place < named:
+            if index < named:
                 ttl_ms = INSIDE_MS if key in update.inside else self._ttl_of(key, update.ttl_ms)
                 if ttl_ms is None and has_expired and update.is_agreed:
                     ttl_ms = NO_EXPIRY_MS
@@ -293,8 +299,8 @@ class Updates:
             (self._entry(shard, key, entry, operations, made, view), operations)
             for (key, operations), entry in zip(updates, found, strict=True)
         ]
-        cells = [self._cell(shard, key, ttl_ms, made) for key, ttl_ms in ttls]
-        return [*parts, *((cell, [write]) for cell, write in cells)]
+        expiry_writes = [self._expiry_write(shard, key, ttl_ms, made) for key, ttl_ms in ttls]
+        return [*parts, *((expiry_entry, [write]) for expiry_entry, write in expiry_writes)]
 
     def remove_expired(self, key: EntryKey) -> bool:
         """Removes the local state of an expired entry and its companions. Returns False if that is impossible now."""
@@ -306,12 +312,15 @@ class Updates:
             return False
         if removal is None or shard is None:
             return False
-        self._outlet.changes.at_ms = self._kernel.wall_ms
-        kept = [entry for each in self.belongings(key) if (entry := shard.entries.find(each[1:])) is not None]
+        self._event_writer.changes.at_ms = self._kernel.wall_ms
+        kept = [entry for each in self.companions_of(key) if (entry := shard.entries.find(each[1:])) is not None]
         for start in range(0, len(kept), KEYS_PER_EVENT_MAX):
             some = kept[start : start + KEYS_PER_EVENT_MAX]
             self._apply(shard, [(entry, [Operation("clear")]) for entry in some], None, None)
-        found = ((shard.entries.find(key[1:]), removal), (shard.entries.find(cell_of(key)[1:]), Operation("clear")))
+        found = (
+            (shard.entries.find(key[1:]), removal),
+            (shard.entries.find(cell_of(key)[1:]), Operation("clear")),
+        )
         self._apply(shard, [(entry, [operation]) for entry, operation in found if entry is not None], None, None)
         return True
 
@@ -378,13 +387,13 @@ class Updates:
             self.remove_expired(key)
         return found
 
-    def _cell(self, shard: Shard, key: EntryKey, ttl_ms: int, made: list[Entry]) -> tuple[Entry, Operation]:
+    def _expiry_write(self, shard: Shard, key: EntryKey, ttl_ms: int, made: list[Entry]) -> tuple[Entry, Operation]:
         name = cell_of(key)
-        cell = shard.entries.find(name[1:])
-        if cell is None:
-            cell = self.make(name)[1]
-            made.append(cell)
-        return cell, writing(cell, ttl_ms, wall_ms=self._kernel.wall_ms)
+        expiry_entry = shard.entries.find(name[1:])
+        if expiry_entry is None:
+            expiry_entry = self.make(name)[1]
+            made.append(expiry_entry)
+        return expiry_entry, writing(expiry_entry, ttl_ms, wall_ms=self._kernel.wall_ms)
 
     def _entry(
         self,
@@ -427,22 +436,22 @@ class Updates:
             self._kernel.wait(ticket)
             return None, []
         event, changes = done
-        return self._tell(shard, event, changes, ticket), changes
+        return self._publish(shard, event, changes, ticket), changes
 
-    def _tell(
+    def _publish(
         self, shard: Shard, event: Event, changes: Sequence[Change], ticket: Hashable | None, *, push: bytes = b""
     ) -> EventRun:
         """Queues an applied event for the log and for peers, and emits `Changed` for each entry."""
-        outlet = self._outlet
-        outlet.queue(shard, event, push=push)
+        event_writer = self._event_writer
+        event_writer.queue(shard, event, push=push)
         self._kernel.wait(ticket)
         self._kernel.events.extend([Changed(entry.key, touched, True, entry.version) for entry, touched in changes])
         for entry, _ in changes:
             self._expiry.noted(entry)
-        self._tell_outgrown()
+        self._report_outgrown()
         return self._run(shard, event)
 
-    def _tell_outgrown(self) -> None:
+    def _report_outgrown(self) -> None:
         for entry in self._outgrown:
             entry.is_large = True
             self._kernel.alarm(
@@ -468,7 +477,7 @@ class Updates:
                 f"at most {OPERATIONS_PER_UPDATE_MAX} operations expected, {len(operations)} found; split the update"
             )
         size = size_of(operations)
-        self._outlet.changes.size_bytes += size
+        self._event_writer.changes.size_bytes += size
         is_replaced = False
         if entry.size_bytes + size > ENTRY_BYTES_SOFT:
             type_name = entry.name.type_name

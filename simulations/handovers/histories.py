@@ -179,7 +179,11 @@ class HandoverMesh:
         """An index forgets to which entries events belong, as if a limit was hit."""
         replica = self.replicas[self.rng.choice(list(self.replicas))]
         for shard in replica._systems:
-            if not self._lost and not replica._outlet.checkpoints.is_running and not replica._transfer.holds(shard):
+            if (
+                not self._lost
+                and not replica._event_writer.checkpoints.is_running
+                and not replica._transfer.holds(shard)
+            ):
                 shard.trim(prefixes(shard.applied))
                 replica._repairer.trimmed(shard)
 

@@ -63,8 +63,8 @@ def guess_the_model_of_a_push(patch: Patch) -> None:
     """A push that is described by one that did not arrive is lost, and not restored from another."""
 
     def restored(self: Incoming, payload: bytes) -> Any:
-        if payload[-4:] not in self._models and self._models:
-            payload = payload[:-4] + next(reversed(self._models))
+        if payload[-4:] not in self._references and self._references:
+            payload = payload[:-4] + next(reversed(self._references))
         return original(self, payload)
 
     original = Incoming._restored

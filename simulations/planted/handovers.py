@@ -14,7 +14,7 @@ def keep_buckets_of_which_a_chunk_was_dropped(patch: Patch) -> None:
     """A bucket is kept for the next handover only with all of its chunks, whichever of its neighbours changed."""
 
     def resume(self: Staging, earlier: Staging) -> None:
-        done = {bucket: each for bucket, each in earlier._done.items() if self._sums[bucket] == each}
+        done = {bucket: each for bucket, each in earlier._done.items() if self._bucket_hashes[bucket] == each}
         self._chunks = [
             chunk
             for chunk in earlier._chunks
@@ -44,7 +44,7 @@ def keep_buckets_of_which_a_chunk_was_dropped(patch: Patch) -> None:
 
 def take_what_was_lost_for_removed(patch: Patch) -> None:
     """Between replicas that have applied the same, what one of them lacks was lost: it comes back."""
-    patch.setattr(lost_parts, "are_told", lambda shard, low: False)
+    patch.setattr(lost_parts, "can_detect", lambda shard, low: False)
 
 
 PLANTED: Sequence[Planted] = (

@@ -187,11 +187,11 @@ def forget_to_log_what_peers_send(patch: Patch) -> None:
     """What was received is logged before it is shown to anybody."""
 
     def on_push(self: Exchange, *arguments: Any) -> Any:
-        self._outlet.log_push = lambda message, system, events: None  # type: ignore[method-assign]
+        self._event_writer.log_push = lambda message, system, events: None  # type: ignore[method-assign]
         try:
             return original(self, *arguments)
         finally:
-            del self._outlet.log_push
+            del self._event_writer.log_push
 
     original = Exchange.on_push
     patch.setattr(Exchange, "on_push", on_push)

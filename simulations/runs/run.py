@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
-from crdtmesh.replication.options import OFFLOAD_BYTES_MIN, PUSHES_GATHERED_NS
+from crdtmesh.replication.options import OFFLOAD_BYTES_MIN, PUSH_BATCH_NS
 from simulations.actors.followers import FollowerWork
 from simulations.actors.plan import draw_actors, with_actors, with_tasks
 from simulations.actors.workload import ActorWork
@@ -448,8 +448,8 @@ def plan_of(seed: int, options: RunOptions | None = None) -> RunPlan:
     # As nodes have it, or so that threads have much to do: otherwise few entries of a run are that long.
     bytes_min = streams.stream("plan", "apart").choice((OFFLOAD_BYTES_MIN, 2_000, 300))
     # As nodes have it, but for runs that wait longer, so that more happens while pushes do.
-    gathered_ns = streams.stream("plan", "gathered").choice((PUSHES_GATHERED_NS, PUSHES_GATHERED_NS, 100_000_000))
-    replication = replace(plan.replication, apart_bytes_min=bytes_min, pushes_gathered_ns=gathered_ns)
+    batch_ns = streams.stream("plan", "gathered").choice((PUSH_BATCH_NS, PUSH_BATCH_NS, 100_000_000))
+    replication = replace(plan.replication, offload_bytes_min=bytes_min, push_batch_ns=batch_ns)
     plan = replace(plan, replication=replication)
     if not options.actors:
         return plan

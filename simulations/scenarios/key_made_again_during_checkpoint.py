@@ -42,7 +42,7 @@ class _Node:
                 self._replica.persisted(output.seq, now_ns=self._now_ns)
         self._replica.take_events()
         self._compare()
-        return self._replica._outlet.checkpoints.is_running
+        return self._replica._event_writer.checkpoints.is_running
 
     def write(self, *, until_running: bool) -> None:
         """Updates something else until a checkpoint begins, or ends."""

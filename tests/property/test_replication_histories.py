@@ -152,7 +152,7 @@ def keep_chunks_that_are_outdated(patch: pytest.MonkeyPatch) -> None:
     """Of an earlier handover only what is still the same at the sender is kept."""
 
     def resume(self: Staging, earlier: Staging) -> None:
-        earlier._done = {bucket: self._sums[bucket] for bucket in earlier._done}
+        earlier._done = {bucket: self._bucket_hashes[bucket] for bucket in earlier._done}
         original(self, earlier)
 
     original = Staging.resume

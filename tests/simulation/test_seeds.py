@@ -39,7 +39,7 @@ def test_large_mesh_keeps_its_promises() -> None:
 def test_what_is_done_in_threads_keeps_the_promises() -> None:
     """All that nodes give to threads where it is long, turns of actors too, is long here."""
     plan = plan_of(12, RunOptions(seconds=SECONDS))
-    assert [] == execute(replace(plan, replication=replace(plan.replication, apart_bytes_min=40))).failures
+    assert [] == execute(replace(plan, replication=replace(plan.replication, offload_bytes_min=40))).failures
 
 
 def run_command(arguments: Sequence[str], *, hash_seed: str) -> subprocess.CompletedProcess[str]:

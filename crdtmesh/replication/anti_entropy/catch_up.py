@@ -17,23 +17,23 @@ class CatchUp:
 
     def __init__(self, kernel: Kernel) -> None:
         self._kernel = kernel
-        self._behind: dict[str, set[int]] = {}
-        self._marks: dict[tuple[str, int], CausalContext] = {}
+        self._lagging: dict[str, set[int]] = {}
+        self._targets: dict[tuple[str, int], CausalContext] = {}
 
     def compared(self, shard: Shard, theirs: CausalContext) -> None:
         """Checks a shard against its catch-up target. The first vector passed for a shard becomes the target."""
         name = shard.system, shard.number
-        is_level = shard.number not in self._behind.get(shard.system, {shard.number})
-        if is_level or self._marks.setdefault(name, theirs).issubset(shard.applied):
+        is_caught_up = shard.number not in self._lagging.get(shard.system, {shard.number})
+        if is_caught_up or self._targets.setdefault(name, theirs).issubset(shard.applied):
             self.agreed(shard.system, (shard.number,))
 
     def agreed(self, system: str, numbers: Iterable[int]) -> None:
         """Marks shards as caught up, and emits `CaughtUp` when the last shard of the system is marked."""
-        behind = self._behind.setdefault(system, set(range(self._kernel.options.shards)))
-        if not behind:
+        lagging = self._lagging.setdefault(system, set(range(self._kernel.options.shards)))
+        if not lagging:
             return
-        behind.difference_update(numbers)
+        lagging.difference_update(numbers)
         for number in numbers:
-            self._marks.pop((system, number), None)
-        if not behind:
+            self._targets.pop((system, number), None)
+        if not lagging:
             self._kernel.emit(CaughtUp(system))

@@ -165,12 +165,12 @@ def read_vectors(reader: Reader) -> Vectors:
     return Vectors(base, tuple(shards))
 
 
-def _told_shards(vectors: Vectors) -> list[int]:
+def _vector_shards(vectors: Vectors) -> list[int]:
     return [number for number, _ in vectors.shards]
 
 
 FORMS: Final[Mapping[Kind, Form]] = {
     Kind.DIGEST: Form(read_digests),
-    Kind.VECTORS: Form(read_vectors, _told_shards),
+    Kind.VECTORS: Form(read_vectors, _vector_shards),
 }
 """The decoder of each message kind that this module defines."""

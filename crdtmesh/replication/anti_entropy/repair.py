@@ -97,10 +97,10 @@ class Repairer:
         self.history: Final = AppliedHistory(self._grace)
         # The peers that get full repairs, and since when.
         self._in_full: dict[str, int] = {}
-        self._lacks: dict[ShardName, _MissingEvents] = {}
+        self._missing: dict[ShardName, _MissingEvents] = {}
         # The vectors that this replica last sent to each peer, and those that it last received.
         self._sent = VectorMemory()
-        self._told = VectorMemory()
+        self._received = VectorMemory()
         # Round intervals since `troubled` was last called.
         self._rounds = 0
         self._arm()
@@ -123,11 +123,11 @@ class Repairer:
             self.linked(peer)
             self.ask(peer)
         elif peers := outbox.peers:
-            chosen = self._sparingly(peers, relay) if relay.is_on else self._rng.choice(peers)
+            chosen = self._choose_with_backoff(peers, relay) if relay.is_on else self._rng.choice(peers)
             if chosen is not None:
                 self.ask(chosen)
 
-    def _sparingly(self, peers: list[str], relay: Relay) -> str | None:
+    def _choose_with_backoff(self, peers: list[str], relay: Relay) -> str | None:
         """Chooses the peer for a round if the push tree is on. Returns None for most rounds while nothing is missing.
 
         Repaired events are not forwarded along the tree. After a repair, rounds therefore go to the tree neighbours
@@ -136,11 +136,11 @@ class Repairer:
         self._rounds += 1
         self._grace.hold(relay.spread_ns(peers))
         neighbours = relay.neighbours(peers)
-        calm = self._rounds - len(neighbours) - self._grace.ns // self._options.repair_interval_ns
-        if calm <= 0:
+        quiet_rounds = self._rounds - len(neighbours) - self._grace.ns // self._options.repair_interval_ns
+        if quiet_rounds <= 0:
             return neighbours[self._rounds % len(neighbours)]
-        is_held = calm % _SKIPPED_ROUNDS_MAX == 0 or calm.bit_count() == 1
-        return self._rng.choice(peers) if is_held else None
+        is_due = quiet_rounds % _SKIPPED_ROUNDS_MAX == 0 or quiet_rounds.bit_count() == 1
+        return self._rng.choice(peers) if is_due else None
 
     def troubled(self) -> None:
         """Resets the backoff of rounds, because events are or may be missing here or at a peer."""
@@ -158,18 +158,20 @@ class Repairer:
         self._in_full.pop(peer, None)
         self._grace.forget(peer)
         self._sent.forget(peer)
-        self._told.forget(peer)
-        self._lacks = {name: lack for name, lack in self._lacks.items() if lack.peer != peer}
+        self._received.forget(peer)
+        self._missing = {name: missing for name, missing in self._missing.items() if missing.peer != peer}
 
-    def ask_for_lacks(self) -> None:
+    def request_missing(self) -> None:
         """Requests the events that were found missing one grace period ago and are still missing."""
-        due = {name: lack for name, lack in self._lacks.items() if lack.due_ns <= self._kernel.now_ns}
+        due = {name: missing for name, missing in self._missing.items() if missing.due_ns <= self._kernel.now_ns}
         for name, (shard, peer, events, _) in due.items():
-            del self._lacks[name]
+            del self._missing[name]
             if not events.issubset(shard.applied):
                 self._kernel.tell(peer, wire.Kind.REPAIR, self._request(shard), shard.system)
-        if self._lacks:
-            self._kernel.chores.arm(MaintenanceTask.LACK, min(lack.due_ns for lack in self._lacks.values()))
+        if self._missing:
+            self._kernel.maintenance.arm(
+                MaintenanceTask.LACK, min(missing.due_ns for missing in self._missing.values())
+            )
 
     def _request(self, shard: Shard) -> bytes:
         """Returns the body of a REPAIR with only our applied set, which asks the peer for the events that we lack."""
@@ -206,8 +208,8 @@ class Repairer:
         self._grace.asked(peer, self._kernel.now_ns)
         self._digests_sent += 1
         digests = [
-            (name, self._digest(systems, name)._replace(mark=self._told.mark(peer, name)))
-            for name in systems.told(self._digests_sent)
+            (name, self._digest(systems, name)._replace(mark=self._received.mark(peer, name)))
+            for name in systems.names_for_digest(self._digests_sent)
         ]
         self._kernel.tell(peer, wire.Kind.DIGEST, encode_digests(digests))
 
@@ -219,7 +221,7 @@ class Repairer:
         nothing = self._digest_of([_EMPTY_DIGEST] * self._options.shards)
         found: dict[str, list[int]] = {}
         # A full DIGEST may omit empty systems that the peer knows, so their absence is not a difference.
-        expected = systems.names if len(digests) < SYSTEMS_MAX else systems.told(0)
+        expected = systems.names if len(digests) < SYSTEMS_MAX else systems.names_for_digest(0)
         for name in sorted({*digests, *expected}):
             ours = self._digest(systems, name) if name in systems else nothing
             theirs = digests.get(name, nothing)
@@ -251,27 +253,27 @@ class Repairer:
         is_fresh = not mark or mark != self._sent.mark(peer, system)
         known = {} if is_fresh else self._sent.of(peer, system)
         vectors: list[tuple[int, Vector]] = []
-        told: list[tuple[int, Remembered]] = []
+        sent: list[tuple[int, Remembered]] = []
         for number in numbers:
             shard = held.find(number)
             applied = CausalContext(held.table) if shard is None else shard.applied
             digest = _EMPTY_DIGEST if shard is None else self.digest_of(shard)
             base = known.get(number)
             vectors.append((number, applied if base is None else changes_between(base.applied, applied)))
-            told.append((number, Remembered(applied.copy(), digest)))
+            sent.append((number, Remembered(applied.copy(), digest)))
         if peer:
-            self._sent.remember(peer, system, told, is_fresh=is_fresh)
+            self._sent.remember(peer, system, sent, is_fresh=is_fresh)
         return head + encode_vectors(held.table, Vectors(b"" if is_fresh else mark, tuple(vectors)))
 
-    def told(self, peer: str, system: str, vectors: Vectors) -> list[tuple[int, CausalContext]] | None:
+    def expand(self, peer: str, system: str, vectors: Vectors) -> list[tuple[int, CausalContext]] | None:
         """Expands a received VECTORS into complete vectors, and caches them. Returns None if its base is not cached.
 
         Raises:
             CodecError: its changes do not fit the cached vectors.
         """
-        if vectors.base and vectors.base != self._told.mark(peer, system):
+        if vectors.base and vectors.base != self._received.mark(peer, system):
             return None
-        known = self._told.of(peer, system) if vectors.base else {}
+        known = self._received.of(peer, system) if vectors.base else {}
         whole: list[tuple[int, CausalContext]] = []
         for number, vector in vectors.shards:
             if isinstance(vector, CausalContext):
@@ -281,7 +283,7 @@ class Repairer:
             else:
                 raise CodecError(f"changes of a vector of shard {number} that was never told")
         remembered = [(number, Remembered(applied, context_digest(applied))) for number, applied in whole]
-        self._told.remember(peer, system, remembered, is_fresh=not vectors.base)
+        self._received.remember(peer, system, remembered, is_fresh=not vectors.base)
         return whole
 
     def on_vectors(self, peer: str, vectors: Sequence[tuple[Shard, CausalContext]], *, is_back: bool) -> None:
@@ -300,7 +302,7 @@ class Repairer:
             self._grace.answered(peer, now_ns)
         in_full = is_back or self._is_in_full(peer, now_ns)
         if not in_full:
-            self._note_lacks(peer, vectors, now_ns)
+            self._record_missing(peer, vectors, now_ns)
         stream = self._streams.get(peer)
         if stream is None:
             if len(self._streams) >= self._options.repair_sessions_max:
@@ -331,14 +333,14 @@ class Repairer:
             del self._in_full[peer]
         return peer in self._in_full
 
-    def _note_lacks(self, peer: str, vectors: Sequence[tuple[Shard, CausalContext]], now_ns: int) -> None:
+    def _record_missing(self, peer: str, vectors: Sequence[tuple[Shard, CausalContext]], now_ns: int) -> None:
         """Records the events that the peer has and this replica lacks, unless a shard already has such a record."""
         due_ns = now_ns + self._grace.ns
         for shard, theirs in vectors:
             events = theirs.difference(shard.applied)
             if events:
-                self._lacks.setdefault((shard.system, shard.number), _MissingEvents(shard, peer, events, due_ns))
-                self._kernel.chores.arm_by(MaintenanceTask.LACK, due_ns)
+                self._missing.setdefault((shard.system, shard.number), _MissingEvents(shard, peer, events, due_ns))
+                self._kernel.maintenance.arm_by(MaintenanceTask.LACK, due_ns)
 
     def _session_for(
         self, shard: Shard, theirs: CausalContext, *, in_full: bool, is_back: bool, now_ns: int
@@ -418,7 +420,9 @@ class Repairer:
 
     def _arm(self) -> None:
         jitter = self._rng.randrange(self._options.repair_jitter_ns + 1)
-        self._kernel.chores.arm(MaintenanceTask.ROUND, self._kernel.now_ns + self._options.repair_interval_ns - jitter)
+        self._kernel.maintenance.arm(
+            MaintenanceTask.ROUND, self._kernel.now_ns + self._options.repair_interval_ns - jitter
+        )
 
 
 def context_digest(context: CausalContext) -> bytes:

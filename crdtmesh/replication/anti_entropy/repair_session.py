@@ -126,9 +126,9 @@ class RepairSession:
             the body is None; a thread must then encode it with `encode_lacking`.
         """
         self._refresh()
-        numbers, spans = self._gather()
+        numbers, spans = self._select_entries()
         while True:
-            is_long = self._has_long(numbers)
+            is_long = self._has_large_entry(numbers)
             repair = self._draft(numbers, spans, clock, asks=may_wait or bool(self._queue), is_copied=is_long)
             body = None if is_long else encode_lacking(repair, self.theirs)
             if body is None or len(body) < PAYLOAD_BYTES_MAX - messages.HEADER_BYTES_MAX or len(numbers) == 1 or spans:
@@ -168,7 +168,7 @@ class RepairSession:
                 self._dots.setdefault(number, []).append((low, high))
         self._seen = self._seen.union(self.shard.known)
 
-    def _gather(self) -> tuple[list[int], list[tuple[Dot, Dot]]]:
+    def _select_entries(self) -> tuple[list[int], list[tuple[Dot, Dot]]]:
         """Selects the entries of the next chunk. Entries that share a multi-key event are never split."""
         numbers: dict[int, None] = {}
         spans: dict[tuple[Dot, Dot], None] = {}
@@ -255,7 +255,7 @@ class RepairSession:
             wants_ack=asks,
         )
 
-    def _has_long(self, numbers: Sequence[int]) -> bool:
+    def _has_large_entry(self, numbers: Sequence[int]) -> bool:
         """Returns True if one of these entries is large, so that the chunk must be encoded in a thread."""
         options = self._options
         return options is not None and any(options.is_long(self._length(number)) for number in numbers)

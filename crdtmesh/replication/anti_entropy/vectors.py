@@ -28,12 +28,12 @@ REMEMBERED_BOUNDS_MAX: Final = 250_000
 
 def changes_between(base: CausalContext, context: CausalContext) -> Changes:
     """Encodes the dots that `context` adds to its subset `base`. Complexity: O(intervals + replicas log replicas)."""
-    news = context.difference(base)
+    added = context.difference(base)
     ordered = _ordered(base)
     column: list[int] = []
     skipped = 0
     for replica in ordered:
-        bounds = news.bounds_of(replica)
+        bounds = added.bounds_of(replica)
         if not bounds:
             skipped += 1
             continue
@@ -47,7 +47,7 @@ def changes_between(base: CausalContext, context: CausalContext) -> Changes:
         for at in range(0, len(bounds), 2):
             column += (bounds[at] - start - 1, bounds[at + 1] - bounds[at] - 1)
     known = set(ordered)
-    unknown = [bound for replica in news.replicas() if replica not in known for bound in news.bounds_of(replica)]
+    unknown = [bound for replica in added.replicas() if replica not in known for bound in added.bounds_of(replica)]
     return Changes(CausalContext.of_bounds(context.table, unknown), tuple(column))
 
 
@@ -60,16 +60,16 @@ def apply_changes(base: CausalContext, changes: Changes) -> CausalContext:
     ordered = _ordered(base)
     context = base.union(changes.unknown)
     items = iter(changes.column)
-    place = -1
+    index = -1
     try:
         for skipped in items:
-            place += 1 + skipped
-            if skipped < 0 or place >= len(ordered):
-                raise CodecError(f"expected one of {len(ordered)} replica ids of a vector, got {place}")
+            index += 1 + skipped
+            if skipped < 0 or index >= len(ordered):
+                raise CodecError(f"expected one of {len(ordered)} replica ids of a vector, got {index}")
             count = next(items)
-            start = ordered[place] << DOT_BITS
+            start = ordered[index] << DOT_BITS
             if count < 0:
-                first = base.greatest(ordered[place]) + 1
+                first = base.greatest(ordered[index]) + 1
                 _add(context, start, first, first - count - 1)
             for _ in range(count):
                 first = next(items) + 1

@@ -23,40 +23,40 @@ from crdtmesh.replication.outputs import Writer as EntryWriter
 from crdtmesh.replication.quorum.messages import NUMBER
 
 
-class Question(NamedTuple):
+class Request(NamedTuple):
     """Requests the explanation of an entry. The system of `key` is not encoded in the body."""
 
     number: int
     key: EntryKey
 
 
-class Answer(NamedTuple):
-    """The response to a `Question`. The system of the explanation's key is not encoded in the body."""
+class Response(NamedTuple):
+    """The response to a `Request`. The system of the explanation's key is not encoded in the body."""
 
     number: int
     found: Explanation
 
 
-def encode_question(question: Question) -> bytes:
+def encode_request(request: Request) -> bytes:
     """Returns the body of an EXPLAIN."""
     writer = Writer(ReplicaTable())
-    writer.integer(question.number)
-    writer.text(question.key.key)
-    writer.text(question.key.type_name)
+    writer.integer(request.number)
+    writer.text(request.key.key)
+    writer.text(request.key.type_name)
     return writer.finish()
 
 
-def read_question(reader: Reader) -> Question:
+def read_request(reader: Reader) -> Request:
     """Reads the body of an EXPLAIN."""
     number, key, type_name = NUMBER.read(reader), reader.text(), reader.text()
     if not 0 < len(key.encode()) <= KEY_BYTES_MAX or not 0 < len(type_name.encode()) <= KEY_BYTES_MAX:
         raise CodecError(f"expected a key and a type of 1 to {KEY_BYTES_MAX} bytes")
-    return Question(number, EntryKey("", key, type_name))
+    return Request(number, EntryKey("", key, type_name))
 
 
-def encode_answer(answer: Answer) -> bytes:
+def encode_response(response: Response) -> bytes:
     """Returns the body of an EXPLAINED. A value that is too large to encode is replaced by None."""
-    number, found = answer
+    number, found = response
     writer = Writer(ReplicaTable())
     writer.integer(number)
     writer.text(found.key.key)
@@ -78,9 +78,9 @@ def encode_answer(answer: Answer) -> bytes:
     return writer.finish()
 
 
-def read_answer(reader: Reader) -> Answer:
+def read_response(reader: Reader) -> Response:
     """Reads the body of an EXPLAINED."""
-    number, key = read_question(reader)
+    number, key = read_request(reader)
     shard, is_found = reader.integer(SHARDS_MAX - 1), reader.integer(1) == 1
     version, size_bytes = reader.integer(), reader.integer(MESSAGE_BYTES_MAX)
     fingerprint, own_replica_id = reader.binary(), reader.binary()
@@ -91,7 +91,7 @@ def read_answer(reader: Reader) -> Answer:
     if len(fingerprint) not in (0, FINGERPRINT_BYTES) or len(own_replica_id) != REPLICA_ID_BYTES:
         raise CodecError("expected a fingerprint and a replica id")
     found = Explanation(key, shard, is_found, version, value, size_bytes, fingerprint, writers, own_replica_id)
-    return Answer(number, found)
+    return Response(number, found)
 
 
 def _read_writer(reader: Reader) -> EntryWriter:
@@ -108,7 +108,7 @@ def _read_intervals(reader: Reader) -> Intervals:
 
 
 FORMS: Final[Mapping[Kind, Form]] = {
-    Kind.EXPLAIN: Form(read_question, lambda _: ()),
-    Kind.EXPLAINED: Form(read_answer, lambda _: ()),
+    Kind.EXPLAIN: Form(read_request, lambda _: ()),
+    Kind.EXPLAINED: Form(read_response, lambda _: ()),
 }
 """The decoder of each message kind that this module defines."""

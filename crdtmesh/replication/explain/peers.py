@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.explain.explanation import EntryCapture
-from crdtmesh.replication.explain.messages import Answer, Question, encode_answer, encode_question
+from crdtmesh.replication.explain.messages import Request, Response, encode_request, encode_response
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.offload import DeferredMessage
 from crdtmesh.replication.outputs import EntryKey, Explanation, PeerExplained
@@ -46,28 +46,28 @@ class PeerExplainer:
         self._number += 1
         self._asked[self._number] = _Asked(ticket, peer, key)
         kernel.timers.arm((Timer.EXPLANATION, self._number), now_ns + timeout_ns)
-        kernel.tell(peer, wire.Kind.EXPLAIN, encode_question(Question(self._number, key)), key.system)
+        kernel.tell(peer, wire.Kind.EXPLAIN, encode_request(Request(self._number, key)), key.system)
 
-    def on_question(self, source: str, question: Question, system: System, _: wire.Frame) -> None:
+    def on_request(self, source: str, request: Request, system: System, _: wire.Frame) -> None:
         """Handles an EXPLAIN by sending the explanation of the local entry."""
         if self.is_silent:
             return
-        noted = EntryCapture(self._kernel.systems, question.key._replace(system=system.name))
-        if self._kernel.options.is_long(noted.length):
-            encode = partial(_encoded, question.number, noted)
-            self._kernel.emit(DeferredMessage(encode, partial(self._answer, source, system.name)))
+        capture = EntryCapture(self._kernel.systems, request.key._replace(system=system.name))
+        if self._kernel.options.is_long(capture.length):
+            encode = partial(_encoded, request.number, capture)
+            self._kernel.emit(DeferredMessage(encode, partial(self._respond, source, system.name)))
         else:
-            self._answer(source, system.name, _encoded(question.number, noted))
+            self._respond(source, system.name, _encoded(request.number, capture))
 
-    def _answer(self, peer: str, system: str, body: bytes | None) -> None:
+    def _respond(self, peer: str, system: str, body: bytes | None) -> None:
         if body is not None:
             self._kernel.tell(peer, wire.Kind.EXPLAINED, body, system)
 
-    def on_answer(self, source: str, answer: Answer, system: System, _: wire.Frame) -> None:
+    def on_response(self, source: str, response: Response, system: System, _: wire.Frame) -> None:
         """Handles an EXPLAINED. Ignores it unless it matches a pending request."""
-        asked, key = self._asked.get(answer.number), answer.found.key._replace(system=system.name)
+        asked, key = self._asked.get(response.number), response.found.key._replace(system=system.name)
         if asked is not None and asked.peer == source and asked.key == key:
-            self._end(answer.number, answer.found._replace(key=key))
+            self._end(response.number, response.found._replace(key=key))
 
     def peer_down(self, peer: str) -> None:
         """Fails the pending requests to a peer whose link is down."""
@@ -83,6 +83,6 @@ class PeerExplainer:
         self._kernel.emit(PeerExplained(self._asked.pop(number).ticket, found))
 
 
-def _encoded(number: int, noted: EntryCapture) -> bytes:
-    noted.work()
-    return encode_answer(Answer(number, noted.found))
+def _encoded(number: int, capture: EntryCapture) -> bytes:
+    capture.work()
+    return encode_response(Response(number, capture.found))

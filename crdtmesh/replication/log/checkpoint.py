@@ -173,7 +173,7 @@ class Checkpoints:
                 return
             self._begin(shards, new_rows, new_bytes)
         yield from self._slice()
-        yield from self._come()
+        yield from self._finished_rows()
         if not self._entries and not self._awaited:
             yield from self._finish()
 
@@ -191,7 +191,7 @@ class Checkpoints:
         options = self._options
         while self._entries and size < options.checkpoint_slice_bytes and encoded < options.checkpoint_slice_entries:
             shard, number = self._entries.popleft()
-            row = _long_row(shard, number)
+            row = _offload_row(shard, number)
             if row is not None:
                 self._awaited.append((shard, row))
                 continue
@@ -201,7 +201,7 @@ class Checkpoints:
                 size += len(record.data or b"")
                 yield record
 
-    def _come(self) -> Iterator[Record]:
+    def _finished_rows(self) -> Iterator[Record]:
         """Yields the large rows that a thread has finished since the last flush, in the order of their requests."""
         while self._awaited and self._awaited[0][1].is_done:
             shard, row = self._awaited.popleft()
@@ -295,7 +295,7 @@ def entry_records(shard: Shard, entry: Entry, shards: int) -> Iterator[StateReco
     store = entry.data_type.restrict(entry.store, lambda dot: dot not in large) if large else entry.store
     data = entry.row or write_row(entry.name, entry.data_type, store, shard.table)
     entry.size_bytes = len(data) + sum(map(len, large.values()))
-    entry.row = data if entry.is_unsummed and len(data) > _KEPT_ROW_BYTES_MIN and not large else b""
+    entry.row = data if entry.needs_hashing and len(data) > _KEPT_ROW_BYTES_MIN and not large else b""
     entry.is_untouched = False
     yield StateRecord(_row_key(ENTRY_KIND, shard, shards, entry.number), data)
     yield from _piece_records(shard, entry.number, large, shards)
@@ -313,10 +313,10 @@ def _piece_records(shard: Shard, number: int, large: dict[Dot, bytes], shards: i
         yield StateRecord(head + name, large.get(dot))
 
 
-def _long_row(shard: Shard, number: int) -> OffloadedRow | None:
+def _offload_row(shard: Shard, number: int) -> OffloadedRow | None:
     """Starts encoding a large dirty entry in a thread and returns the pending row. Returns None for other entries."""
     entry = None if shard.entries.packed(number) is not None else shard.entries.numbered(number)
-    row = None if entry is None else shard.long_rows.ask(entry, shard.table)
+    row = None if entry is None else shard.offloaded_rows.ask(entry, shard.table)
     if row is not None:
         row.entry.is_dirty = row.entry.is_untouched = False
     return row

@@ -6,9 +6,9 @@ full. This takes 16 to 30 bytes instead of 70. The receiver restores the exact b
 
 A reference is identified by a hash of its bytes, not by a counter on which the two sides could disagree. Both sides
 keep the last REFERENCES_MAX small uncompressed pushes in LRU order, so they evict the same references. A peer gets
-compressed pushes only after it has sent ANEW, which it does when the link comes up. If it lacks the reference, that is
-sent first, which is harmless because applying an event twice changes nothing. If a reference is missing anyway, the
-push is lost: the receiver sends ANEW, gets the references again, and is repaired by anti-entropy.
+compressed pushes only after it has sent PUSH_RESET, which it does when the link comes up. If it lacks the reference,
+that is sent first, which is harmless because applying an event twice changes nothing. If a reference is missing anyway,
+the push is lost: the receiver sends PUSH_RESET, gets the references again, and is repaired by anti-entropy.
 """
 
 from typing import Final, NamedTuple, TypeVar
@@ -68,12 +68,12 @@ class Compressed(NamedTuple):
     """A push that is prepared for sending.
 
     Attributes:
-        model: the reference push, which may be this push itself.
+        reference: the reference push, which may be this push itself.
         name: the hash that identifies the reference push.
         payload: the differences from the reference push; empty if the push is its own reference.
     """
 
-    model: _ReferencePush
+    reference: _ReferencePush
     name: bytes
     payload: bytes
 
@@ -85,7 +85,7 @@ class Compressor:
         # The references of each peer that accepts compression, in LRU order. Not all peers get the same pushes.
         self._held: dict[str, dict[bytes, _ReferencePush]] = {}
         # All references by hash in LRU order, and the hash of the newest reference of each shape.
-        self._models: dict[bytes, _ReferencePush] = {}
+        self._references: dict[bytes, _ReferencePush] = {}
         self._by_shape: dict[_Shape, bytes] = {}
 
     def begin(self, peer: str) -> bool:
@@ -112,38 +112,38 @@ class Compressor:
             return None
         push = _ReferencePush(message)
         name = self._by_shape.get(push.shape, b"")
-        model = self._models.get(name)
-        if model is not None and model.shape == push.shape:  # the shapes differ after a hash collision
-            _keep(self._models, name, model)
-            payload = _difference(model.items, push.items)
+        reference = self._references.get(name)
+        if reference is not None and reference.shape == push.shape:  # the shapes differ after a hash collision
+            _keep(self._references, name, reference)
+            payload = _difference(reference.items, push.items)
             if payload is not None and 2 * (len(payload) + _NAME_BYTES) <= len(message):
-                return Compressed(model, name, payload + name)
+                return Compressed(reference, name, payload + name)
         name = _name_of(message)
         self._by_shape[push.shape] = name
-        forgotten = _keep(self._models, name, push)
-        if forgotten is not None and self._by_shape.get(forgotten.shape) not in self._models:
+        forgotten = _keep(self._references, name, push)
+        if forgotten is not None and self._by_shape.get(forgotten.shape) not in self._references:
             self._by_shape.pop(forgotten.shape, None)
         return Compressed(push, name, b"")
 
     def payloads(self, peer: str, push: Compressed) -> list[bytes]:
         """Returns the payloads of a push for one peer. The reference push is included if the peer lacks it."""
-        model, name, payload = push
+        reference, name, payload = push
         held = self._held.get(peer, {})
-        is_held = held.get(name) is model
-        _keep(held, name, model)
+        is_held = held.get(name) is reference
+        _keep(held, name, reference)
         if payload and is_held:
             return [payload]
-        return [WHOLE + model.message, payload] if payload[:1] not in _NO_CHANGES else [WHOLE + model.message]
+        return [WHOLE + reference.message, payload] if payload[:1] not in _NO_CHANGES else [WHOLE + reference.message]
 
 
-def _difference(model: list[Scalar], items: list[Scalar]) -> bytes | None:
+def _difference(reference: list[Scalar], items: list[Scalar]) -> bytes | None:
     """Encodes each differing item as the number of equal items skipped before it and its new value.
 
     For integers, the value is the difference. Returns None if a difference is too large to encode.
     """
     changes: list[Scalar] = []
     following = 0
-    for at, (theirs, ours) in enumerate(zip(model, items, strict=True)):
+    for at, (theirs, ours) in enumerate(zip(reference, items, strict=True)):
         # Compare types too, because True == 1 == 1.0 in Python.
         if ours != theirs or type(ours) is not type(theirs):
             changes += (at - following, ours - theirs if type(ours) is int and type(theirs) is int else ours)
@@ -160,11 +160,11 @@ def _difference(model: list[Scalar], items: list[Scalar]) -> bytes | None:
 class Incoming:
     """Turns the payloads of one peer into messages, by reassembling fragments and decompressing pushes."""
 
-    __slots__ = ("_assembler", "_models")
+    __slots__ = ("_assembler", "_references")
 
     def __init__(self) -> None:
         self._assembler = Assembler()
-        self._models: dict[bytes, Frame] = {}
+        self._references: dict[bytes, Frame] = {}
 
     def receive(self, payload: bytes) -> Frame | None:
         """Returns the message that a payload carries or completes, or None while fragments are missing.
@@ -180,19 +180,19 @@ class Incoming:
             return None
         frame = open_message(message)
         if frame.kind is Kind.PUSH and len(message) <= COMPRESSED_BYTES_MAX:
-            _keep(self._models, _name_of(message), frame)
+            _keep(self._references, _name_of(message), frame)
         return frame
 
     def _restored(self, payload: bytes) -> Frame:
         name = payload[-_NAME_BYTES:]
-        model = self._models.get(name)
-        if model is None:
+        reference = self._references.get(name)
+        if reference is None:
             raise UnknownReference(f"push described by {name.hex()}, which did not arrive")
-        kind, shards, system, body, message = model
+        kind, shards, system, body, message = reference
         if isinstance(body, bytes):
             body = unpack_message(body)
-            model = Frame(kind, shards, system, body, message)
-        _keep(self._models, name, model)
+            reference = Frame(kind, shards, system, body, message)
+        _keep(self._references, name, reference)
         changes = unpack_message(payload[:-_NAME_BYTES])
         items = body.copy()
         at = -1
@@ -212,8 +212,8 @@ def _count(item: Scalar) -> int:
     return item
 
 
-def _keep(models: dict[bytes, M], name: bytes, model: M) -> M | None:
+def _keep(references: dict[bytes, M], name: bytes, reference: M) -> M | None:
     """Marks a reference as most recently used. Returns the reference that this evicts, if any."""
-    models.pop(name, None)
-    models[name] = model
-    return models.pop(next(iter(models))) if len(models) > REFERENCES_MAX else None
+    references.pop(name, None)
+    references[name] = reference
+    return references.pop(next(iter(references))) if len(references) > REFERENCES_MAX else None

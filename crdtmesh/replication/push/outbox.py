@@ -29,7 +29,7 @@ _JOINED_MAX: Final = 512
 _EVENT_BYTES: Final = 64.0
 
 # Batched pushes are sent without further delay once a peer's queue exceeds this size.
-GATHERED_BYTES_MAX: Final = 64 * 1024
+BATCH_BYTES_MAX: Final = 64 * 1024
 
 
 def coalesce(table: ReplicaTable, events: Sequence[Event]) -> list[Event]:
@@ -91,13 +91,13 @@ class FrameEncoder:
         estimated from earlier sizes, and is halved if a message turns out too large.
         """
         joined = [(shard, coalesce(table, events)) for shard, events in sections]
-        frames = self.encode_apart(table, clock, joined)
+        frames = self.encode_separately(table, clock, joined)
         is_joined = any(len(events) < len(section) for (_, events), (_, section) in zip(joined, sections, strict=True))
         if is_joined and any(len(body) > PUSH_FRAME_BYTES for body, _ in frames):
-            frames = self.encode_apart(table, clock, sections)
+            frames = self.encode_separately(table, clock, sections)
         return frames
 
-    def encode_apart(
+    def encode_separately(
         self, table: ReplicaTable, clock: int, sections: Sequence[ShardEvents]
     ) -> list[tuple[bytes, list[ShardEvents]]]:
         """Like `encode`, but without coalescing the events."""
@@ -137,17 +137,17 @@ class Outbox:
 
     Args:
         bytes_max: limit on the queued pushes of one peer. Repairs have their own flow control.
-        gathered_ns: after pushes are sent, further pushes are batched for this long. 0 disables batching.
+        batch_ns: after pushes are sent, further pushes are batched for this long. 0 disables batching.
 
     Attributes:
         lagging: the peers that missed pushes, in the order in which they began to lag.
     """
 
-    def __init__(self, bytes_max: int, gathered_ns: int = 0) -> None:
+    def __init__(self, bytes_max: int, batch_ns: int = 0) -> None:
         self._bytes_max = bytes_max
-        self._gathered_ns = gathered_ns
+        self._batch_ns = batch_ns
         # When pushes were last sent, and whether the queued payloads must be sent without waiting for the batch.
-        self._left_ns = -gathered_ns
+        self._left_ns = -batch_ns
         self._is_hurried = False
         self._compressor = Compressor()
         self._waiting: dict[str, int] = {}
@@ -183,10 +183,10 @@ class Outbox:
             self.lagging[peer] = None
             self._compressor.forget(peer)
 
-    def anew(self, peer: str) -> None:
-        """Handles an ANEW.
+    def reset_references(self, peer: str) -> None:
+        """Handles an PUSH_RESET.
 
-        A repeated ANEW means that the peer could not decompress a push, so it is marked as lagging.
+        A repeated PUSH_RESET means that the peer could not decompress a push, so it is marked as lagging.
         """
         if peer in self._waiting and self._compressor.begin(peer):
             self.lagging[peer] = None
@@ -204,7 +204,7 @@ class Outbox:
                 self.lagging[peer] = None
                 continue
             self._waiting[peer] = waiting = waiting + len(message)
-            if waiting > GATHERED_BYTES_MAX:
+            if waiting > BATCH_BYTES_MAX:
                 self._is_hurried = True
             for payload in parts if compressed is None else self._compressor.payloads(peer, compressed):
                 self._payloads.append(SendTo(peer, payload))
@@ -218,16 +218,16 @@ class Outbox:
 
     def hurry(self) -> None:
         """Turns batching off permanently."""
-        self._gathered_ns = 0
+        self._batch_ns = 0
 
     def has_due(self, now_ns: int) -> bool:
         """Returns True if there are payloads that may be sent now."""
-        return bool(self._payloads) and (self._is_hurried or now_ns - self._left_ns >= self._gathered_ns)
+        return bool(self._payloads) and (self._is_hurried or now_ns - self._left_ns >= self._batch_ns)
 
     @property
     def due_ns(self) -> int | None:
         """When the driver must be woken to send batched pushes, unless it wakes earlier. None if nothing is queued."""
-        return self._left_ns + 2 * self._gathered_ns if self._payloads else None
+        return self._left_ns + 2 * self._batch_ns if self._payloads else None
 
     def take(self, now_ns: int) -> list[Outgoing]:
         """Removes and returns all queued payloads if they are due."""

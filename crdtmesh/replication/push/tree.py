@@ -26,10 +26,10 @@ from crdtmesh.replication.state.systems import System
 from crdtmesh.replication.task_kinds import Timer, TimerKey, Timers
 
 # A batch of this size is forwarded before the interval ends.
-_GATHERED_BYTES_MAX: Final = 256 * 1024
+_BATCH_BYTES_MAX: Final = 256 * 1024
 
 # Batches with more events than this are never split into single-event pushes for compression.
-_APART_MAX: Final = 32
+_SEPARATE_MAX: Final = 32
 
 # Repairs leave gaps in the set of pushed dots. The gaps are filled in once the set has this many interval bounds (64
 # KiB) in addition to two per replica id.
@@ -66,11 +66,11 @@ class RelayBatch:
         if peer is None:
             self._own.add((system, event.first >> DOT_BITS))
 
-    def came_again(self, system: str, shard: int, event: Event, peer: str) -> None:
+    def add_holder(self, system: str, shard: int, event: Event, peer: str) -> None:
         """Records that a peer has also sent an event of this batch, so that the event is not forwarded to that peer."""
-        passing = self.systems.get(system, {}).get((shard, event.first))
-        if passing is not None and passing.event.last == event.last:
-            passing.holders.add(peer)
+        relayed = self.systems.get(system, {}).get((shard, event.first))
+        if relayed is not None and relayed.event.last == event.last:
+            relayed.holders.add(peer)
 
     def for_peer(self, system: System, peer: str) -> list[tuple[int, Event]]:
         """Returns the events of a system to send to a peer, ordered by shard and dot.
@@ -104,7 +104,7 @@ class Relay:
         self._uses_tree = options.push_tree
         self._node = node
         self._timers = timers
-        self._gathered = RelayBatch()
+        self._batch = RelayBatch()
         self._next_ns = 0
         # The dots that were pushed to or issued by this node, by system and shard. The applied set cannot be used: an
         # event that first arrived by a repair must still be forwarded, or downstream nodes would not get it.
@@ -129,37 +129,37 @@ class Relay:
             size_bytes: size of the message that contained them.
             peer: the sender; None for local events.
         """
-        gathered = self._gathered
+        batch = self._batch
         has_news = False
         for shard, events in sections:
             for event in events:
-                if self._is_news(system, shard, event):
-                    gathered.add(system, shard, event, peer)
+                if self._is_new(system, shard, event):
+                    batch.add(system, shard, event, peer)
                     has_news = True
                 elif peer is not None:
-                    gathered.came_again(system, shard, event, peer)
+                    batch.add_holder(system, shard, event, peer)
         if has_news:
-            gathered.size_bytes += size_bytes
-            self._timers.arm_by((Timer.PASS_ON, None), self._next_ns)
+            batch.size_bytes += size_bytes
+            self._timers.arm_by((Timer.FORWARD, None), self._next_ns)
 
-    def pushes(self, gathered: RelayBatch, system: System, peer: str) -> list[list[ShardEvents]]:
+    def pushes(self, batch: RelayBatch, system: System, peer: str) -> list[list[ShardEvents]]:
         """Returns the events for a peer, grouped into messages.
 
         A push compresses well only against a similar earlier push (`push.compression`), and with many replicas there
         are too many combinations of writers. A batch is therefore one message only if it has the same writers as the
         previous batch, or is large. Otherwise each event is its own message.
         """
-        events = gathered.for_peer(system, peer)
+        events = batch.for_peer(system, peer)
         replicas = [event.first >> DOT_BITS for _, event in events]
         latest = self._latest.setdefault(peer, {})
         is_usual = replicas == latest.get(system.name)
         latest[system.name] = replicas
-        if not is_usual and len(events) <= _APART_MAX:
+        if not is_usual and len(events) <= _SEPARATE_MAX:
             return [[(shard, [event])] for shard, event in events]
         sections = groupby(events, key=itemgetter(0))
         return [[(shard, [event for _, event in each]) for shard, each in sections]]
 
-    def _is_news(self, system: str, shard: int, event: Event) -> bool:
+    def _is_new(self, system: str, shard: int, event: Event) -> bool:
         dots = event.dots
         passed = self._passed.get((system, shard))
         if passed is None:
@@ -174,17 +174,17 @@ class Relay:
 
     def take(self, now_ns: int) -> RelayBatch | None:
         """Removes and returns the batch if it is due, otherwise returns None."""
-        gathered = self._gathered
-        if not gathered.systems or (now_ns < self._next_ns and gathered.size_bytes < _GATHERED_BYTES_MAX):
+        batch = self._batch
+        if not batch.systems or (now_ns < self._next_ns and batch.size_bytes < _BATCH_BYTES_MAX):
             return None
         self.clear()
         self._next_ns = now_ns + self._interval_ns
-        return gathered
+        return batch
 
     def clear(self) -> None:
         """Drops the current batch."""
-        self._gathered = RelayBatch()
-        self._timers.cancel((Timer.PASS_ON, None))
+        self._batch = RelayBatch()
+        self._timers.cancel((Timer.FORWARD, None))
 
     def forget(self, peer: str) -> None:
         """Drops the state for a peer whose link is down."""
@@ -208,5 +208,5 @@ def tree_neighbours(node: str, peers: Iterable[str]) -> list[str]:
     """Returns a node's parent and children in the binary tree over the sorted names of the node and its peers."""
     names = sorted({node, *peers})
     at = names.index(node)
-    places = ((at - 1) // 2, 2 * at + 1, 2 * at + 2)
-    return [names[place] for place in places if 0 <= place < len(names)]
+    indexes = ((at - 1) // 2, 2 * at + 1, 2 * at + 2)
+    return [names[index] for index in indexes if 0 <= index < len(names)]

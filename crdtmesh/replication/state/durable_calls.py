@@ -13,7 +13,7 @@ from crdtmesh.replication.state.operation_ids import SEPARATOR
 CALLS_MARK: Final = f"{SEPARATOR}calls{SEPARATOR}"
 """Separates the key of a state from the name of an outbox call."""
 
-GIVEN_UP_MARK: Final = f"{SEPARATOR}given up{SEPARATOR}"
+DEAD_LETTER_MARK: Final = f"{SEPARATOR}given up{SEPARATOR}"
 """Separates the key of a state from the name of a dead letter. Ends the key if the call had a standalone entry."""
 
 JOB_PREFIX: Final = "job\x1f"
@@ -32,7 +32,7 @@ def beside(key: EntryKey, name: str) -> EntryKey:
     return EntryKey(key.system, f"{key.key}{CALLS_MARK}{name}", CALL_TYPE)
 
 
-def is_kept_call(key: EntryKey) -> bool:
+def is_outbox_call(key: EntryKey) -> bool:
     """Returns True if the entry is an outbox call. Complexity: O(1) for entries of other types."""
     return key.type_name == CALL_TYPE and CALLS_MARK in key.key
 
@@ -45,17 +45,15 @@ def is_block(key: EntryKey) -> bool:
 def given_up(call: EntryKey) -> EntryKey:
     """Returns the key of a call's dead letter, given the key of the call."""
     state, _, name = call.key.partition(CALLS_MARK)
-    return EntryKey(call.system, f"{state}{GIVEN_UP_MARK}{name}", CALL_TYPE)
+    return EntryKey(call.system, f"{state}{DEAD_LETTER_MARK}{name}", CALL_TYPE)
 
 
-def is_given_up(key: EntryKey) -> bool:
+def is_dead_letter(key: EntryKey) -> bool:
     """Returns True if the entry is a dead letter. Complexity: O(1) for entries of other types."""
-    return key.type_name == CALL_TYPE and GIVEN_UP_MARK in key.key
+    return key.type_name == CALL_TYPE and DEAD_LETTER_MARK in key.key
 
 
-def kept_as(given_up_call: EntryKey) -> EntryKey:
+def call_key_of(dead_letter: EntryKey) -> EntryKey:
     """Returns the original key of a call, given the key of its dead letter. The inverse of `given_up`."""
-    state, _, name = given_up_call.key.partition(GIVEN_UP_MARK)
-    return (
-        beside(given_up_call._replace(key=state), name) if name else EntryKey(given_up_call.system, state, _ALONE_TYPE)
-    )
+    state, _, name = dead_letter.key.partition(DEAD_LETTER_MARK)
+    return beside(dead_letter._replace(key=state), name) if name else EntryKey(dead_letter.system, state, _ALONE_TYPE)

@@ -58,7 +58,7 @@ class Entry:
         version: increases with every change.
         size_bytes: an upper estimate of the encoded size. It is measured again when it nears a limit.
         is_dirty: True if the entry changed since a checkpoint last wrote it.
-        is_unsummed: True if the entry changed since it was last added to the bucket hashes.
+        needs_hashing: True if the entry changed since it was last added to the bucket hashes.
         is_untouched: True if nothing was ever joined into the entry and it has no row on disk.
         is_large: True if the entry has passed the soft size limit and this was reported.
         is_hidden: True if the entry has expired and awaits removal. Readers do not see it.
@@ -74,10 +74,10 @@ class Entry:
         "is_dirty",
         "is_hidden",
         "is_large",
-        "is_unsummed",
         "is_untouched",
         "key",
         "name",
+        "needs_hashing",
         "number",
         "open_snapshot",
         "row",
@@ -97,7 +97,7 @@ class Entry:
         self.is_dirty = False
         self.is_hidden = False
         self.is_large = False
-        self.is_unsummed = False
+        self.needs_hashing = False
         self.is_untouched = True
         self.open_snapshot: Snapshot | None = None
         self.changes: Any = None

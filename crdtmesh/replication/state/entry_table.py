@@ -142,7 +142,7 @@ class EntryTable:
         entry = self._numbered[number]
         return self._unpacked(number, entry) if type(entry) is bytes else entry  # type: ignore[return-value]
 
-    def look_at(self, key: EntryKey) -> EntryView | None:
+    def peek_view(self, key: EntryKey) -> EntryView | None:
         """Returns a read-only view of an entry, or None if it is empty.
 
         A packed row is decoded lazily and temporarily.

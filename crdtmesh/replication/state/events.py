@@ -47,9 +47,9 @@ class Event(NamedTuple):
     @property
     def dots(self) -> CausalContext:
         """The dots that this event adds to the applied set."""
-        spoken = self.parts[0].delta.context
-        run = CausalContext.of_bounds(spoken.table, [self.first, self.last + 1])
-        return run if len(self.parts) > 1 else run.intersection(spoken)
+        covered = self.parts[0].delta.context
+        run = CausalContext.of_bounds(covered.table, [self.first, self.last + 1])
+        return run if len(self.parts) > 1 else run.intersection(covered)
 
 
 class EntryState(NamedTuple):
@@ -96,16 +96,16 @@ def covers(context: CausalContext, first: Dot, last: Dot) -> bool:
     return at & 1 == 1 and bounds[at] > last
 
 
-def spoken_by(base: CausalContext, states: Sequence[EntryState]) -> CausalContext:
+def combined_context(base: CausalContext, states: Sequence[EntryState]) -> CausalContext:
     """Returns the union of `base` and the contexts of entries that arrive together.
 
     All these entries can be joined under this one context. A dot of one entry is never live in another entry, so it
     removes nothing there.
     """
-    spoken = base.copy()
+    covered = base.copy()
     for state in states:
-        spoken.update(state.context)
-    return spoken
+        covered.update(state.context)
+    return covered
 
 
 def are_applied(states: Sequence[EntryState], applied: CausalContext) -> bool:

@@ -36,10 +36,10 @@ from crdtmesh.replication.options import TTL_MS_MAX, ReplicationOptions
 from crdtmesh.replication.outputs import Changed, EntryKey
 from crdtmesh.replication.state.entry import Entry, EntryView
 from crdtmesh.replication.state.key_rules import KeyRules
-from crdtmesh.replication.state.operation_ids import CELL_MARK, IDS_MARK, IDS_TYPE, OPERATION_ID_MS, SEPARATOR
+from crdtmesh.replication.state.operation_ids import EXPIRY_MARK, IDS_MARK, IDS_TYPE, OPERATION_ID_MS, SEPARATOR
 from crdtmesh.replication.state.systems import Systems
 
-CELL_TYPE: Final = "MVRegister"
+EXPIRY_TYPE: Final = "MVRegister"
 """The type of an expiry entry. It keeps all concurrent values, and the latest time wins."""
 
 NO_EXPIRY_MS: Final = 0
@@ -63,7 +63,7 @@ NEVER_DUE_MS: Final = 1 << 62
 
 def cell_of(key: EntryKey) -> EntryKey:
     """Returns the key of the companion entry that stores an entry's expiry time."""
-    return EntryKey(key.system, f"{key.key}{CELL_MARK}{key.type_name}", CELL_TYPE)
+    return EntryKey(key.system, f"{key.key}{EXPIRY_MARK}{key.type_name}", EXPIRY_TYPE)
 
 
 def checked_ttl(key: EntryKey, ttl_ms: int) -> int:
@@ -80,13 +80,13 @@ def checked_ttl(key: EntryKey, ttl_ms: int) -> int:
     return ttl_ms
 
 
-def writing(cell: Entry | None, ttl_ms: int, *, wall_ms: int) -> Operation:
+def writing(companion: Entry | None, ttl_ms: int, *, wall_ms: int) -> Operation:
     """Returns the operation that moves an expiry time to `ttl_ms` from now, but never earlier. 0 clears the expiry."""
     if ttl_ms == NO_EXPIRY_MS:
         return Operation("clear")
     if ttl_ms == INSIDE_MS:
         return Operation("set", (INSIDE_MS,))
-    return Operation("set", (max(wall_ms + ttl_ms, expires_ms(cell) or 0),))
+    return Operation("set", (max(wall_ms + ttl_ms, expires_ms(companion) or 0),))
 
 
 class Expiry:
@@ -143,27 +143,29 @@ class Expiry:
     def loaded(self) -> None:
         """Rebuilds the expiry times and the queue after the entries were loaded from disk."""
         for shard in self._systems:
-            cells = [number for key, number in shard.entries.keys_of(CELL_TYPE).items() if CELL_MARK.encode() in key]
+            expiry_numbers = [
+                number for key, number in shard.entries.keys_of(EXPIRY_TYPE).items() if EXPIRY_MARK.encode() in key
+            ]
             ids = [number for key, number in shard.entries.keys_of(IDS_TYPE).items() if key.endswith(IDS_MARK.encode())]
-            for number in cells + ids:
-                cell = shard.entries.numbered(number)
-                if cell is not None:
-                    self.noted(cell)
+            for number in expiry_numbers + ids:
+                companion = shard.entries.numbered(number)
+                if companion is not None:
+                    self.noted(companion)
 
-    def noted(self, cell: Entry) -> None:
+    def noted(self, companion: Entry) -> None:
         """Handles a change of an expiry entry, an entry of operation ids, or a hidden entry. Ignores other entries."""
-        if SEPARATOR not in cell.name.key and not cell.is_hidden:
+        if SEPARATOR not in companion.name.key and not companion.is_hidden:
             return
-        name, mark, type_name = cell.name.key.partition(CELL_MARK)
+        name, mark, type_name = companion.name.key.partition(EXPIRY_MARK)
         if not mark:
             if name.endswith(IDS_MARK):
-                self._note_ids(cell)
-            elif cell.is_hidden:
-                self._note(cell.key)
+                self._track_ids(companion)
+            elif companion.is_hidden:
+                self._refresh(companion.key)
             return
-        self._note(EntryKey(cell.key.system, name, type_name))
+        self._refresh(EntryKey(companion.key.system, name, type_name))
 
-    def _note(self, key: EntryKey) -> None:
+    def _refresh(self, key: EntryKey) -> None:
         """Records an entry's current expiry time, and unhides the entry if that time has changed."""
         before_ms, expires_ms = self._due.pop(key, None), self._stated_ms(key)
         is_gone = expires_ms == GONE_MS
@@ -186,7 +188,7 @@ class Expiry:
         until_ms = None if entry is None else until_in(entry.store)
         return expires_ms(shard.entries.find(cell_of(key)[1:])) if until_ms is None else until_ms
 
-    def _note_ids(self, entry: Entry) -> None:
+    def _track_ids(self, entry: Entry) -> None:
         if entry.is_bottom:
             self._ids.pop(entry.key, None)
             return
@@ -245,11 +247,11 @@ class Expiry:
     def is_whole(self, key: EntryKey) -> bool:
         """Returns True if every known event that wrote the entry's expiry time has been applied."""
         shard = self._systems.find_for(key)
-        cell = None if shard is None else shard.entries.find(cell_of(key)[1:])
-        if shard is None or cell is None:
+        companion = None if shard is None else shard.entries.find(cell_of(key)[1:])
+        if shard is None or companion is None:
             return True
         missing = shard.known.difference(shard.applied).intervals()
-        return all(number != cell.number for run in missing for _, _, number in shard.owners_within(*run))
+        return all(number != companion.number for run in missing for _, _, number in shard.owners_within(*run))
 
     # --- hidden entries
 
@@ -275,8 +277,8 @@ class Expiry:
             self._changed(Changed(key, WHOLE, False, entry.version))
 
 
-def expires_ms(cell: EntryView | None) -> int | None:
+def expires_ms(companion: EntryView | None) -> int | None:
     """Returns the latest time in an expiry entry, or None if it has none."""
-    value = () if cell is None else cell.value()
+    value = () if companion is None else companion.value()
     times = value if isinstance(value, list | tuple) else (value,)
     return max((time for time in times if isinstance(time, int) and time != INSIDE_MS), default=None)

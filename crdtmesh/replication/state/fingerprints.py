@@ -21,17 +21,17 @@ from crdtmesh.replication.state.offloaded_rows import OffloadedRow, OffloadedRow
 from crdtmesh.replication.state.rows import canonical_in
 from crdtmesh.replication.state.unknown_types import canonical
 
-SUM_BYTES: Final = 16
+HASH_BYTES: Final = 16
 
 # Attempts to encode a large entry in a thread. If all remaining entries changed during every attempt, they are hashed
 # on the loop, because otherwise one of them would always be outstanding.
-_TRIES_MAX: Final = 4
+_ATTEMPTS_MAX: Final = 4
 
 # This many encoded bytes count as one more entry, so a step of 512 entries costs about as much as a checkpoint slice.
 _ENTRY_BYTES: Final = 512
 
-_NOTHING: Final = bytes(SUM_BYTES)
-_SUM_LIMIT: Final = 1 << (8 * SUM_BYTES)
+_NOTHING: Final = bytes(HASH_BYTES)
+_HASH_MODULUS: Final = 1 << (8 * HASH_BYTES)
 _PERSON: Final = b"crdtmesh entry"
 _PLACE: Final = b"crdtmesh bucket"
 
@@ -43,7 +43,7 @@ def bucket_of(name: tuple[str, str]) -> int:
 
 
 def _hash_of(name: tuple[str, str], content: bytes) -> bytes:
-    hashed = hashlib.blake2b(digest_size=SUM_BYTES, person=_PERSON)
+    hashed = hashlib.blake2b(digest_size=HASH_BYTES, person=_PERSON)
     for field in (name[0].encode(), name[1].encode()):
         hashed.update(len(field).to_bytes(4, "big") + field)
     hashed.update(content)
@@ -54,35 +54,45 @@ class Fingerprints:
     """The bucket hashes of one shard.
 
     Args:
-        long_rows: encodes the rows of large entries in a thread.
+        offloaded_rows: encodes the rows of large entries in a thread.
     """
 
-    __slots__ = ("_awaited", "_buckets", "_entries", "_long_rows", "_prints", "_sums", "_table", "_tries", "_unsummed")
+    __slots__ = (
+        "_attempts",
+        "_awaited",
+        "_bucket_hashes",
+        "_buckets",
+        "_entries",
+        "_offloaded_rows",
+        "_prints",
+        "_table",
+        "_unhashed",
+    )
 
-    def __init__(self, table: ReplicaTable, entries: EntryTable, long_rows: OffloadedRows) -> None:
+    def __init__(self, table: ReplicaTable, entries: EntryTable, offloaded_rows: OffloadedRows) -> None:
         self._table = table
-        self._long_rows = long_rows
+        self._offloaded_rows = offloaded_rows
         # By entry number: the row that a thread is encoding, and the attempts since hashing was last complete.
         self._awaited: dict[int, OffloadedRow] = {}
-        self._tries: dict[int, int] = {}
-        self._sums = [0] * BUCKETS
+        self._attempts: dict[int, int] = {}
+        self._bucket_hashes = [0] * BUCKETS
         # Each entry's current contribution to its bucket hash, by entry number; zeros if it has none.
         self._prints = bytearray()
         # The bucket of each hashed entry, by entry number.
         self._buckets = array("H")
-        # `_unsummed` lists the entries that must be hashed. A packed entry is hashed from its row, without decoding.
+        # `_unhashed` lists the entries that must be hashed. A packed entry is hashed from its row, without decoding.
         self._entries = entries
-        self._unsummed = [number for _, number in entries.names()]
+        self._unhashed = [number for _, number in entries.names()]
 
     def changed(self, entry: Entry) -> None:
         """Marks an entry to be hashed again. Complexity: O(1)."""
-        if not entry.is_unsummed:
-            entry.is_unsummed = True
-            self._unsummed.append(entry.number)
+        if not entry.needs_hashing:
+            entry.needs_hashing = True
+            self._unhashed.append(entry.number)
 
     def added(self, numbers: Iterable[int]) -> None:
         """Marks entries that were added as packed rows to be hashed."""
-        self._unsummed += numbers
+        self._unhashed += numbers
 
     def forget(self, entry: Entry) -> None:
         """Removes an empty entry that is about to be dropped from the bucket hashes."""
@@ -90,34 +100,34 @@ class Fingerprints:
 
     def bucket(self, name: tuple[str, str], number: int) -> int:
         """Returns the bucket of an entry, from the cache if the entry has been hashed."""
-        start = number * SUM_BYTES
-        is_summed = self._prints[start : start + SUM_BYTES] not in (b"", _NOTHING)
-        return self._buckets[number] if is_summed else bucket_of(name)
+        start = number * HASH_BYTES
+        is_hashed = self._prints[start : start + HASH_BYTES] not in (b"", _NOTHING)
+        return self._buckets[number] if is_hashed else bucket_of(name)
 
     @property
-    def is_summed_up(self) -> bool:
+    def is_up_to_date(self) -> bool:
         """Whether the bucket hashes are up to date."""
-        return not self._unsummed
+        return not self._unhashed
 
-    def sum_up(self, entries_max: int) -> bool:
+    def hash_pending(self, entries_max: int) -> bool:
         """Hashes up to `entries_max` changed entries, or fewer if they are large. Returns True if none remain."""
         awaiting: dict[int, bool] = {}
         left = entries_max
-        while left > 0 and self._unsummed:
+        while left > 0 and self._unhashed:
             left -= 1
-            number = self._unsummed.pop()
+            number = self._unhashed.pop()
             if number in awaiting:
                 continue
             awaiting[number] = self._awaits_row(number)
             if not awaiting[number]:
-                left -= self._sum_up(number) // _ENTRY_BYTES
+                left -= self._hash_entry(number) // _ENTRY_BYTES
         later = [number for number, is_later in awaiting.items() if is_later]
-        if self._unsummed or any(number in self._awaited for number in later):
-            self._unsummed[:0] = later  # the list is popped from the end, so these come last
+        if self._unhashed or any(number in self._awaited for number in later):
+            self._unhashed[:0] = later  # the list is popped from the end, so these come last
             return False
         for number in later:
-            self._sum_up(number)
-        self._tries.clear()
+            self._hash_entry(number)
+        self._attempts.clear()
         return True
 
     def _awaits_row(self, number: int) -> bool:
@@ -127,17 +137,17 @@ class Fingerprints:
         if entry is None or entry.row:
             return False
         if row is None or row.is_done or row.entry is not entry:
-            tries = self._tries.get(number, 0)
-            if tries == _TRIES_MAX:
+            attempts = self._attempts.get(number, 0)
+            if attempts == _ATTEMPTS_MAX:
                 return True
-            row = self._long_rows.ask(entry, self._table)
+            row = self._offloaded_rows.ask(entry, self._table)
             if row is None:
                 return False
-            self._tries[number] = tries + 1
+            self._attempts[number] = attempts + 1
         self._awaited[number] = row
         return True
 
-    def _sum_up(self, number: int) -> int:
+    def _hash_entry(self, number: int) -> int:
         """Hashes one entry. Returns the number of bytes that had to be encoded."""
         row = self._entries.packed(number)
         entry = None if row is not None else self._entries.peek(number)
@@ -148,52 +158,52 @@ class Fingerprints:
             if content is not None:
                 self._replace(number, name, _hash_of(name, content))
                 if entry is not None:
-                    entry.is_unsummed = False
+                    entry.needs_hashing = False
                     if not entry.is_dirty:
                         entry.row = b""
                 return 0
             entry = self._entries.peek(number)
         if entry is None:  # it was dropped after it was marked
             return 0
-        entry.is_unsummed = False
+        entry.needs_hashing = False
         content = b"" if entry.is_bottom else canonical(entry.data_type, entry.store, self._table)
         self._replace(number, entry.name, _hash_of(entry.name, content) if content else _NOTHING)
         return len(content)
 
     @property
     def sums(self) -> Sequence[int]:
-        """The hash of each bucket. It is up to date only while `is_summed_up` is true."""
-        return self._sums
+        """The hash of each bucket. It is up to date only while `is_up_to_date` is true."""
+        return self._bucket_hashes
 
     def _replace(self, number: int, name: tuple[str, str], new: bytes) -> None:
-        start = number * SUM_BYTES
-        if len(self._prints) < start + SUM_BYTES:
+        start = number * HASH_BYTES
+        if len(self._prints) < start + HASH_BYTES:
             # Over-allocate by an eighth, as Python lists do.
             count = number + 1 + number // 8
-            self._prints.extend(bytes(count * SUM_BYTES - len(self._prints)))
+            self._prints.extend(bytes(count * HASH_BYTES - len(self._prints)))
             self._buckets.extend([0] * (count - len(self._buckets)))
-        old = self._prints[start : start + SUM_BYTES]
+        old = self._prints[start : start + HASH_BYTES]
         if old == new:
             return
-        self._prints[start : start + SUM_BYTES] = new
+        self._prints[start : start + HASH_BYTES] = new
         bucket = self._buckets[number] = bucket_of(name)
         difference = int.from_bytes(new, "big") - int.from_bytes(old, "big")
-        self._sums[bucket] = (self._sums[bucket] + difference) % _SUM_LIMIT
+        self._bucket_hashes[bucket] = (self._bucket_hashes[bucket] + difference) % _HASH_MODULUS
 
 
-def pack_sums(sums: Sequence[int]) -> bytes:
+def pack_bucket_hashes(sums: Sequence[int]) -> bytes:
     """Encodes bucket hashes: all of them, or only the non-zero hashes with their bucket numbers if that is shorter."""
     present = [bucket for bucket, each in enumerate(sums) if each]
-    if len(present) * (2 + SUM_BYTES) < BUCKETS * SUM_BYTES:
-        return b"".join(bucket.to_bytes(2, "big") + sums[bucket].to_bytes(SUM_BYTES, "big") for bucket in present)
-    return b"".join(each.to_bytes(SUM_BYTES, "big") for each in sums)
+    if len(present) * (2 + HASH_BYTES) < BUCKETS * HASH_BYTES:
+        return b"".join(bucket.to_bytes(2, "big") + sums[bucket].to_bytes(HASH_BYTES, "big") for bucket in present)
+    return b"".join(each.to_bytes(HASH_BYTES, "big") for each in sums)
 
 
-def unpack_sums(data: bytes) -> list[int] | None:
-    """Decodes the result of `pack_sums`. Returns None if the bytes are malformed."""
-    if len(data) == BUCKETS * SUM_BYTES:
-        return [int.from_bytes(data[at : at + SUM_BYTES], "big") for at in range(0, len(data), SUM_BYTES)]
-    width = 2 + SUM_BYTES
+def unpack_bucket_hashes(data: bytes) -> list[int] | None:
+    """Decodes the result of `pack_bucket_hashes`. Returns None if the bytes are malformed."""
+    if len(data) == BUCKETS * HASH_BYTES:
+        return [int.from_bytes(data[at : at + HASH_BYTES], "big") for at in range(0, len(data), HASH_BYTES)]
+    width = 2 + HASH_BYTES
     if len(data) % width or len(data) > BUCKETS * width:
         return None
     sums = [0] * BUCKETS

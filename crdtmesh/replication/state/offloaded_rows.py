@@ -92,15 +92,15 @@ class OffloadedRows:
             return None
         row = OffloadedRow(entry, table, self)
         self._waiting.append(row)
-        self._go_on()
+        self._start_next()
         return row
 
     def written(self) -> None:
         """Records that a row is finished, and starts the next row."""
         self._writing -= 1
-        self._go_on()
+        self._start_next()
 
-    def _go_on(self) -> None:
+    def _start_next(self) -> None:
         while self._waiting and self._writing < _AT_A_TIME:
             row = self._waiting.popleft()
             row.begin()

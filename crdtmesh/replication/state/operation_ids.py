@@ -24,7 +24,7 @@ from crdtmesh.replication.state.entry import EntryView
 SEPARATOR: Final = "\0"
 """Separates an entry's key from the suffix that names a companion entry. Users' keys cannot contain it."""
 
-CELL_MARK: Final = f"{SEPARATOR}expires{SEPARATOR}"
+EXPIRY_MARK: Final = f"{SEPARATOR}expires{SEPARATOR}"
 """Joins an entry's key and type name to form the key of its expiry entry (`expiry`)."""
 
 IDS_MARK: Final = f"{SEPARATOR}operations"
@@ -128,17 +128,17 @@ def noting(
     kept: EntryView | None, operation_id: str, *, answer: Answer = NO_ANSWER, wall_ms: int, until_ms: int
 ) -> list[Operation]:
     """Returns the operations that add an id, and that occasionally prune expired and surplus ids."""
-    told = answer if any(answer) else ()
-    added = Operation("add", ((operation_id, until_ms, *told),))
+    reply = answer if any(answer) else ()
+    added = Operation("add", ((operation_id, until_ms, *reply),))
     encoded = _encoded(kept)
     is_full = len(encoded) >= OPERATION_IDS_PER_KEY_MAX + PRUNE_EVERY
     if not is_full and len(encoded) % PRUNE_EVERY:
         return [added]
     ids = sorted(_ids(encoded))
-    over = sum(until_ms <= wall_ms for until_ms, _, _ in ids)
+    surplus = sum(until_ms <= wall_ms for until_ms, _, _ in ids)
     if is_full:
-        over = max(over, len(ids) + 1 - OPERATION_IDS_PER_KEY_MAX)
-    removed = [Operation("remove", (decode(each),)) for _, _, each in ids[: min(over, _REMOVED_AT_ONCE_MAX)]]
+        surplus = max(surplus, len(ids) + 1 - OPERATION_IDS_PER_KEY_MAX)
+    removed = [Operation("remove", (decode(each),)) for _, _, each in ids[: min(surplus, _REMOVED_AT_ONCE_MAX)]]
     return [*removed, added]
 
 

@@ -156,7 +156,7 @@ class RecentChanges:
         if len(changes) == CHANGES_PER_COPY:
             log.is_open = False
         if self._younger_bytes > self._half_bytes_max:
-            self._turn_over()
+            self._rotate()
 
     def forget(self, key: EntryKey) -> None:
         """Drops the changes of an entry whose state was replaced without a delta."""
@@ -166,7 +166,7 @@ class RecentChanges:
             log.is_open = False
             self._younger_bytes -= log.size_bytes + (log.earlier.size_bytes if log.earlier is not None else 0)
 
-    def _turn_over(self) -> None:
+    def _rotate(self) -> None:
         for log in self._younger.values():
             log.is_open = False
         self._older, self._younger, self._younger_bytes = self._younger, {}, 0
@@ -224,19 +224,19 @@ class RecentChanges:
             return []
         versions = [change[3] for log in logs for change in log.changes] + [version]
         # Changes that did not alter the value are replayed but not reported.
-        are_told = [before != after for before, after in pairwise(versions)]
-        count = min(count, _READ_BYTES_MAX // max(log.value_bytes for log in logs) or 1, sum(are_told))
-        skipped = sum(are_told) - count
+        are_reported = [before != after for before, after in pairwise(versions)]
+        count = min(count, _READ_BYTES_MAX // max(log.value_bytes for log in logs) or 1, sum(are_reported))
+        skipped = sum(are_reported) - count
         found: list[EntryChange] = []
         at = 0
         for log in logs:
             replay = _Replay(log)
             for row in log.changes:
-                if are_told[at] and skipped:
+                if are_reported[at] and skipped:
                     skipped -= 1
                     replay.join(row[4])
-                elif are_told[at]:
-                    found.append(replay.tell(_Change(*row)))
+                elif are_reported[at]:
+                    found.append(replay.report(_Change(*row)))
                 else:
                     replay.join(row[4])
                 at += 1
@@ -258,7 +258,7 @@ class _Replay:
             self._store, _ = self._type.absorb(self._store, self._context, delta)
             self._context.update(delta.context)
 
-    def tell(self, change: _Change) -> EntryChange:
+    def report(self, change: _Change) -> EntryChange:
         """Joins a change, and returns it with the values before and after."""
         before, dots = self._reading(), self._dots()
         self.join(change.delta)

@@ -52,8 +52,8 @@ from crdtmesh.replication.state.events import (
     KeyDelta,
     Offered,
     StaleOffer,
+    combined_context,
     covers,
-    spoken_by,
 )
 from crdtmesh.replication.state.fingerprints import Fingerprints
 from crdtmesh.replication.state.multi_key_events import Spans
@@ -75,7 +75,7 @@ class Shard:
         number: the shard's number within its system.
         table: the replica ids of its dots, usually shared by all shards of the system.
         recent: records each change before it is made.
-        long_rows: encodes the rows of large entries in a thread.
+        offloaded_rows: encodes the rows of large entries in a thread.
 
     Attributes:
         applied: the applied set: the events whose effects are all in the entries.
@@ -98,10 +98,10 @@ class Shard:
         "entries",
         "index",
         "known",
-        "long_rows",
         "low",
         "mutation",
         "number",
+        "offloaded_rows",
         "revision",
         "spans",
         "system",
@@ -117,7 +117,7 @@ class Shard:
         number: int = 0,
         table: ReplicaTable | None = None,
         recent: RecentChanges | None = None,
-        long_rows: OffloadedRows | None = None,
+        offloaded_rows: OffloadedRows | None = None,
     ) -> None:
         self.system: Final = system
         self.number: Final = number
@@ -134,7 +134,9 @@ class Shard:
         self.trims = 0
         self._fingerprints: Fingerprints | None = None
         self._recent: Final = RecentChanges() if recent is None else recent
-        self.long_rows: Final = OffloadedRows(ReplicationOptions(), []) if long_rows is None else long_rows
+        self.offloaded_rows: Final = (
+            OffloadedRows(ReplicationOptions(), []) if offloaded_rows is None else offloaded_rows
+        )
 
     # --- local updates
 
@@ -284,11 +286,11 @@ class Shard:
         """
         entries = [self.entries.make(state.name, state.data_type) for state in states]
         changes: list[Change] = []
-        spoken = spoken_by(base, states)
+        covered = combined_context(base, states)
         events = CausalContext(self.table)
         for entry, state in zip(entries, states, strict=True):
             entry.detach()
-            delta = Delta(state.store, spoken)
+            delta = Delta(state.store, covered)
             self._recent.note(entry, self.known, 0, delta)
             done = ready.get(state.name) if ready else None
             entry.store, touched = done or entry.data_type.absorb(entry.store, self.known, delta)
@@ -349,7 +351,7 @@ class Shard:
             entry.is_dirty = True
             entry.is_untouched = False
             self.dirty.append(entry.number)
-        if self._fingerprints is not None and not entry.is_unsummed:
+        if self._fingerprints is not None and not entry.needs_hashing:
             self._fingerprints.changed(entry)
 
     # --- shard transfer and trimming
@@ -501,5 +503,5 @@ class Shard:
     def fingerprints(self) -> Fingerprints:
         """The shard's bucket hashes. The first access costs O(entries) and starts tracking changes."""
         if self._fingerprints is None:
-            self._fingerprints = Fingerprints(self.table, self.entries, self.long_rows)
+            self._fingerprints = Fingerprints(self.table, self.entries, self.offloaded_rows)
         return self._fingerprints

@@ -20,12 +20,12 @@ from crdtmesh.replication.options import PEERS_MAX, ReplicationOptions
 from crdtmesh.replication.state.shard import Shard
 
 # The applied set is sampled at every eighth of the size and age limits, so that reaching a limit trims about an eighth.
-_MARKS = 8
+_SAMPLES = 8
 
 ShardName = tuple[str, int]
 
 
-class _Mark(NamedTuple):
+class _Sample(NamedTuple):
     """A sample of a shard's applied set, with its time and its number of events."""
 
     time_ns: int
@@ -52,7 +52,7 @@ class Trimmer:
         self._seen: dict[str, bool] = {}
         self._reports: dict[ShardName, dict[str, CausalContext]] = {}
         self._copies: dict[ShardName, tuple[int, CausalContext]] = {}
-        self._marks: dict[ShardName, deque[_Mark]] = {}
+        self._samples: dict[ShardName, deque[_Sample]] = {}
         self.forced = 0
         self.next_ns = now_ns + options.trim_interval_ns
 
@@ -129,20 +129,20 @@ class Trimmer:
     def _trim(self, shard: Shard, now_ns: int) -> None:
         options = self._options
         shard.trim(self.floor(shard))
-        marks = self._marks.setdefault((shard.system, shard.number), deque())
+        samples = self._samples.setdefault((shard.system, shard.number), deque())
         events = len(shard.applied)
-        latest = marks[-1] if marks else None
+        latest = samples[-1] if samples else None
         if (
             latest is None
-            or now_ns - latest.time_ns >= options.index_age_ns // _MARKS
-            or events - latest.events >= options.index_runs_max // _MARKS
+            or now_ns - latest.time_ns >= options.index_age_ns // _SAMPLES
+            or events - latest.events >= options.index_runs_max // _SAMPLES
         ):
-            marks.append(_Mark(now_ns, events, prefixes(shard.applied)))
-        while marks and (
-            len(shard.index) > options.index_runs_max or now_ns - marks[0].time_ns >= options.index_age_ns
+            samples.append(_Sample(now_ns, events, prefixes(shard.applied)))
+        while samples and (
+            len(shard.index) > options.index_runs_max or now_ns - samples[0].time_ns >= options.index_age_ns
         ):
             self.forced += 1
-            shard.trim(marks.popleft().applied)
+            shard.trim(samples.popleft().applied)
 
 
 def prefixes(context: CausalContext) -> CausalContext:

@@ -106,7 +106,7 @@ class System:
         table: the replica ids. The shards share it, so that one message can cover several shards.
     """
 
-    __slots__ = ("_clock", "_keeps_deleted", "_long_rows", "_recent", "_shards", "name", "table")
+    __slots__ = ("_clock", "_keeps_deleted", "_offloaded_rows", "_recent", "_shards", "name", "table")
 
     def __init__(
         self,
@@ -114,7 +114,7 @@ class System:
         shards: int,
         clock: HybridClock,
         recent: RecentChanges,
-        long_rows: OffloadedRows,
+        offloaded_rows: OffloadedRows,
         *,
         keeps_deleted: bool,
     ) -> None:
@@ -122,7 +122,7 @@ class System:
         self.table: Final = ReplicaTable()
         self._clock = clock
         self._recent = recent
-        self._long_rows = long_rows
+        self._offloaded_rows = offloaded_rows
         self._keeps_deleted = keeps_deleted
         self._shards: list[Shard | None] = [None] * shards
 
@@ -144,7 +144,7 @@ class System:
                 number=number,
                 table=self.table,
                 recent=self._recent,
-                long_rows=self._long_rows,
+                offloaded_rows=self._offloaded_rows,
             )
             shard.mutation.keeps_deleted = self._keeps_deleted
             self._shards[number] = shard
@@ -173,7 +173,7 @@ class Systems:
         clock: the replica's hybrid clock; `renew` replaces it.
         document_bytes_max: the size limit of a Yjs document.
         recent: the recent changes of all entries.
-        long_rows: encodes the rows of large entries in a thread.
+        offloaded_rows: encodes the rows of large entries in a thread.
     """
 
     def __init__(self, options: ReplicationOptions, clock: HybridClock, events: list[Event]) -> None:
@@ -182,7 +182,7 @@ class Systems:
         self._keeps_deleted = options.keeps_deleted
         self.clock = clock
         self.recent: Final = RecentChanges()
-        self.long_rows: Final = OffloadedRows(options, events)
+        self.offloaded_rows: Final = OffloadedRows(options, events)
         self._systems: dict[str, System] = {}
 
     def __iter__(self) -> Iterator[Shard]:
@@ -255,7 +255,7 @@ class Systems:
     def peek(self, key: EntryKey) -> EntryView | None:
         """See `Replica.peek`."""
         shard = self.find_for(key)
-        entry = None if shard is None else shard.entries.look_at(key)
+        entry = None if shard is None else shard.entries.peek_view(key)
         return None if entry is None or entry.is_hidden else entry
 
     def entries(self, system: str, prefix: str, after: tuple[str, str]) -> Iterator[Entry]:
@@ -312,7 +312,9 @@ class Systems:
         found = self._systems.get(system)
         if found is not None:
             return found
-        return System(system, self.shards, self.clock, self.recent, self.long_rows, keeps_deleted=self._keeps_deleted)
+        return System(
+            system, self.shards, self.clock, self.recent, self.offloaded_rows, keeps_deleted=self._keeps_deleted
+        )
 
     def keep(self, system: System) -> None:
         """Adds a draft to the known systems. Call it only after a message has passed all checks that can refuse it.
@@ -348,7 +350,7 @@ class Systems:
                 f"at most {SYSTEMS_MAX} systems with entries expected; one more was named; delete the entries of one"
             )
 
-    def told(self, turn: int) -> list[str]:
+    def names_for_digest(self, turn: int) -> list[str]:
         """Returns the systems to list in a DIGEST. If there are too many, systems with entries have priority.
 
         Args:

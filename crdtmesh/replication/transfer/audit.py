@@ -24,10 +24,10 @@ from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.replication.fields import body_of
 from crdtmesh.replication.options import DIGEST_BYTES, PEERS_MAX, ReplicationOptions
 from crdtmesh.replication.state.events import EntryName
-from crdtmesh.replication.state.fingerprints import pack_sums
+from crdtmesh.replication.state.fingerprints import pack_bucket_hashes
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.transfer import messages
-from crdtmesh.replication.transfer.sender import SUMMED_PER_STEP
+from crdtmesh.replication.transfer.sender import HASHED_PER_STEP
 
 Digest = Callable[[Shard], bytes]
 """A function that returns the hash of a shard's applied set."""
@@ -92,10 +92,10 @@ class Auditor:
         if self._mine is None:
             return []
         peer, shard = self._mine
-        if not shard.fingerprints.sum_up(SUMMED_PER_STEP):
+        if not shard.fingerprints.hash_pending(HASHED_PER_STEP):
             return []
         self._mine = None
-        return [(peer, shard, self._body(shard, sums_digest(shard)))]
+        return [(peer, shard, self._body(shard, buckets_digest(shard)))]
 
     def _choice(self, peers: Sequence[str], shards: Sequence[Shard]) -> tuple[str, Shard] | None:
         """Chooses the next peer and shard at random. With probability 1/2 it rechecks an earlier mismatch, if any."""
@@ -117,11 +117,11 @@ class Auditor:
             if not audit.sums:
                 found.append(Difference(peer, shard, b""))
             elif audit.applied == self._digest(shard):
-                if not shard.fingerprints.sum_up(SUMMED_PER_STEP):
+                if not shard.fingerprints.hash_pending(HASHED_PER_STEP):
                     break
                 self.count += 1
                 self._unequal.pop((peer, shard.system, shard.number), None)
-                if audit.sums != sums_digest(shard):
+                if audit.sums != buckets_digest(shard):
                     self.mismatches += 1
                     found.append(Difference(peer, shard, self._body(shard, b"")))
             # Otherwise an event was applied in the meantime, so a difference would prove nothing.
@@ -131,7 +131,7 @@ class Auditor:
                 self._unequal[peer, shard.system, shard.number] = shard
         return found
 
-    def came_back(self, lost: Sequence[EntryName], system: str, peer: str) -> str:
+    def record_restored(self, lost: Sequence[EntryName], system: str, peer: str) -> str:
         """Counts entries whose lost parts were restored from a peer, and returns the warning for the operator."""
         self.restored += len(lost)
         self._restored = (
@@ -150,6 +150,6 @@ class Auditor:
         return found[:1] + ([self._restored] if self._restored else [])
 
 
-def sums_digest(shard: Shard) -> bytes:
+def buckets_digest(shard: Shard) -> bytes:
     """Returns one hash over all bucket hashes of a shard, which must be up to date."""
-    return hashlib.blake2b(pack_sums(shard.fingerprints.sums), digest_size=DIGEST_BYTES).digest()
+    return hashlib.blake2b(pack_bucket_hashes(shard.fingerprints.sums), digest_size=DIGEST_BYTES).digest()

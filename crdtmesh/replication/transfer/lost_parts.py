@@ -35,13 +35,13 @@ class Compared(NamedTuple):
     whole: tuple[EntryState, ...]
 
 
-def are_told(shard: Shard, low: CausalContext) -> bool:
+def can_detect(shard: Shard, low: CausalContext) -> bool:
     """Returns True if lost elements can be detected: all events within the sender's trim point are applied here."""
     return low.issubset(shard.applied)
 
 
 def compare(shard: Shard, applied: CausalContext, states: Iterable[EntryState]) -> Compared:
-    """Compares a sender's entries with the local entries. Requires `are_told`. Complexity: O(entries).
+    """Compares a sender's entries with the local entries. Requires `can_detect`. Complexity: O(entries).
 
     Args:
         shard: the local shard, before the join.

@@ -31,7 +31,7 @@ class Offer(NamedTuple):
         known: the sender's known set.
         unapplied: the dots of `known` that the sender has not applied.
         low: the sender's trim point.
-        sums: the sender's bucket hashes, encoded by `fingerprints.pack_sums`.
+        sums: the sender's bucket hashes, encoded by `fingerprints.pack_bucket_hashes`.
         wants_back: asks the receiver to offer its own copy of the shard after this transfer.
     """
 

@@ -19,7 +19,7 @@ from crdtmesh.replication.state.shard import Change, Shard
 from crdtmesh.replication.state.systems import Systems
 from crdtmesh.replication.transfer import lost_parts
 from crdtmesh.replication.transfer import messages as shard_wire
-from crdtmesh.replication.transfer.sender import SUMMED_PER_STEP
+from crdtmesh.replication.transfer.sender import HASHED_PER_STEP
 
 ShardName = tuple[str, int]
 
@@ -82,11 +82,11 @@ class Staging:
     __slots__ = (
         "_awaited",
         "_before",
+        "_bucket_hashes",
         "_changed",
         "_chunks",
         "_done",
         "_next_chunk",
-        "_sums",
         "began_ns",
         "is_compared",
         "offer",
@@ -110,7 +110,7 @@ class Staging:
         self._changed: set[int] = set()
         self._before = CausalContext(offer.known.table)
         self._next_chunk = 0
-        self._sums = sums
+        self._bucket_hashes = sums
 
     def resume(self, earlier: "Staging") -> None:
         """Reuses the chunks of an interrupted transfer whose buckets have the same hashes in the new offer.
@@ -124,22 +124,22 @@ class Staging:
             for bucket in chunk.stage.buckets:
                 holding.setdefault(bucket, []).append(at)
         dropped: set[int] = set()
-        missing = [bucket for bucket in holding if earlier._done.get(bucket) != self._sums[bucket]]
+        missing = [bucket for bucket in holding if earlier._done.get(bucket) != self._bucket_hashes[bucket]]
         for bucket in missing:  # the list grows during the iteration
             for at in holding[bucket]:
                 if at not in dropped:
                     dropped.add(at)
                     missing += chunks[at].stage.buckets
         self._chunks = [chunk for at, chunk in enumerate(chunks) if at not in dropped]
-        self._done = {bucket: self._sums[bucket] for chunk in self._chunks for bucket in chunk.stage.buckets}
+        self._done = {bucket: self._bucket_hashes[bucket] for chunk in self._chunks for bucket in chunk.stage.buckets}
 
     def compare(self, shard: Shard) -> shard_wire.Want | None:
         """Returns the response to the offer, or None if the local bucket hashes are not ready. Call it again then."""
-        if not shard.fingerprints.sum_up(SUMMED_PER_STEP):
+        if not shard.fingerprints.hash_pending(HASHED_PER_STEP):
             return None
         self.is_compared = True
         self._before = shard.known.copy()
-        pairs = zip(shard.fingerprints.sums, self._sums, strict=True)
+        pairs = zip(shard.fingerprints.sums, self._bucket_hashes, strict=True)
         self.wanted = tuple(
             bucket for bucket, (ours, theirs) in enumerate(pairs) if ours != theirs and bucket not in self._done
         )
@@ -173,7 +173,7 @@ class Staging:
         self._changed.update(bucket_of(each.name) for each in stage.entries if not each.context.issubset(known))
         # Changed buckets must not be reused by `resume`. If the new entry is removed again, a later offer has the old
         # hash, but these chunks would still contain the entry.
-        self._done.update({bucket: self._sums[bucket] for bucket in stage.done if bucket not in self._changed})
+        self._done.update({bucket: self._bucket_hashes[bucket] for bucket in stage.done if bucket not in self._changed})
         return True
 
     def complete(self, shard: Shard) -> Complete:
@@ -325,7 +325,7 @@ def take_over(
     applied = takeover.known.difference(takeover.unapplied)
     offered = Offered(takeover.known, applied, takeover.low, takeover.late)
     found = lost_parts.Compared(tuple(latest.values()), ())
-    if lost_parts.are_told(shard, takeover.low):
+    if lost_parts.can_detect(shard, takeover.low):
         # Any event that removed an entry at the sender is known here or arrives with that entry's state, so an entry
         # that the sender did not send must not be treated as removed.
         found = lost_parts.compare(shard, applied, found.states)

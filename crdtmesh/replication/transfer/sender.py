@@ -30,13 +30,13 @@ from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.offload import DeferredMessage
 from crdtmesh.replication.options import MESSAGE_BYTES_MAX, ReplicationOptions
 from crdtmesh.replication.state.entry import Entry
-from crdtmesh.replication.state.fingerprints import pack_sums
+from crdtmesh.replication.state.fingerprints import pack_bucket_hashes
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.transfer import messages as shard_wire
 from crdtmesh.replication.transfer.chunks import Chunk, Unwritten, encode_chunk
 
 # Entries hashed in one step of computing the bucket hashes, which takes about 5 ms.
-SUMMED_PER_STEP: Final = 512
+HASHED_PER_STEP: Final = 512
 
 # Estimated overhead of one row in a message.
 _ROW_BYTES: Final = 8
@@ -61,7 +61,7 @@ class OutgoingTransfer(RepairSession):
     __slots__ = (
         "_applied",
         "_buckets",
-        "_is_cut",
+        "_is_split",
         "_known",
         "_offered",
         "_sends_rows",
@@ -88,7 +88,7 @@ class OutgoingTransfer(RepairSession):
         self.awaited: deque[int] = deque()
         self._buckets: deque[tuple[int, deque[int]]] = deque()
         # True if part of the first bucket in `_buckets` was sent in an earlier chunk.
-        self._is_cut = False
+        self._is_split = False
         self._wants_return = wants_return
         # A peer without events has nothing to join, so entries within the trim point are sent as disk rows.
         self._sends_rows = not theirs
@@ -99,7 +99,7 @@ class OutgoingTransfer(RepairSession):
     def offer(self) -> bytes | None:
         """Returns the body of the OFFER, or None if the bucket hashes are not ready. Call it again then."""
         shard = self.shard
-        if not shard.fingerprints.sum_up(SUMMED_PER_STEP):
+        if not shard.fingerprints.hash_pending(HASHED_PER_STEP):
             return None
         self.is_offered = True
         self._offered = self._known = shard.known.copy()
@@ -110,7 +110,7 @@ class OutgoingTransfer(RepairSession):
             known=shard.known,
             unapplied=shard.known.difference(shard.applied),
             low=shard.low,
-            sums=pack_sums(shard.fingerprints.sums),
+            sums=pack_bucket_hashes(shard.fingerprints.sums),
             wants_back=self._wants_return,
         )
         return body_of(shard.table, shard_wire.OFFER.write, offer)
@@ -168,7 +168,7 @@ class OutgoingTransfer(RepairSession):
         shard = self.shard
         rows = [number for number in numbers if number not in self._dots] if self._sends_rows else []
         states = [number for number in numbers if number in self._dots] if self._sends_rows else numbers
-        is_long = self._has_long(numbers)
+        is_long = self._has_large_entry(numbers)
         spans: dict[tuple[Dot, Dot], None] = {}
         for number in states:
             for first, last in self._dots.get(number, ()):
@@ -232,12 +232,12 @@ class OutgoingTransfer(RepairSession):
                 break
             numbers += taken
             buckets.append(bucket)
-            was_cut, self._is_cut = self._is_cut, bool(waiting)
+            was_split, self._is_split = self._is_split, bool(waiting)
             if waiting:
                 break
             done.append(bucket)
             self._buckets.popleft()
-            if was_cut:
+            if was_split:
                 break
         return numbers, buckets, done
 
@@ -272,7 +272,7 @@ class OutgoingTransfers:
     def is_preparing(self) -> bool:
         """Whether bucket hashes are being computed, so that `tick` should be called soon."""
         return any(
-            not queue[0].is_offered or (len(queue) > 1 and not queue[1].shard.fingerprints.is_summed_up)
+            not queue[0].is_offered or (len(queue) > 1 and not queue[1].shard.fingerprints.is_up_to_date)
             for queue in self._queues.values()
         )
 
@@ -286,25 +286,25 @@ class OutgoingTransfers:
             self._progress_ns[peer] = self._kernel.now_ns
         if self.serves(peer, shard):
             return
-        queue.append(self._handover(shard, theirs, wants_return=wants_return))
+        queue.append(self._new_transfer(shard, theirs, wants_return=wants_return))
 
     def holds(self, shard: Shard) -> bool:
         """Returns True if a transfer of this shard is in progress, so that its index must not be trimmed."""
         return any(
-            handover.shard is shard and handover.is_offered for queue in self._queues.values() for handover in queue
+            transfer.shard is shard and transfer.is_offered for queue in self._queues.values() for transfer in queue
         )
 
     def serves(self, peer: str, shard: Shard) -> bool:
         """Returns True if a transfer of this shard to this peer is queued or in progress."""
-        return any(handover.shard is shard for handover in self._queues.get(peer, ()))
+        return any(transfer.shard is shard for transfer in self._queues.get(peer, ()))
 
     def give_up(self, shard: Shard) -> None:
         """Aborts the running transfers of a shard that an incoming transfer has changed. Later rounds restart them."""
         for peer, queue in list(self._queues.items()):
             kept = [
-                handover
-                for handover in queue
-                if handover.shard is not shard or not handover.is_offered or handover.is_done
+                transfer
+                for transfer in queue
+                if transfer.shard is not shard or not transfer.is_offered or transfer.is_done
             ]
             if kept:
                 self._queues[peer] = deque(kept)
@@ -331,7 +331,7 @@ class OutgoingTransfers:
                     self._kernel.tell(peer, wire.Kind.OFFER, body, head.shard.system)
             elif len(queue) > 1:
                 # Hash the next shard in advance, so that the peer need not wait for it.
-                queue[1].shard.fingerprints.sum_up(SUMMED_PER_STEP)
+                queue[1].shard.fingerprints.hash_pending(HASHED_PER_STEP)
 
     def on_want(self, peer: str, want: shard_wire.Want) -> None:
         """Handles a WANT by sending the first chunks. Ignores a response to any offer but the current one."""
@@ -358,7 +358,7 @@ class OutgoingTransfers:
         if queue is not None and (head := queue[0]).staging is chunk and self._send(peer, head, body):
             self._continue(peer, head)
 
-    def _handover(self, shard: Shard, theirs: CausalContext, *, wants_return: bool) -> OutgoingTransfer:
+    def _new_transfer(self, shard: Shard, theirs: CausalContext, *, wants_return: bool) -> OutgoingTransfer:
         self._number = self._number + 1 & wire.SESSION_MAX
         return OutgoingTransfer(shard, theirs, self._number, options=self._kernel.options, wants_return=wants_return)
 

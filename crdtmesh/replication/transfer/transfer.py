@@ -1,6 +1,6 @@
 """Facade over the sending side, the receiving side and the audit of shard transfers.
 
-It is driven by timers (`on_chore`) and by incoming messages (`Receiver`).
+It is driven by timers (`on_maintenance`) and by incoming messages (`Receiver`).
 """
 
 import random
@@ -18,7 +18,7 @@ from crdtmesh.replication.offloaded_messages import OffloadedMessages
 from crdtmesh.replication.options import BUCKETS
 from crdtmesh.replication.outputs import ShardTaken
 from crdtmesh.replication.state.events import StaleOffer
-from crdtmesh.replication.state.fingerprints import unpack_sums
+from crdtmesh.replication.state.fingerprints import unpack_bucket_hashes
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.systems import System
 from crdtmesh.replication.task_kinds import MaintenanceTask
@@ -35,43 +35,43 @@ class Transfer:
     """Coordinates shard transfers and audits.
 
     Attributes:
-        handovers: the outgoing shard transfers.
+        outgoing: the outgoing shard transfers.
         stagings: the incoming shard transfers.
         auditor: compares shards with peers that have the same applied set.
-        on_chore: the handler of each maintenance task.
+        on_maintenance: the handler of each maintenance task.
     """
 
     def __init__(
         self,
         kernel: Kernel,
-        outlet: EventWriter,
+        event_writer: EventWriter,
         repairer: Repairer,
-        long_messages: OffloadedMessages,
+        offloaded_messages: OffloadedMessages,
         rng: random.Random,
     ) -> None:
         self._kernel: Final = kernel
-        self._outlet: Final = outlet
+        self._event_writer: Final = event_writer
         self._repairer: Final = repairer
-        self._long_messages: Final = long_messages
-        self.handovers: Final = OutgoingTransfers(kernel, rng.getrandbits(32))
+        self._offloaded_messages: Final = offloaded_messages
+        self.outgoing: Final = OutgoingTransfers(kernel, rng.getrandbits(32))
         self.stagings: Final = Stagings(kernel.options)
         self.auditor: Final = Auditor(kernel.options, repairer.digest_of, rng, kernel.now_ns)
-        self.on_chore: Final[Mapping[MaintenanceTask, Callable[[], None]]] = {
+        self.on_maintenance: Final[Mapping[MaintenanceTask, Callable[[], None]]] = {
             MaintenanceTask.AUDIT: self._audit,
             MaintenanceTask.STEP: self._step,
         }
-        kernel.chores.arm(MaintenanceTask.AUDIT, self.auditor.next_ns)
+        kernel.maintenance.arm(MaintenanceTask.AUDIT, self.auditor.next_ns)
 
     def peer_down(self, peer: str) -> None:
         """Stops the transfers and audits with a peer whose link is down."""
-        self.handovers.forget(peer)
+        self.outgoing.forget(peer)
         self.stagings.forget(peer)
         self.auditor.forget(peer)
 
     @property
     def is_preparing(self) -> bool:
         """Whether bucket hashes are being computed, so that another slice must be scheduled."""
-        return self.handovers.is_preparing or self.stagings.is_preparing or self.auditor.is_preparing
+        return self.outgoing.is_preparing or self.stagings.is_preparing or self.auditor.is_preparing
 
     def counters(self) -> dict[str, int]:
         """See `Replica.counters`."""
@@ -79,14 +79,14 @@ class Transfer:
             "audit.compared": self.auditor.count,
             "audit.mismatches": self.auditor.mismatches,
             "audit.restored": self.auditor.restored,
-            "handover.sent": self.handovers.count,
+            "handover.sent": self.outgoing.count,
             "handover.taken": self.stagings.count,
             "handover.entries": self.stagings.entries,
         }
 
     def holds(self, shard: Shard) -> bool:
         """Returns True if a shard is being sent or received, so that its index must not be trimmed."""
-        return self.stagings.holds(shard) or self.handovers.holds(shard)
+        return self.stagings.holds(shard) or self.outgoing.holds(shard)
 
     # --- maintenance tasks
 
@@ -101,9 +101,9 @@ class Transfer:
             if answer:
                 kernel.tell(peer, wire.Kind.AUDIT, answer, shard.system)
             else:
-                self.handovers.begin(peer, shard, shard.applied.copy(), wants_return=True)
-        kernel.chores.arm(MaintenanceTask.AUDIT, self.auditor.next_ns)
-        self._go_on()
+                self.outgoing.begin(peer, shard, shard.applied.copy(), wants_return=True)
+        kernel.maintenance.arm(MaintenanceTask.AUDIT, self.auditor.next_ns)
+        self._schedule_step()
 
     def _step(self) -> None:
         """Runs the next slice of hashing for audits and transfers."""
@@ -111,24 +111,24 @@ class Transfer:
             self._audit()
         self.advance()
 
-    def _go_on(self) -> None:
+    def _schedule_step(self) -> None:
         if self.is_preparing:
-            self._kernel.chores.arm_by(MaintenanceTask.STEP, self._kernel.now_ns + _STEP_NS)
+            self._kernel.maintenance.arm_by(MaintenanceTask.STEP, self._kernel.now_ns + _STEP_NS)
 
     def advance(self) -> None:
         """Sends the offers and responses that have become ready, and times out stalled transfers."""
-        if not (self.handovers or self.stagings):
+        if not (self.outgoing or self.stagings):
             return
-        self.handovers.tick()
+        self.outgoing.tick()
         for peer, want in self.stagings.tick(self._kernel.systems, now_ns=self._kernel.now_ns):
             self._kernel.tell(peer, wire.Kind.WANT, body_of(ReplicaTable(), shard_wire.WANT.write, want))
-        self._go_on()
+        self._schedule_step()
 
     # --- peer messages, by kind
 
     def on_offer(self, source: str, offer: shard_wire.Offer, system: System, _: wire.Frame) -> None:
         """Handles an OFFER of a shard."""
-        sums = unpack_sums(offer.sums)
+        sums = unpack_bucket_hashes(offer.sums)
         if sums is None:
             raise CodecError(f"expected the sums of {BUCKETS} buckets, got {len(offer.sums)} bytes")
         self._kernel.systems.keep(system)
@@ -139,19 +139,19 @@ class Transfer:
 
     def on_want(self, source: str, want: shard_wire.Want) -> None:
         """Handles a WANT, with which a peer accepts our offer."""
-        self.handovers.on_want(source, want)
+        self.outgoing.on_want(source, want)
         self.advance()
 
     def on_stage(self, source: str, stage: shard_wire.Stage, system: System, frame: wire.Frame) -> None:
         """Handles a STAGE: stages and acknowledges the chunk, and applies the shard after the last chunk."""
-        if self._long_messages.hold_back(frame, source, stage):
+        if self._offloaded_messages.hold_back(frame, source, stage):
             return
         kernel = self._kernel  # no `Systems.keep`: a chunk is accepted only after its offer, which added the system
         kernel.witness(stage.clock, source)
         shard = system.shard(stage.shard)
         for state in stage.entries:
             kernel.check_own_dots(shard, state.context, source)
-        contexts = self._long_messages.contexts
+        contexts = self._offloaded_messages.contexts
         if not self.stagings.on_stage(source, shard, frame.message, stage, contexts=contexts, now_ns=kernel.now_ns):
             return
         if stage.grown is not None:
@@ -165,11 +165,11 @@ class Transfer:
         shard = system.find(audit.shard)
         if shard is not None:
             self.auditor.on_audit(source, shard, audit)
-            self._go_on()
+            self._schedule_step()
 
     def _take_over(self, shard: Shard, source: str) -> None:
         """Applies a complete transfer, and logs its chunks and its TAKEOVER row in one commit group."""
-        kernel, outlet = self._kernel, self._outlet
+        kernel, event_writer = self._kernel, self._event_writer
         complete = self.stagings.take(shard)
         try:
             taken = take_over(shard, complete.takeover, complete.states, complete.rows, complete.spans)
@@ -177,19 +177,19 @@ class Transfer:
             kernel.reject(source, "stale_offer", str(error))
             return
         for message in complete.messages:
-            outlet.log(message)
+            event_writer.log(message)
         body = body_of(shard.table, shard_wire.TAKEOVER.write, complete.takeover)
-        outlet.log(wire.header(wire.Kind.TAKEOVER, kernel.systems.shards, shard.system) + body)
-        outlet.announce(taken.changes, sum(map(len, complete.messages)))
-        outlet.announce_rows(shard.system, taken.cold)
+        event_writer.log(wire.header(wire.Kind.TAKEOVER, kernel.systems.shards, shard.system) + body)
+        event_writer.announce(taken.changes, sum(map(len, complete.messages)))
+        event_writer.announce_rows(shard.system, taken.cold)
         if taken.lost:
-            kernel.alarm("entry_restored", self.auditor.came_back(taken.lost, shard.system, source))
+            kernel.alarm("entry_restored", self.auditor.record_restored(taken.lost, shard.system, source))
         entries, took_ns = len(complete.states) + len(complete.rows), kernel.now_ns - complete.began_ns
         kernel.emit(ShardTaken(shard.system, shard.number, kernel.systems.shards, source, entries, took_ns))
         self._repairer.trimmed(shard)
         self._repairer.troubled()
-        self.handovers.give_up(shard)
+        self.outgoing.give_up(shard)
         self._repairer.catch_up.compared(shard, shard.applied)
         if complete.wants_back:
-            self.handovers.begin(source, shard, shard.applied.copy())
+            self.outgoing.begin(source, shard, shard.applied.copy())
             self.advance()

@@ -211,7 +211,7 @@ class Watch:
         self._kept_bytes = 0
         self._free_ns = 0
         # True if the last batch could not hold all dirty entries.
-        self._is_cut = False
+        self._is_truncated = False
 
     @property
     def keys(self) -> int:
@@ -238,7 +238,7 @@ class Watch:
     @property
     def due_ns(self) -> int:
         """When the next batch may be built. A snapshot, or the rest of an overfull batch, continues immediately."""
-        return self._free_ns if self.is_complete and not self._is_cut else 0
+        return self._free_ns if self.is_complete and not self._is_truncated else 0
 
     def mark(self, key: EntryKey, now_ns: int, *, is_expired: bool = False) -> None:
         """Marks an entry as changed or expired. An expired entry is marked again when it is removed, seconds later."""
@@ -253,7 +253,7 @@ class Watch:
     def taken(self, events: list[WatchEvent], size_bytes: int, now_ns: int) -> WatchBatch | None:
         """Makes events the next batch, which then waits for the disk. Returns None if there is nothing to deliver."""
         completes = not self.is_complete and not self.snapshot
-        self._is_cut = self.is_complete and bool(self.dirty)
+        self._is_truncated = self.is_complete and bool(self.dirty)
         self.is_complete = self.is_complete or completes
         if not events and self.begins is None and not completes:
             return None

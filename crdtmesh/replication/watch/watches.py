@@ -149,7 +149,7 @@ class Watches:
                 return resumed
             reason = resumed
         keys = self._select(selection)
-        if not self._make_room(self._options.watches_max - 1):
+        if not self._evict_parked(self._options.watches_max - 1):
             raise WatchRefused(f"{self._options.watches_max} watches are open on this node, its limit", is_limit=True)
         self._numbers += 1
         watch = Watch(self._numbers, selection, interval_ns, reason, is_early=is_early)
@@ -338,7 +338,7 @@ class Watches:
             events.append(WatchEvent(WatchKind.ABSENT, key))
         watch.taken(events, size_bytes, now_ns)
         self.held_bytes += watch.held_bytes - before
-        if self.held_bytes > self._options.held_bytes_max and not self._make_room(self._options.watches_max):
+        if self.held_bytes > self._options.held_bytes_max and not self._evict_parked(self._options.watches_max):
             self._finish(watch, "limit_reached", "the watches of this node hold too much, its limit; watch less")
         return max(reads, 1)
 
@@ -398,7 +398,7 @@ class Watches:
             shown = self._shared[key] = shown_of(key.type_name, view)
         return shown
 
-    def _make_room(self, watches_max: int) -> bool:
+    def _evict_parked(self, watches_max: int) -> bool:
         """Drops disconnected watches, oldest first, until the limits are met. Returns False if that is not enough."""
         options = self._options
         while len(self._watches) > watches_max or self.held_bytes > options.held_bytes_max:

@@ -12,7 +12,7 @@ from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
-from crdtmesh.replication.state.durable_calls import given_up, kept_as
+from crdtmesh.replication.state.durable_calls import call_key_of, given_up
 from crdtmesh.replication.state.entry_sizes import length_of
 from crdtmesh.replication.update import Part, Update
 from crdtmesh.runtime.durable.call_index import CallIndex
@@ -57,7 +57,7 @@ class DeadLetters:
         self._sizes: dict[EntryKey, int] = {}
         self._size_bytes = 0
         self.index = CallIndex(self._call, ())
-        for key in sorted(replica.given_up_calls(), key=lambda key: (replica.expires_ms(key) or 0, key)):
+        for key in sorted(replica.dead_letter_keys(), key=lambda key: (replica.expires_ms(key) or 0, key)):
             self.changed(key)
 
     def __iter__(self) -> Iterator[DeadLetter]:
@@ -86,7 +86,7 @@ class DeadLetters:
         view = self._replica.read(key)
         match None if view is None or view.is_hidden else view.value():
             case (kept, int(at_ms), str(reason)):
-                call = schedule_in(kept_as(key), kept)
+                call = schedule_in(call_key_of(key), kept)
                 return None if call is None else DeadLetter(key, call, at_ms, reason)
         return None
 

@@ -14,7 +14,7 @@ from crdtmesh.crdts.core.base import Touched
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.durable_calls import is_block, is_given_up, is_kept_call
+from crdtmesh.replication.state.durable_calls import is_block, is_dead_letter, is_outbox_call
 from crdtmesh.replication.update import Part
 from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.definition import ActorDefinition, StateKind
@@ -217,10 +217,10 @@ class Scheduler:
 
     def beside_changed(self, key: EntryKey, touched: Touched) -> bool:
         """Handles a change of a companion entry. Returns True if it holds tasks, which concern no other part."""
-        if is_given_up(key):
+        if is_dead_letter(key):
             self.given_up.changed(key)
             return True
-        if is_kept_call(key):
+        if is_outbox_call(key):
             self._kernel.replica.note_kept_calls()
             self._call_changed(key)
             return True

@@ -145,7 +145,7 @@ class Mesh:
         """Has a node forget all that its index may, also what others lack, as if a limit was hit."""
         replica = self[name].replica
         for shard in replica._systems:
-            if not replica._outlet.checkpoints.is_running and not replica._transfer.holds(shard):
+            if not replica._event_writer.checkpoints.is_running and not replica._transfer.holds(shard):
                 shard.trim(prefixes(shard.applied))
                 replica._repairer.trimmed(shard)
 
@@ -289,7 +289,7 @@ def connected(names: str, options: ReplicationOptions | None = None) -> Mesh:
 def pushes(mesh: Mesh, name: str) -> list[SendTo]:
     """Syncs and takes what a node pushes, without delivering it; what levels ask is lost."""
     mesh[name].sync()
-    return [message for message in mesh.take_sent(name) if kind_of(message) < messages.Kind.ANEW]
+    return [message for message in mesh.take_sent(name) if kind_of(message) < messages.Kind.PUSH_RESET]
 
 
 def payload_of(table: ReplicaTable, key: EntryKey, event: ReplicatedEvent) -> bytes:

@@ -17,7 +17,7 @@ def test_update_that_nobody_waits_for_at_a_level_is_the_work_of_the_outlet_alone
     mesh = voting("abc")
     assert [set()] * 3 == due(mesh)
     mesh.update("a", STOCK, increment(), ticket="t")
-    assert [{FlushStep.OUTLET}, set(), set()] == due(mesh)
+    assert [{FlushStep.EVENT_WRITER}, set(), set()] == due(mesh)
     mesh.drain()
     assert [set()] * 3 == due(mesh)
 
@@ -42,8 +42,8 @@ def test_who_waits_for_a_token_is_looked_after_until_it_is_reached() -> None:
 def test_change_of_a_voter_list_concerns_all_who_go_by_it_here_and_at_peers() -> None:
     mesh = voting("ab")
     mesh.update("a", voters_key("_mesh"), add("c"))
-    assert {*BY_VOTER_LISTS, FlushStep.OUTLET} == mesh["a"].replica._kernel.due
+    assert {*BY_VOTER_LISTS, FlushStep.EVENT_WRITER} == mesh["a"].replica._kernel.due
     mesh["a"].sync()
     for message in mesh.take_sent("a"):
         mesh.deliver("a", message)
-    assert {*BY_VOTER_LISTS, FlushStep.OUTLET} == mesh["b"].replica._kernel.due
+    assert {*BY_VOTER_LISTS, FlushStep.EVENT_WRITER} == mesh["b"].replica._kernel.due

@@ -12,7 +12,7 @@ from tests.unit.crdtmesh.replication.mesh import Mesh, connected
 
 def test_every_kind_is_read_and_taken() -> None:
     replica = Mesh("a")["a"].replica
-    assert set(Kind) - {Kind.ANEW} == set(FORMS), "ANEW has no body"
+    assert set(Kind) - {Kind.PUSH_RESET} == set(FORMS), "PUSH_RESET has no body"
     assert set(Kind) - {Kind.TAKEOVER} == set(replica._receiver._takers), "TAKEOVER stands in the log alone"
 
 

@@ -18,7 +18,7 @@ from crdtmesh.replication.state.shard import Shard
 from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, increment, remove
 
 DOCUMENT = EntryKey("shop", "letter", "JsonDocument")
-APART = ReplicationOptions(apart_bytes_min=OFFLOAD_BYTES_MIN)
+APART = ReplicationOptions(offload_bytes_min=OFFLOAD_BYTES_MIN)
 LONG = (Operation("set", (["l"], tuple(range(6_000)))),)
 
 
@@ -73,7 +73,7 @@ def test_other_messages_of_a_peer_are_taken_while_a_long_one_is_read() -> None:
 
 
 def test_push_that_came_as_a_change_of_an_earlier_one_is_taken_at_once() -> None:
-    mesh = Mesh("ab", options=ReplicationOptions(apart_bytes_min=1))
+    mesh = Mesh("ab", options=ReplicationOptions(offload_bytes_min=1))
     mesh.connect_all()
     mesh.drain()
     for _ in range(3):
@@ -100,7 +100,7 @@ def test_long_messages_of_one_entry_are_applied_one_after_the_other() -> None:
 
 
 def test_long_message_that_meets_a_damaged_row_is_not_taken_for_those_after_it() -> None:
-    mesh = Mesh("ab", options=ReplicationOptions(apart_bytes_min=OFFLOAD_BYTES_MIN, checkpoint_log_rows=1))
+    mesh = Mesh("ab", options=ReplicationOptions(offload_bytes_min=OFFLOAD_BYTES_MIN, checkpoint_log_rows=1))
     mesh.connect_all()
     mesh.update("a", DOCUMENT, Operation("set", (["by"], "a")))
     mesh.settle()

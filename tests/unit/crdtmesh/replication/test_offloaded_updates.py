@@ -18,7 +18,7 @@ from crdtmesh.replication.update import Update
 from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, increment
 
 DOCUMENT = EntryKey("shop", "letter", "JsonDocument")
-APART = ReplicationOptions(apart_bytes_min=OFFLOAD_BYTES_MIN)
+APART = ReplicationOptions(offload_bytes_min=OFFLOAD_BYTES_MIN)
 LONG = (Operation("set", (["l"], tuple(range(6_000)))),)
 
 

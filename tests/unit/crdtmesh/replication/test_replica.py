@@ -295,7 +295,7 @@ def test_entry_that_was_made_again_for_a_turn_and_forgotten_has_one_row() -> Non
     write(5)
     mesh.update("a", LIST, remove("milk"))
     mesh["a"].sync()
-    while mesh["a"].replica._outlet.checkpoints.is_running:
+    while mesh["a"].replica._event_writer.checkpoints.is_running:
         write(1)
     mesh.forget_all("a")
     replica = mesh["a"].replica

@@ -44,7 +44,7 @@ class Bench:
 
     def __init__(self) -> None:
         replica = Replica(
-            ReplicationOptions(apart_bytes_min=300),
+            ReplicationOptions(offload_bytes_min=300),
             node="a",
             replica_id=bytes(16),
             rng=random.Random(1),

@@ -190,7 +190,7 @@ def test_document_that_people_write_in_is_rewritten_some_times_a_minute() -> Non
 
 
 async def test_long_document_is_rewritten_in_a_thread() -> None:
-    mesh = Mesh("a", options=ReplicationOptions(apart_bytes_min=300))
+    mesh = Mesh("a", options=ReplicationOptions(offload_bytes_min=300))
     replica, worked_out = mesh["a"].replica, asyncio.Event()
 
     async def work_out(update: Any) -> None:

@@ -51,7 +51,7 @@ def asked(mesh: Mesh) -> SendTo:
 def told_to_a(mesh: Mesh) -> CausalContext:
     """What a remembers of b's vector."""
     shard = mesh.shard("a", LIST)
-    return mesh["a"].replica._repairer._told.of("b", "shop")[shard.number].applied
+    return mesh["a"].replica._repairer._received.of("b", "shop")[shard.number].applied
 
 
 def test_second_vector_is_told_by_its_changes() -> None:
@@ -71,7 +71,7 @@ def test_whole_vector_is_told_when_one_side_has_forgotten(forgetful: str) -> Non
     mesh = meshed()
     mesh.deliver("b", asked(mesh))
     repairer = mesh[forgetful].replica._repairer
-    (repairer._told if forgetful == "a" else repairer._sent).forget("b" if forgetful == "a" else "a")
+    (repairer._received if forgetful == "a" else repairer._sent).forget("b" if forgetful == "a" else "a")
     whole = asked(mesh)
     assert len(whole.payload) > 16 * len(NAMES)
     mesh.deliver("b", whole)
@@ -117,7 +117,7 @@ def test_changes_of_what_is_not_remembered_are_refused_and_whole_ones_follow() -
     mesh = meshed()
     mesh.deliver("b", asked(mesh))
     changes = asked(mesh)
-    mesh["a"].replica._repairer._told.forget("b")
+    mesh["a"].replica._repairer._received.forget("b")
     mesh.deliver("b", changes)
     mesh["a"].flush()
     assert ["stale_vectors"] == mesh.rejections("a")

@@ -7,7 +7,7 @@ import random
 from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication import messages
-from crdtmesh.replication.explain.messages import Answer, encode_answer, read_answer
+from crdtmesh.replication.explain.messages import Response, encode_response, read_response
 from crdtmesh.replication.explain.peers import ASKED_MAX
 from crdtmesh.replication.offload import OffloadedWork
 from crdtmesh.replication.options import OFFLOAD_BYTES_MIN, ReplicationOptions
@@ -91,7 +91,7 @@ def test_an_answer_that_nobody_asked_for_is_ignored() -> None:
     mesh.drain()
     ask(mesh)
     mesh.drain()
-    body = encode_answer(Answer(12345, mesh["b"].replica.explain(LIST)))
+    body = encode_response(Response(12345, mesh["b"].replica.explain(LIST)))
     message = messages.header(messages.Kind.EXPLAINED, mesh.options.shards, "shop") + body
     mesh["a"].replica.receive(message, "b", now_ns=mesh.now_ns, wall_ms=mesh.wall_ms)
     assert 1 == len(answers(mesh))
@@ -109,9 +109,9 @@ def test_any_bytes_in_place_of_an_answer_are_refused_or_read() -> None:
     mesh.update("b", LIST, add("milk"))
     mesh.drain()
     found = mesh["b"].replica.explain(LIST)
-    body = encode_answer(Answer(7, found))
+    body = encode_response(Response(7, found))
     without_system = found._replace(key=found.key._replace(system=""))
-    assert (7, without_system) == messages.decode(body, ReplicaTable(), read_answer)
+    assert (7, without_system) == messages.decode(body, ReplicaTable(), read_response)
     rng = random.Random(1)
     for _ in range(500):
         changed = bytearray(body)
@@ -126,7 +126,7 @@ def test_any_bytes_in_place_of_an_answer_are_refused_or_read() -> None:
 
 
 def test_long_entry_is_explained_beside_the_loop_as_it_was() -> None:
-    mesh = Mesh("ab", options=ReplicationOptions(apart_bytes_min=OFFLOAD_BYTES_MIN))
+    mesh = Mesh("ab", options=ReplicationOptions(offload_bytes_min=OFFLOAD_BYTES_MIN))
     mesh.update("b", LIST, *(add(f"{number:05} and a text") for number in range(2_000)))
     mesh["b"].sync()
     known = mesh["b"].replica.explain(LIST)

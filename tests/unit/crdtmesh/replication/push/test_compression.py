@@ -86,7 +86,7 @@ def test_push_whose_model_was_lost_is_not_guessed_but_repaired() -> None:
     assert ["unknown_model"] == mesh.rejections("b")
     assert mesh.value("b", PRICE) is None
     (answer,) = mesh.take_sent("b")
-    assert wire.Kind.ANEW is kind_of(answer)
+    assert wire.Kind.PUSH_RESET is kind_of(answer)
     mesh.deliver("b", answer)
     assert {"b"} == mesh["a"].replica.lagging
     deliver(mesh, push(mesh, PRICE, Operation("set", (4,))))
@@ -211,7 +211,7 @@ def test_changes_that_fit_no_push_are_refused(changes: bytes) -> None:
     incoming = Incoming()
     model = whole()
     incoming.receive(WHOLE + model)
-    (name,) = incoming._models
+    (name,) = incoming._references
     with pytest.raises(MalformedFragment):
         incoming.receive(changes + name)
     with pytest.raises(UnknownReference):

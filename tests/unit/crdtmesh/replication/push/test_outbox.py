@@ -181,7 +181,7 @@ MILLISECOND_S = 0.001
 
 def gathering() -> Mesh:
     """Two nodes that hold pushes back for 5 ms after others have left; none has for a second."""
-    mesh = Mesh("ab", options=replace(ONE_SHARD, pushes_gathered_ns=5_000_000))
+    mesh = Mesh("ab", options=replace(ONE_SHARD, push_batch_ns=5_000_000))
     mesh.connect_all()
     mesh.enlist("a", "b")
     mesh.advance(1)

@@ -137,11 +137,11 @@ def test_updates_that_come_back_joined_are_no_forgery() -> None:
     for push in mesh.take_sent("a"):
         if push.peer != "d":
             mesh.deliver("a", push)
-    came_back = 0
+    record_restored = 0
     for _ in range(4):
         mesh.advance(1)
-        came_back += passed(mesh)["d", "a"]
-    assert came_back
+        record_restored += passed(mesh)["d", "a"]
+    assert record_restored
     assert [4] * 4 == mesh.values(STOCK)
     assert not any(mesh.alarms(name) for name in "abcd")
 

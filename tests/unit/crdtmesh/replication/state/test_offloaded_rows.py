@@ -13,7 +13,7 @@ from tests.unit.crdtmesh.replication.mesh import Mesh, add
 
 LONG = EntryKey("shop", "long", "ORSet")
 ELEMENTS = tuple(add(f"element {number}, a text as people write them") for number in range(600))
-APART = ReplicationOptions(apart_bytes_min=OFFLOAD_BYTES_MIN, checkpoint_log_rows=1)
+APART = ReplicationOptions(offload_bytes_min=OFFLOAD_BYTES_MIN, checkpoint_log_rows=1)
 
 
 OTHER = EntryKey("shop", "{long}", "ORSet")
@@ -49,7 +49,7 @@ def test_checkpoint_writes_the_row_of_a_long_entry_when_it_is_there() -> None:
     asked.use()
     mesh["a"].sync()
     assert [asked.data] == [row.data for row in written(mesh)]
-    assert not mesh["a"].replica._outlet.checkpoints.is_running
+    assert not mesh["a"].replica._event_writer.checkpoints.is_running
     mesh.restart("a")
     assert 600 == len(mesh.value("a", LONG))
 
@@ -67,24 +67,24 @@ def test_entry_that_changed_while_its_row_was_written_is_whole_after_a_restart()
 
 
 def test_fingerprint_of_a_long_entry_is_made_of_its_row() -> None:
-    mesh, usual = watched(options=ReplicationOptions(apart_bytes_min=OFFLOAD_BYTES_MIN)), watched()
+    mesh, usual = watched(options=ReplicationOptions(offload_bytes_min=OFFLOAD_BYTES_MIN)), watched()
     prints = mesh.shard("a", LONG).fingerprints
-    assert not prints.sum_up(9)
-    assert not prints.sum_up(9)
+    assert not prints.hash_pending(9)
+    assert not prints.hash_pending(9)
     [asked] = wanted(mesh)
     asked.work()
     asked.use()
-    assert prints.sum_up(9)
+    assert prints.hash_pending(9)
     others = usual.shard("a", LONG).fingerprints
-    assert others.sum_up(9)
+    assert others.hash_pending(9)
     assert others.sums == prints.sums
 
 
 def test_fingerprint_of_an_entry_that_never_rests_is_made_at_once_in_the_end() -> None:
-    mesh = watched(options=ReplicationOptions(apart_bytes_min=OFFLOAD_BYTES_MIN))
+    mesh = watched(options=ReplicationOptions(offload_bytes_min=OFFLOAD_BYTES_MIN))
     prints = mesh.shard("a", LONG).fingerprints
     tries = 0
-    while not prints.sum_up(9):
+    while not prints.hash_pending(9):
         [asked] = wanted(mesh)
         asked.work()
         mesh.update("a", LONG, add(f"meanwhile {tries}"))
@@ -94,12 +94,12 @@ def test_fingerprint_of_an_entry_that_never_rests_is_made_at_once_in_the_end() -
 
 
 def test_entries_that_never_rest_do_not_keep_their_shard_from_being_summed_up() -> None:
-    mesh = watched(options=ReplicationOptions(apart_bytes_min=OFFLOAD_BYTES_MIN))
+    mesh = watched(options=ReplicationOptions(offload_bytes_min=OFFLOAD_BYTES_MIN))
     mesh.update("a", OTHER, *ELEMENTS)
     mesh["a"].sync()
     prints = mesh.shard("a", LONG).fingerprints
     for turn in range(40):
-        if prints.sum_up(9):
+        if prints.hash_pending(9):
             break
         for asked in wanted(mesh):
             asked.work()
@@ -107,11 +107,11 @@ def test_entries_that_never_rest_do_not_keep_their_shard_from_being_summed_up() 
             if turn > 1:  # so that the two never have their last try together
                 mesh.update("a", OTHER, add(f"meanwhile {turn}"))
             asked.use()
-    assert prints.is_summed_up
+    assert prints.is_up_to_date
 
 
 def test_entry_that_never_rests_is_hashed_at_once_when_all_others_are() -> None:
-    mesh = watched(options=ReplicationOptions(apart_bytes_min=OFFLOAD_BYTES_MIN))
+    mesh = watched(options=ReplicationOptions(offload_bytes_min=OFFLOAD_BYTES_MIN))
     for number in range(40):
         mesh.update("a", OTHER._replace(key=f"{{long}}/{number}"), add("milk"))
     mesh["a"].sync()
@@ -119,9 +119,9 @@ def test_entry_that_never_rests_is_hashed_at_once_when_all_others_are() -> None:
     assert entry is not None
     mesh.update("a", LONG, add("at first"))
     hashed = calls = 0
-    while not prints.sum_up(4):
+    while not prints.hash_pending(4):
         calls += 1
-        hashed += not entry.is_unsummed
+        hashed += not entry.needs_hashing
         for asked in wanted(mesh):
             asked.work()
             mesh.update("a", LONG, add(f"meanwhile {calls}"))
@@ -146,7 +146,7 @@ def test_checkpoint_leaves_the_thread_that_writes_rows_to_others_now_and_then() 
         mesh["a"].sync()
     assert 5 == sum(batches)
     assert 2 == max(batches)
-    assert not mesh["a"].replica._outlet.checkpoints.is_running
+    assert not mesh["a"].replica._event_writer.checkpoints.is_running
     mesh.restart("a")
     assert [600] * 5 == [len(mesh.value("a", key)) for key in keys]
 
@@ -155,7 +155,7 @@ def test_row_that_could_not_be_written_apart_is_written_by_the_checkpoint() -> N
     mesh = watched(options=APART)
     [asked] = wanted(mesh)
     mesh.update("a", LONG, add("later"))
-    mesh.shard("a", LONG).fingerprints.sum_up(9)
+    mesh.shard("a", LONG).fingerprints.hash_pending(9)
     [other] = wanted(mesh)
     other.work()
     other.use()
@@ -172,6 +172,6 @@ def test_step_of_sums_takes_fewer_entries_the_larger_they_are() -> None:
         for number in range(100):
             mesh.update("a", LONG._replace(key=f"list {number}"), *elements)
         prints = mesh.shard("a", LONG).fingerprints
-        steps.append(next(count for count in itertools.count(1) if prints.sum_up(512)))
+        steps.append(next(count for count in itertools.count(1) if prints.hash_pending(512)))
 
     assert [1, 4] == steps

@@ -119,7 +119,7 @@ def test_lists_digests_and_sums_leave_them_packed(mesh: Mesh) -> None:
     assert [LIST, STOCK] == list(mesh["a"].replica.keys("shop"))
     assert [STOCK] == list(mesh["a"].replica.keys("shop", type_name=STOCK.type_name))
     fingerprints = mesh.shard("a", LIST).fingerprints
-    assert fingerprints.sum_up(10)
+    assert fingerprints.hash_pending(10)
     assert 2 == sum(map(bool, fingerprints.sums))
     assert ["gone", "list", "stock"] == packed(entries)
 

@@ -429,7 +429,7 @@ def test_a_handover_that_is_being_prepared_wants_the_next_tick_soon() -> None:
     mesh.forget_all("a")
     replica = mesh["a"].replica
     shard = mesh.shard("a", EntryKey("shop", "{x}0", "PNCounter"))
-    replica._transfer.handovers.begin("b", shard, shard.applied.copy())
+    replica._transfer.outgoing.begin("b", shard, shard.applied.copy())
     replica._transfer.advance()
     assert replica._transfer.is_preparing
     due_ns = replica.next_deadline_ns()
