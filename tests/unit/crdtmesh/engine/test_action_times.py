@@ -43,7 +43,7 @@ def test_instances_count_as_their_template() -> None:
     assert {("shops", "customer", "sell"): ActionTotals(2, 0, 0.0)} == bench.times.totals()
 
 
-def test_nothing_is_taken_down_while_nobody_looks() -> None:
+def test_nothing_is_measured_while_no_client_reads_the_totals() -> None:
     bench = Bench()
     bench.run(1)
     bench.times.totals()
@@ -54,7 +54,7 @@ def test_nothing_is_taken_down_while_nobody_looks() -> None:
     assert 1 == bench.times.totals()["shops", "milk", "sell"].calls
 
 
-def test_turns_that_are_never_answered_take_no_more_than_their_room() -> None:
+def test_tracking_of_unanswered_turns_is_bounded() -> None:
     bench = Bench()
     bench.times.totals()
     columns = TurnColumns()

@@ -24,7 +24,7 @@ def test_a_call_has_its_own_name_or_that_of_its_stream() -> None:
     assert ["operator/ann", "local"] == [name(names, Caller(UNARY, None), call) for call in (7, 8)]
 
 
-def test_an_actor_a_node_and_nobody_are_told_apart() -> None:
+def test_caller_name_distinguishes_actors_peers_and_the_node_itself() -> None:
     names = CallerNames()
 
     assert "home/list" == name(names, Caller(STREAM, None), actor=ActorAddress("home", "list"))

@@ -110,7 +110,7 @@ async def test_a_reply_waits_for_the_disk(bench: Bench) -> None:
     assert [(1, STATE_CHANGED, b"5")] == bench.replies
 
 
-async def test_an_update_may_leave_out_what_its_entry_reads_as(bench: Bench) -> None:
+async def test_reply_to_an_update_omits_the_value_if_it_is_not_wanted(bench: Bench) -> None:
     update = Update(KEY, (Operation("increment", (5,)),), wants_value=False)
     bench.engine.woken().update(bench.engine.open_caller(bench), 1, update)
     await bench.engine.flushed()
@@ -120,7 +120,7 @@ async def test_an_update_may_leave_out_what_its_entry_reads_as(bench: Bench) -> 
     assert [(1, STATE_CHANGED, b"")] == bench.replies
 
 
-async def test_actors_hear_of_changes_before_anything_else_is_asked_of_them(
+async def test_runtime_receives_state_changes_before_its_next_command(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     told: list[EntryKey] = []
@@ -130,7 +130,7 @@ async def test_actors_hear_of_changes_before_anything_else_is_asked_of_them(
     assert KEY in told
 
 
-async def test_others_are_answered_while_a_long_update_is_worked_out(
+async def test_other_calls_are_served_while_a_large_update_is_offloaded(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     may_end, work = threading.Event(), OffloadedUpdate.work
@@ -158,7 +158,7 @@ async def test_others_are_answered_while_a_long_update_is_worked_out(
     bench.engine.close()
 
 
-async def test_a_commit_that_nobody_waits_for_costs_no_turn(bench: Bench) -> None:
+async def test_commit_without_waiters_causes_no_engine_pass(bench: Bench) -> None:
     bench.engine.replica.update(KEY, (Operation("increment", (1,)),), ticket=None, wall_ms=1_000)
     await bench.engine.flushed()
     turns = bench.engine.counters.turns
@@ -169,9 +169,7 @@ async def test_a_commit_that_nobody_waits_for_costs_no_turn(bench: Bench) -> Non
     assert turns == bench.engine.counters.turns
 
 
-async def test_a_commit_that_nobody_waits_for_does_not_wake_the_loop(
-    bench: Bench, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_commit_without_waiters_does_not_wake_the_loop(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     woken: list[object] = []
     loop = asyncio.get_running_loop()
     monkeypatch.setattr(loop, "call_soon_threadsafe", lambda call, *arguments: woken.append(arguments))
@@ -189,7 +187,7 @@ async def test_a_commit_that_nobody_waits_for_does_not_wake_the_loop(
     assert [(seq + 1, None)] == woken
 
 
-async def test_who_comes_to_wait_for_a_commit_that_was_not_told_has_no_turn_to_wait_for(bench: Bench) -> None:
+async def test_waiting_for_a_finished_but_unreported_commit_needs_no_engine_pass(bench: Bench) -> None:
     await take_push(bench)
     bench.engine.commits.finished(bench.written[-1], None)
     turns = bench.engine.counters.turns
@@ -198,7 +196,7 @@ async def test_who_comes_to_wait_for_a_commit_that_was_not_told_has_no_turn_to_w
     assert turns == bench.engine.counters.turns
 
 
-async def test_a_commit_during_the_turn_that_begins_to_wait_for_it_is_told(bench: Bench) -> None:
+async def test_commit_that_finishes_during_the_pass_that_starts_waiting_is_reported(bench: Bench) -> None:
     await take_push(bench)
     is_awaited = type(bench.engine.replica).awaits_disk
 
@@ -213,7 +211,7 @@ async def test_a_commit_during_the_turn_that_begins_to_wait_for_it_is_told(bench
             await bench.engine.committed()
 
 
-async def test_what_is_on_disk_is_shown_without_a_turn(bench: Bench) -> None:
+async def test_committed_state_is_readable_without_an_engine_pass(bench: Bench) -> None:
     await bench.engine.flushed()
     turns = bench.engine.counters.turns
     await bench.engine.committed()
@@ -221,7 +219,7 @@ async def test_what_is_on_disk_is_shown_without_a_turn(bench: Bench) -> None:
     assert turns == bench.engine.counters.turns
 
 
-async def test_all_of_one_loop_turn_shares_one_commit(bench: Bench) -> None:
+async def test_updates_of_one_loop_iteration_share_one_commit(bench: Bench) -> None:
     for number in range(10):
         bench.update(1, number)
     await bench.engine.flushed()
@@ -292,7 +290,7 @@ async def rest() -> None:
         await asyncio.sleep(0)
 
 
-async def test_a_call_that_a_reply_leads_to_waits_for_no_other_input(bench: Bench) -> None:
+async def test_forwarded_call_starts_without_waiting_for_another_input(bench: Bench) -> None:
     """The reply has nothing to wait for, so it leaves at the end of a turn. Then a majority, this node, is asked."""
     engine, sink = bench.engine, HandedOut()
     engine.replica.update(voters_key("shops"), [Operation("add", ("a",))], ticket=None, wall_ms=1_000)
@@ -310,7 +308,7 @@ async def test_a_call_that_a_reply_leads_to_waits_for_no_other_input(bench: Benc
     assert ["first", "second"] == sink.actors
 
 
-async def test_a_node_whose_disk_failed_rests_while_a_majority_is_asked(bench: Bench) -> None:
+async def test_engine_with_a_failed_disk_stays_idle_while_a_quorum_request_is_open(bench: Bench) -> None:
     both = [Operation("add", (name,)) for name in ("a", "b")]
     bench.engine.replica.update(voters_key("shops"), both, ticket=None, wall_ms=1_000)
     await bench.engine.flushed()
@@ -327,7 +325,7 @@ async def test_a_node_whose_disk_failed_rests_while_a_majority_is_asked(bench: B
     assert turns == bench.engine.counters.turns
 
 
-async def test_a_closed_engine_has_no_turn_that_was_asked_for_before(bench: Bench) -> None:
+async def test_closed_engine_skips_a_pass_that_was_already_scheduled(bench: Bench) -> None:
     bench.update(5)
     bench.engine.settle()
     bench.engine.close()
@@ -338,7 +336,7 @@ async def test_a_closed_engine_has_no_turn_that_was_asked_for_before(bench: Benc
 
 
 @pytest.mark.parametrize("where", ["seal", "state_changed"])
-async def test_a_fault_of_the_cores_stops_the_engine_and_is_told_once(
+async def test_exception_in_a_core_stops_the_engine_and_is_reported_once(
     bench: Bench, monkeypatch: pytest.MonkeyPatch, where: str
 ) -> None:
     faults: list[str] = []
@@ -362,7 +360,7 @@ def watch(bench: Bench, token: str = "") -> WatchStream:
     return bench.engine.watches.open(Selection(system="shops", key="stock"), interval_ns=0, token=token)
 
 
-async def test_a_watch_is_shown_a_change_when_it_is_on_disk(bench: Bench) -> None:
+async def test_watch_receives_a_change_once_it_is_on_disk(bench: Bench) -> None:
     stream = watch(bench)
     async with asyncio.timeout(5):
         await stream.next()
@@ -417,7 +415,7 @@ async def test_draining_ends_watches_and_refuses_new_ones(bench: Bench) -> None:
         watch(bench)
 
 
-async def test_draining_ends_subscriptions_behind_their_last_message_and_refuses_new_ones(bench: Bench) -> None:
+async def test_draining_ends_subscriptions_after_their_last_message_and_refuses_new_ones(bench: Bench) -> None:
     topic, message = Topic("shops", "sold"), ChannelMessage("", b"", None)
     subscription = Subscription()
     bench.engine.open_subscriber(subscription, topic)

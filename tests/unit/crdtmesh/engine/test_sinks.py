@@ -52,7 +52,7 @@ def _replies(*failures: CallFailure) -> ReplyColumns:
     return columns
 
 
-def test_each_gets_what_is_for_it(sinks: Sinks) -> None:
+def test_each_sink_receives_only_its_own_outputs(sinks: Sinks) -> None:
     host, caller, subscriber = Taker(), Taker(), Taker()
     sinks.hosts[HostId(1)] = host
     sinks.callers[CallerId(2)] = caller
@@ -64,7 +64,7 @@ def test_each_gets_what_is_for_it(sinks: Sinks) -> None:
     assert ([turns], [replies], [MESSAGE]) == (host.taken, caller.taken, subscriber.taken)
 
 
-def test_what_nobody_waits_for_is_dropped_and_still_counted() -> None:
+def test_reply_for_a_disconnected_caller_is_dropped_but_counted() -> None:
     counters = Counters()
     failure = CallFailure(2, ErrorCode.TIMEOUT, Outcome.UNKNOWN, "too late")
 
@@ -75,7 +75,7 @@ def test_what_nobody_waits_for_is_dropped_and_still_counted() -> None:
     assert (2, {"timeout": 1}) == (counters.calls, counters.failures)
 
 
-def test_a_notice_goes_to_the_hosts_that_are_there(sinks: Sinks) -> None:
+def test_notice_goes_to_the_connected_hosts(sinks: Sinks) -> None:
     host, other = Taker(), Taker()
     sinks.hosts.update({HostId(1): host, HostId(2): other})
 
@@ -84,5 +84,5 @@ def test_a_notice_goes_to_the_hosts_that_are_there(sinks: Sinks) -> None:
     assert (["declared otherwise"], []) == (host.taken, other.taken)
 
 
-def test_no_number_is_given_twice(sinks: Sinks) -> None:
+def test_sink_ids_are_unique(sinks: Sinks) -> None:
     assert [1, 2, 3] == [sinks.new_id() for _ in range(3)]

@@ -41,14 +41,14 @@ def timer_of(loop: Loop, fired: list[str]) -> DeadlineTimer:
     return DeadlineTimer(cast("asyncio.AbstractEventLoop", loop), lambda: fired.append("fired"))
 
 
-def test_deadline_that_stays_is_armed_once(loop: Loop) -> None:
+def test_unchanged_deadline_is_armed_once(loop: Loop) -> None:
     timer = timer_of(loop, [])
     for now_ns in (0, MS_NS, 2 * MS_NS):
         timer.arm(5 * MS_NS, now_ns=now_ns)
     assert [0.005] == [handle.delay_s for handle in loop.handles]
 
 
-def test_deadline_that_moves_takes_the_place_of_the_other(loop: Loop) -> None:
+def test_new_deadline_replaces_the_previous_deadline(loop: Loop) -> None:
     timer = timer_of(loop, [])
     timer.arm(5 * MS_NS, now_ns=0)
     timer.arm(3 * MS_NS, now_ns=MS_NS)
@@ -56,7 +56,7 @@ def test_deadline_that_moves_takes_the_place_of_the_other(loop: Loop) -> None:
     assert [(0.005, True), (0.002, True)] == [(handle.delay_s, handle.is_cancelled) for handle in loop.handles]
 
 
-def test_deadline_that_was_met_too_early_is_armed_again(loop: Loop) -> None:
+def test_deadline_is_armed_again_if_the_timer_fired_early(loop: Loop) -> None:
     fired: list[str] = []
     timer = timer_of(loop, fired)
     timer.arm(5 * MS_NS, now_ns=0)
@@ -72,7 +72,7 @@ def test_deadline_that_has_passed_is_due_at_once(loop: Loop) -> None:
     assert [0.0] == [handle.delay_s for handle in loop.handles]
 
 
-def test_cancelled_timer_is_armed_anew_for_the_same_deadline(loop: Loop) -> None:
+def test_cancelled_timer_can_be_armed_again_for_the_same_deadline(loop: Loop) -> None:
     timer = timer_of(loop, [])
     timer.arm(MS_NS, now_ns=0)
     timer.cancel()

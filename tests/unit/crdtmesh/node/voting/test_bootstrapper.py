@@ -31,7 +31,7 @@ def invitation(tmp_path: Path) -> Invitation:
     return Invitation(tmp_path / "b.inviter")
 
 
-async def test_an_invited_node_joins_no_single_one_but_that_which_invited_it(invitation: Invitation) -> None:
+async def test_invited_node_joins_no_single_node_mesh_except_that_of_its_inviter(invitation: Invitation) -> None:
     founder = founder_of(Mesh("b"), "b", invitation)
     founder.begin(list)
     assert INVITED == founder.standing, "it has founded nothing"
@@ -42,7 +42,7 @@ async def test_an_invited_node_joins_no_single_one_but_that_which_invited_it(inv
     founder.close()
 
 
-async def test_an_invitation_ends_when_its_node_has_a_mesh_with_others_or_an_operator_says_so(
+async def test_invitation_ends_when_the_node_joins_a_mesh_or_the_inviter_is_declared_gone(
     invitation: Invitation, tmp_path: Path
 ) -> None:
     founder = founder_of(Mesh("b"), "b", invitation)
@@ -57,7 +57,7 @@ async def test_an_invitation_ends_when_its_node_has_a_mesh_with_others_or_an_ope
     assert not founder.standing.is_new
 
 
-async def test_a_node_that_was_alone_gives_way_before_it_has_a_link() -> None:
+async def test_single_node_mesh_yields_before_it_accepts_a_link() -> None:
     founder = founder_of(Mesh("b"), "b")
     founder.begin(list)
     assert not founder.standing.is_new
@@ -65,7 +65,7 @@ async def test_a_node_that_was_alone_gives_way_before_it_has_a_link() -> None:
     assert "" == founder.meets("c", NEW.capabilities())
 
 
-async def test_who_has_the_state_of_a_single_node_leaves_it_to_that_one_to_give_way() -> None:
+async def test_replica_of_a_single_node_mesh_leaves_yielding_to_the_voter() -> None:
     mesh = Mesh("ab")
     mesh["a"].replica.founding.found(wall_ms=mesh.wall_ms)
     mesh.connect_all()

@@ -55,7 +55,7 @@ def separate(nodes: dict[str, Engine], one: str) -> None:
             nodes[one].peer_down(name)
 
 
-async def test_nodes_that_are_taken_off_at_the_same_moment_at_two_places_go_one_after_the_other() -> None:
+async def test_concurrent_removals_at_two_nodes_are_serialized() -> None:
     nodes = await mesh(*"abcde")
     seen: set[tuple[str, ...]] = set()
 
@@ -88,7 +88,7 @@ async def test_last_voter_stays_on_the_list() -> None:
     assert ("a",) == nodes["a"].replica.voter_list().voters
 
 
-async def test_nobody_is_taken_off_before_all_other_voters_are_upgraded() -> None:
+async def test_removal_is_refused_until_all_other_voters_are_upgraded() -> None:
     nodes = await mesh(*"abc")
     with pytest.raises(LevelUnreached):
         await removals_at("a", nodes["a"], older="c").take_off("b")
@@ -97,13 +97,13 @@ async def test_nobody_is_taken_off_before_all_other_voters_are_upgraded() -> Non
     await agree(nodes, *"ab")
 
 
-async def test_one_of_two_voters_leaves_without_the_word_of_an_older_one() -> None:
+async def test_one_of_two_voters_leaves_without_confirmation_if_the_other_is_older() -> None:
     nodes = await mesh(*"ab")
     assert ["_mesh"] == await removals_at("a", nodes["a"], older="b").take_off("a")
     await agree(nodes, "b")
 
 
-async def test_node_that_is_to_abstain_withdraws_when_a_majority_is_there(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_non_voter_withdraws_once_a_majority_is_reachable(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(removals, "REQUEST_TIMEOUT_NS", SECOND_NS // 5)
     monkeypatch.setattr(removals, "_WITHDRAWAL_PAUSE_S", 0.05)
     nodes = await mesh(*"abc")
@@ -119,7 +119,7 @@ async def test_node_that_is_to_abstain_withdraws_when_a_majority_is_there(monkey
     own.close()
 
 
-async def test_removal_that_was_only_written_down_is_carried_out_before_the_next_one(
+async def test_recorded_but_unfinished_removal_is_completed_before_the_next(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     nodes = await mesh(*"abcd")
@@ -132,7 +132,7 @@ async def test_removal_that_was_only_written_down_is_carried_out_before_the_next
     await agree(nodes, *"ab")
 
 
-async def test_who_confirms_a_removal_has_what_was_written_and_promised_before() -> None:
+async def test_voter_that_confirms_a_removal_has_all_earlier_writes_and_promises() -> None:
     nodes = await mesh(*"abc")
     separate(nodes, "a")
     nodes["b"].replica.update(LIST, [Operation("add", ("milk",))], ticket=None, wall_ms=1_000)

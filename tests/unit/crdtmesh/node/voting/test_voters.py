@@ -18,7 +18,7 @@ def _founder() -> Replica:
     return replica
 
 
-def test_a_node_that_has_founded_a_mesh_counts_from_the_first_entry_of_each_system() -> None:
+def test_bootstrapping_node_becomes_a_voter_of_each_system_at_its_first_entry() -> None:
     voters = Voters("a", _founder(), wall_ms=lambda: 0)
 
     voters.changed("shops")
@@ -26,7 +26,7 @@ def test_a_node_that_has_founded_a_mesh_counts_from_the_first_entry_of_each_syst
     assert ["a"] == voters.of("shops")
 
 
-def test_systems_that_were_written_to_before_anybody_voted_are_not_forgotten() -> None:
+def test_node_registers_in_systems_that_were_written_before_there_were_voters() -> None:
     replica = _replica()
     voters = Voters("a", replica, wall_ms=lambda: 0)
     replica.update(LIST, [add("milk")], ticket=None, wall_ms=0)
@@ -39,7 +39,7 @@ def test_systems_that_were_written_to_before_anybody_voted_are_not_forgotten() -
     assert ["a"] == voters.of(LIST.system)
 
 
-def test_a_node_that_knows_of_no_voters_has_caught_up_with_nobody() -> None:
+def test_node_without_known_voters_does_not_register_after_catching_up() -> None:
     voters = Voters("a", _replica(), wall_ms=lambda: 0)
 
     voters.caught_up(MESH_SYSTEM)
@@ -47,7 +47,7 @@ def test_a_node_that_knows_of_no_voters_has_caught_up_with_nobody() -> None:
     assert [] == voters.of(MESH_SYSTEM)
 
 
-def test_a_node_with_peers_counts_when_it_has_caught_up() -> None:
+def test_node_with_peers_becomes_a_voter_once_it_has_caught_up() -> None:
     mesh = Mesh("ab")
     mesh.connect_all()
     mesh.enlist("b")
@@ -61,7 +61,7 @@ def test_a_node_with_peers_counts_when_it_has_caught_up() -> None:
     assert ["a"] == voters.of("shops")
 
 
-def test_a_node_that_catches_up_while_it_leaves_counts_no_more() -> None:
+def test_leaving_node_does_not_register_when_it_catches_up() -> None:
     voters = Voters("a", _founder(), wall_ms=lambda: 0)
     voters.caught_up("shops")
     voters.leave()
@@ -72,7 +72,7 @@ def test_a_node_that_catches_up_while_it_leaves_counts_no_more() -> None:
     assert [] == voters.of("shops")
 
 
-def test_being_told_again_changes_nothing() -> None:
+def test_repeated_notifications_do_not_change_the_voter_list() -> None:
     replica = _founder()
     voters = Voters("a", replica, wall_ms=lambda: 0)
     voters.changed("shops")
@@ -84,7 +84,7 @@ def test_being_told_again_changes_nothing() -> None:
     assert events == replica.summary()[0].events
 
 
-def test_a_node_that_was_taken_off_while_it_was_cut_off_counts_again_when_it_has_caught_up() -> None:
+def test_node_removed_during_a_partition_votes_again_after_catching_up() -> None:
     mesh = Mesh("abc")
     mesh.connect_all()
     mesh.enlist(*"abc")
@@ -111,7 +111,7 @@ def test_a_node_that_was_taken_off_while_it_was_cut_off_counts_again_when_it_has
     assert ["a", "b", "c"] == mesh["a"].replica.voters("shop")
 
 
-def test_a_node_that_abstains_is_no_voter_and_nobody_waits_for_it() -> None:
+def test_non_voter_is_not_listed_and_not_waited_for() -> None:
     mesh = Mesh("abc")
     mesh.connect_all()
     mesh.enlist(*"ab")
@@ -129,7 +129,7 @@ def test_a_node_that_abstains_is_no_voter_and_nobody_waits_for_it() -> None:
     assert ["write"] == mesh["c"].committed
 
 
-def test_a_voter_that_abstains_from_now_on_leaves_the_lists_to_the_others() -> None:
+def test_voter_that_becomes_a_non_voter_removes_itself_from_the_lists() -> None:
     mesh = Mesh("ab")
     mesh.connect_all()
     mesh.enlist(*"ab")
@@ -151,7 +151,7 @@ def test_a_voter_that_abstains_from_now_on_leaves_the_lists_to_the_others() -> N
     assert ["a", "b"] == mesh["a"].replica.voters("shops")
 
 
-def test_a_node_that_is_gone_is_taken_off_all_lists() -> None:
+def test_removal_deletes_a_node_from_all_voter_lists() -> None:
     replica = _founder()
     for name in ("a", "b"):
         Voters(name, replica, wall_ms=lambda: 0).caught_up("shops")
@@ -162,7 +162,7 @@ def test_a_node_that_is_gone_is_taken_off_all_lists() -> None:
     assert ["a"] == voters.of("shops")
 
 
-def test_who_takes_off_the_last_voter_counts_in_its_place() -> None:
+def test_node_that_removes_the_last_voter_replaces_it() -> None:
     """As after a backup of a mesh that is gone was restored under another name: nobody could be a voter any more."""
     replica = _founder()
     Voters("a", replica, wall_ms=lambda: 0).caught_up("shops")

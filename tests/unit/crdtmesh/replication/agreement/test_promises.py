@@ -43,7 +43,7 @@ def test_equal_counter_of_another_node_is_refused() -> None:
     assert LOW == voter.promise(KEYS[0], HIGH)
 
 
-def test_only_voter_writes_no_rows_until_another_node_gets_its_promises() -> None:
+def test_sole_voter_stores_no_promises_until_another_node_fetches_them() -> None:
     rows: list[Record] = []
     voter = promises(rows)
     voter.promise(KEYS[0], HIGH, is_kept=False)
@@ -52,7 +52,7 @@ def test_only_voter_writes_no_rows_until_another_node_gets_its_promises() -> Non
     assert HIGH == loaded(rows).of(KEYS[0])
 
 
-def test_after_a_run_as_the_only_voter_no_ballot_is_promised_that_it_may_have_had() -> None:
+def test_restarted_sole_voter_refuses_ballots_that_its_previous_run_may_have_promised() -> None:
     voter = promises([])
     voter.begin_above(90)
     assert 90 == voter.promise(KEYS[0], Ballot(90, b"\2" * 16)).counter
@@ -69,7 +69,7 @@ def test_promises_outlast_a_restart() -> None:
     assert LOW == loaded(rows).of(KEYS[0])
 
 
-def test_oldest_promises_give_way_to_one_for_all_keys() -> None:
+def test_oldest_promises_are_merged_into_the_floor() -> None:
     rows: list[Record] = []
     voter = promises(rows, most=16)
     ballots = [Ballot(number, bytes(16)) for number in range(1, 21)]
@@ -88,6 +88,6 @@ def test_new_ballot_is_above_every_other_that_was_seen() -> None:
     assert first < voter.next(bytes(16), NO_BALLOT) < voter.next(bytes(16), Ballot(90, bytes(16)))
 
 
-def test_of_nodes_that_ask_at_one_moment_one_outbids_the_others() -> None:
+def test_one_of_several_simultaneous_proposers_gets_the_highest_counter() -> None:
     counters = {promises([]).next(bytes([number]) * 16, LOW).counter for number in range(3)}
     assert 3 == len(counters)

@@ -48,7 +48,7 @@ def test_voter_that_has_lost_its_disk_promises_again_what_a_majority_had_promise
     assert first == mesh["c"].replica._quorum.promises.of(PRICE)
 
 
-def test_write_counts_while_one_of_three_voters_has_promised_a_higher_ballot() -> None:
+def test_write_takes_effect_although_one_of_three_voters_promised_a_higher_ballot() -> None:
     mesh = voting("abc")
     first = promised(mesh, "a", "first")
     cut(mesh, "b", "ac")
@@ -62,7 +62,7 @@ def test_write_counts_while_one_of_three_voters_has_promised_a_higher_ballot() -
     assert "write" in mesh["a"].committed
 
 
-def test_who_could_only_be_outvoted_with_a_voter_that_is_away_does_not_wait_for_it() -> None:
+def test_write_is_preempted_if_only_an_unreachable_voter_could_break_the_tie() -> None:
     """Of four voters two confirm, one has promised a higher ballot that nobody uses, and one has left for good."""
     mesh = voting("abcd")
     first = promised(mesh, "a", "first")
@@ -83,7 +83,7 @@ def test_who_could_only_be_outvoted_with_a_voter_that_is_away_does_not_wait_for_
     assert promised(mesh, "a", "third") > first
 
 
-def test_two_nodes_that_ask_at_once_are_promised_one_after_the_other() -> None:
+def test_two_simultaneous_proposers_get_their_promises_one_after_the_other() -> None:
     mesh = voting("ab")
     mesh.prepare("a", PRICE, ticket="a")
     mesh.prepare("b", PRICE, ticket="b")
@@ -95,7 +95,7 @@ def test_two_nodes_that_ask_at_once_are_promised_one_after_the_other() -> None:
     assert ballots[0] != ballots[1]
 
 
-def test_what_a_majority_has_is_there_with_its_promise() -> None:
+def test_prepare_fetches_the_value_that_a_majority_has() -> None:
     mesh = voting("abc")
     mesh.write_under("a", PRICE, promised(mesh, "a", "first"), price(1), ticket="write")
     mesh["a"].sync()

@@ -31,7 +31,7 @@ def founded(names: str = "a") -> Mesh:
     return mesh
 
 
-def test_a_new_node_counts_once_it_has_founded_a_mesh() -> None:
+def test_new_node_counts_toward_quorum_once_it_has_bootstrapped() -> None:
     mesh = Mesh("a")
     replica = mesh["a"].replica
     assert NEW == replica.founding.standing()
@@ -46,7 +46,7 @@ def test_a_new_node_counts_once_it_has_founded_a_mesh() -> None:
     assert (0, "a") == named(replica.founding.standing())
 
 
-def test_how_long_it_is_alone_counts_in_steps_that_double_and_outlives_a_restart() -> None:
+def test_age_of_a_single_node_grows_in_doubling_steps_and_survives_a_restart() -> None:
     mesh = founded()
     steps = []
     for _ in range(7):
@@ -59,7 +59,7 @@ def test_how_long_it_is_alone_counts_in_steps_that_double_and_outlives_a_restart
     assert (3, "a") == named(mesh["a"].replica.founding.standing())
 
 
-def test_a_node_whose_disk_has_failed_notes_no_more_how_long_it_is_alone() -> None:
+def test_node_with_a_failed_disk_stops_recording_its_age() -> None:
     mesh = founded()
     replica = mesh["a"].replica
     mesh.update("a", LIST, add("milk"))
@@ -73,7 +73,7 @@ def test_a_node_whose_disk_has_failed_notes_no_more_how_long_it_is_alone() -> No
     assert (0, "a") == named(replica.founding.standing())
 
 
-def test_a_mesh_that_had_a_second_voter_gives_way_no_more_though_that_is_gone() -> None:
+def test_mesh_that_had_a_second_voter_never_yields_even_after_that_voter_left() -> None:
     mesh = founded("ab")
     mesh.connect_all()
     mesh.enlist("b")
@@ -85,7 +85,7 @@ def test_a_mesh_that_had_a_second_voter_gives_way_no_more_though_that_is_gone() 
     assert BootstrapStatus() == mesh["a"].replica.founding.standing()
 
 
-def test_who_gives_way_keeps_its_values_without_their_ballots_and_is_new() -> None:
+def test_yielding_node_keeps_its_values_without_ballots_and_becomes_new() -> None:
     mesh = founded()
     mesh.update("a", SEAT, agreed("bert", **{UNTIL_TAG: 10**15}))
     mesh.update("a", SEAT._replace(key="plain"), Operation("set", ("x",)))
@@ -105,7 +105,7 @@ def test_who_gives_way_keeps_its_values_without_their_ballots_and_is_new() -> No
     assert not replica.voters("home")
 
 
-def test_a_write_that_is_under_way_ends_and_a_turn_under_way_cannot_go_on_from_what_it_saw() -> None:
+def test_yielding_ends_in_flight_writes_and_invalidates_running_turns() -> None:
     mesh = founded()
     replica = mesh["a"].replica
     run = mesh.update("a", SEAT, agreed("bert")).event

@@ -8,7 +8,7 @@ from crdtmesh.replication.quorum.bootstrap_status import INVITED, NEW, Bootstrap
 SEVERAL_VOTERS = BootstrapStatus()
 
 
-def test_a_single_node_gives_way_to_several_and_to_one_that_was_alone_for_longer() -> None:
+def test_single_node_yields_to_a_multi_node_mesh_and_to_an_older_single_node() -> None:
     young, old = single_node_status("a", 2, "01234567"), single_node_status("b", 5, "01234567")
     assert young.yields_to(old)
     assert young.yields_to(SEVERAL_VOTERS)
@@ -18,12 +18,12 @@ def test_a_single_node_gives_way_to_several_and_to_one_that_was_alone_for_longer
     assert not SEVERAL_VOTERS.yields_to(SEVERAL_VOTERS), "they are joined as they are"
 
 
-def test_of_two_that_ran_as_long_the_lower_name_stands() -> None:
+def test_lower_name_wins_between_single_nodes_of_equal_age() -> None:
     assert single_node_status("b", 3, "01234567").yields_to(single_node_status("a", 3, "01234567"))
     assert not single_node_status("a", 3, "01234567").yields_to(single_node_status("b", 3, "01234567"))
 
 
-def test_nobody_gives_way_to_a_new_node_nor_to_one_of_its_own_mesh() -> None:
+def test_node_does_not_yield_to_a_new_node_or_to_its_own_mesh() -> None:
     assert not single_node_status("b", 0, "01234567").yields_to(NEW)
     assert not NEW.yields_to(SEVERAL_VOTERS), "it has nothing to give up"
     assert not single_node_status("a", 0, "01234567").yields_to(single_node_status("a", 4, "01234567")), (
@@ -31,7 +31,7 @@ def test_nobody_gives_way_to_a_new_node_nor_to_one_of_its_own_mesh() -> None:
     )
 
 
-def test_a_node_that_lost_its_disk_gives_way_to_the_mesh_that_it_had_founded() -> None:
+def test_node_that_lost_its_disk_yields_to_the_mesh_that_it_had_bootstrapped() -> None:
     assert single_node_status("a", 0, "89abcdef").yields_to(single_node_status("a", 4, "01234567"))
 
 
@@ -45,12 +45,12 @@ def test_a_node_that_lost_its_disk_gives_way_to_the_mesh_that_it_had_founded() -
         single_node_status("ñ" * 64, 25, "01234567"),
     ],
 )
-def test_a_hello_says_it(standing: BootstrapStatus) -> None:
+def test_status_survives_a_round_trip_through_a_hello(standing: BootstrapStatus) -> None:
     said = standing.capabilities()
     assert all(len(each.encode()) <= CAPABILITY_BYTES_MAX for each in said)
     assert standing == status_in(("other", *said))
 
 
 @pytest.mark.parametrize("said", ["mesh=", "mesh=x=a", "mesh=3", "mesh=-1=a", "mesh=99=a", "mesh=3="])
-def test_what_is_not_understood_counts_as_a_mesh_of_several(said: str) -> None:
+def test_unknown_status_is_treated_as_a_multi_node_mesh(said: str) -> None:
     assert SEVERAL_VOTERS == status_in((said,))

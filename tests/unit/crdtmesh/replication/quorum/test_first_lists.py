@@ -67,7 +67,7 @@ def joined_too_early() -> Mesh:
     return mesh
 
 
-def test_new_nodes_that_were_cut_off_from_a_mesh_found_none_of_their_own() -> None:
+def test_new_nodes_partitioned_from_a_mesh_do_not_bootstrap_another() -> None:
     mesh = joined_too_early()
     assert ["d", "e"] == mesh["d"].replica.voters("shop")
     assert not acknowledges(mesh, "d")
@@ -82,7 +82,7 @@ def test_new_nodes_that_were_cut_off_from_a_mesh_found_none_of_their_own() -> No
     assert all(acknowledges(mesh, name) for name in "ad")
 
 
-def test_operator_has_them_go_on_without_a_mesh_that_will_not_come_back() -> None:
+def test_operator_lets_new_nodes_bootstrap_without_a_mesh_that_is_gone() -> None:
     mesh = joined_too_early()
     voters = Voters("d", mesh["d"].replica, wall_ms=lambda: mesh.wall_ms)
     assert set("abcde") == voters.everyone(), "status says that they are missed"
@@ -103,7 +103,7 @@ def test_operator_has_them_go_on_without_a_mesh_that_will_not_come_back() -> Non
 
 
 @pytest.mark.parametrize("is_listed", [False, True])
-def test_new_nodes_are_a_mesh_at_once_though_one_of_them_has_crashed_for_good(is_listed: bool) -> None:
+def test_new_nodes_bootstrap_at_once_even_if_one_has_crashed_permanently(is_listed: bool) -> None:
     mesh = started("abc")
     mesh.connect_all()
     tell(mesh)
@@ -146,7 +146,7 @@ def test_new_nodes_wait_for_the_last_voter_of_a_mesh_that_got_smaller() -> None:
     assert acknowledges(mesh, "d")
 
 
-def test_new_node_alone_counts_for_what_asks_one_voter() -> None:
+def test_lone_new_node_satisfies_a_level_of_one_voter_but_not_majority() -> None:
     mesh = started("a")
     mesh.acknowledge("a", LIST, add("milk"), level="to(1)", ticket="one")
     mesh.acknowledge("a", LIST, add("milk"), level="majority", ticket="majority")

@@ -49,7 +49,7 @@ def test_read_joins_what_another_voter_has() -> None:
     assert ("milk",) == mesh.value("b", LIST)
 
 
-def test_question_that_voters_dropped_while_the_list_grew_is_asked_again(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_request_dropped_while_the_voter_list_grew_is_repeated(monkeypatch: pytest.MonkeyPatch) -> None:
     mesh = connected("abc")
     mesh.enlist("a", "b")
     deliver = mesh.deliver
@@ -98,7 +98,7 @@ def test_read_of_a_majority_sees_every_write_of_a_majority() -> None:
     assert ("milk",) == read_of(mesh, "e", "read").view.value()
 
 
-def test_read_of_a_majority_shows_what_a_majority_was_told_to_keep() -> None:
+def test_majority_read_shows_an_entry_whose_ttl_a_majority_extended() -> None:
     mesh = voting("abc")
 
     def live_for(seconds: int, *operations: Operation) -> None:
@@ -137,7 +137,7 @@ def test_minority_reads_locally_and_times_out_otherwise() -> None:
     assert [LevelTimeout("majority", 2, 3)] == told(mesh, "a", "majority")
 
 
-def test_read_of_nothing_is_answered_with_nothing() -> None:
+def test_read_of_a_missing_entry_returns_no_value() -> None:
     mesh = voting("abc")
     for key in (LIST, EntryKey("elsewhere", "x", "ORSet")):
         mesh.read_at("a", key, level="majority", ticket=key.system)
@@ -147,7 +147,7 @@ def test_read_of_nothing_is_answered_with_nothing() -> None:
 
 
 @pytest.mark.parametrize("name", [("s" * 256, "list"), ("shop", "k" * 1_025), ("shop", "")])
-def test_question_about_a_name_that_cannot_be_is_refused_and_leaves_nothing(name: tuple[str, str]) -> None:
+def test_read_of_an_invalid_key_is_refused_without_leaving_state(name: tuple[str, str]) -> None:
     mesh = voting("ab")
     key, replica = EntryKey(*name, "ORSet"), mesh["a"].replica
     with pytest.raises(LimitExceeded):
@@ -159,7 +159,7 @@ def test_question_about_a_name_that_cannot_be_is_refused_and_leaves_nothing(name
     assert [] == told(mesh, "a", "read") + told(mesh, "a", "explain")
 
 
-def test_list_of_a_system_that_cannot_be_is_refused_and_leaves_nothing() -> None:
+def test_range_read_of_an_invalid_system_is_refused_without_leaving_state() -> None:
     mesh = voting("ab")
     with pytest.raises(LimitExceeded):
         mesh["a"].replica.read_range_at(
@@ -196,7 +196,7 @@ def test_value_shown_is_the_one_that_the_voters_have() -> None:
     assert 1 == read_of(mesh, "a", "read").view.value()
 
 
-def test_question_that_was_lost_is_asked_again_and_wider() -> None:
+def test_lost_read_request_is_repeated_and_widened() -> None:
     mesh = voting("abc")
     mesh.update("b", LIST, add("milk"))
     lose_pushes(mesh, "b")
@@ -208,7 +208,7 @@ def test_question_that_was_lost_is_asked_again_and_wider() -> None:
     assert ("milk",) == read_of(mesh, "a", "read").view.value()
 
 
-def test_entry_that_came_too_late_to_be_joined_is_not_counted() -> None:
+def test_voter_is_not_counted_until_its_events_of_the_entry_are_applied() -> None:
     """What a voter has counts only once it is here: without its REPAIR, HAS is worth nothing."""
     mesh = voting("ab")
     mesh.update("b", LIST, add("milk"))
@@ -228,7 +228,7 @@ def test_entry_that_came_too_late_to_be_joined_is_not_counted() -> None:
 # --- who may be counted
 
 
-def test_node_reconciles_with_the_first_that_it_meets() -> None:
+def test_node_reconciles_with_the_first_peer_that_it_meets() -> None:
     mesh = Mesh("ab")
     mesh["a"].replica.founding.found(wall_ms=mesh.wall_ms)
     mesh.update("a", LIST, add("milk"))
@@ -241,7 +241,7 @@ def test_node_reconciles_with_the_first_that_it_meets() -> None:
     assert 1 == len(mesh["b"].of(Reconciled))
 
 
-def test_answer_to_an_earlier_question_does_not_make_a_node_count_again() -> None:
+def test_response_to_an_earlier_request_does_not_complete_recovery() -> None:
     mesh = voting("ab")
     mesh["b"].replica.reconcile()
     mesh["b"].flush()
@@ -331,7 +331,7 @@ def test_node_with_its_disk_needs_one_other_to_reconcile() -> None:
     assert mesh["b"].replica.is_reconciled
 
 
-def test_marks_that_were_lost_are_asked_for_again() -> None:
+def test_lost_catch_up_targets_are_requested_again() -> None:
     mesh = Mesh("ab")
     mesh["a"].replica.founding.found(wall_ms=mesh.wall_ms)
     mesh.update("a", LIST, add("milk"))
@@ -372,7 +372,7 @@ def range_read(mesh: Mesh, name: str, prefix: str, *, level: str) -> list[Event]
     return [event for ticket in tickets for event in told(mesh, name, ticket)]
 
 
-def test_list_at_a_level_shows_entries_that_this_node_has_never_heard_of() -> None:
+def test_range_read_shows_entries_that_this_node_did_not_have() -> None:
     mesh = voting("ab")
     for key in SHELVES:
         mesh.update("a", key, add("milk"))
@@ -382,7 +382,7 @@ def test_list_at_a_level_shows_entries_that_this_node_has_never_heard_of() -> No
     assert [key.key for key in SHELVES] == listed(mesh, "b", "")
 
 
-def test_list_at_a_level_repairs_the_voters_that_it_asked() -> None:
+def test_range_read_repairs_the_voters_that_it_asked() -> None:
     mesh = voting("abc")
     for key in SHELVES:
         mesh.update("a", key, add("milk"))
@@ -391,7 +391,7 @@ def test_list_at_a_level_repairs_the_voters_that_it_asked() -> None:
     assert [[key.key for key in SHELVES]] * 3 == [listed(mesh, name, "shelf-") for name in "abc"]
 
 
-def test_list_of_a_majority_sees_every_write_of_a_majority_and_what_was_removed() -> None:
+def test_majority_range_read_sees_every_majority_write_and_removal() -> None:
     mesh = voting("abcde")
     for key in SHELVES[:3]:
         mesh.update("e", key, add("old"))
@@ -407,7 +407,7 @@ def test_list_of_a_majority_sees_every_write_of_a_majority_and_what_was_removed(
     assert [key.key for key in SHELVES[2:]] == listed(mesh, "e", "")
 
 
-def test_list_at_a_level_that_is_not_reached_is_told_so_for_each_shard() -> None:
+def test_range_read_that_misses_its_level_times_out_for_each_shard() -> None:
     mesh = voting("abc")
     cut(mesh, "a", "bc")
     assert [] == range_read(mesh, "a", "", level="majority")
@@ -417,6 +417,6 @@ def test_list_at_a_level_that_is_not_reached_is_told_so_for_each_shard() -> None
     assert [(1, 2)] * mesh.options.shards == [(event.acks, event.needed) for event in late]
 
 
-def test_list_at_a_level_of_a_system_that_nobody_has_is_answered() -> None:
+def test_range_read_of_an_unknown_system_succeeds() -> None:
     mesh = voting("ab")
     assert {Committed} == set(map(type, range_read(mesh, "a", "", level="all")))

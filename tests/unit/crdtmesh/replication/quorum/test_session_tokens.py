@@ -18,7 +18,7 @@ def await_token(mesh: Mesh, name: str, token: bytes, ticket: str) -> None:
     mesh[name].replica.await_token(token, ticket=ticket, timeout_ns=5_000_000_000, now_ns=mesh.now_ns)
 
 
-def test_reader_waits_until_it_has_what_the_token_holds() -> None:
+def test_read_waits_until_the_events_of_its_token_are_applied() -> None:
     mesh = Mesh("ab")
     mesh.connect_all()
     mesh.update("a", LIST, add("milk"))
@@ -30,7 +30,7 @@ def test_reader_waits_until_it_has_what_the_token_holds() -> None:
     assert ("milk",) == mesh.value("b", LIST)
 
 
-def test_what_is_there_already_waits_for_nothing_but_the_disk() -> None:
+def test_token_whose_events_are_applied_waits_only_for_the_disk() -> None:
     mesh = Mesh("a")
     mesh.update("a", LIST, add("milk"))
     await_token(mesh, "a", mesh["a"].replica.token(LIST), "read")
@@ -40,7 +40,7 @@ def test_what_is_there_already_waits_for_nothing_but_the_disk() -> None:
     assert ["read"] == mesh["a"].committed
 
 
-def test_token_of_nothing_is_reached_at_once() -> None:
+def test_token_without_events_is_reached_at_once() -> None:
     mesh = Mesh("ab")
     await_token(mesh, "b", mesh["a"].replica.token(LIST), "read")
     mesh["b"].flush()
@@ -48,7 +48,7 @@ def test_token_of_nothing_is_reached_at_once() -> None:
     assert [] == mesh["b"].replica.systems(), "a token brings no system into being"
 
 
-def test_token_of_an_unsure_update_holds_what_the_node_did_and_nothing_of_others() -> None:
+def test_token_of_an_update_with_unknown_outcome_holds_only_the_nodes_own_events() -> None:
     mesh = Mesh("abc")
     mesh.connect("a", "b")
     mesh.update("b", LIST, add("eggs"))
@@ -63,7 +63,7 @@ def test_token_of_an_unsure_update_holds_what_the_node_did_and_nothing_of_others
     assert ["eggs", "milk"] == mesh["c"].committed
 
 
-def test_time_that_is_over_is_told() -> None:
+def test_read_times_out_if_its_token_is_not_reached() -> None:
     mesh = Mesh("ab")
     mesh.update("a", LIST, add("milk"))
     await_token(mesh, "b", mesh["a"].replica.token(LIST), "read")
@@ -86,7 +86,7 @@ def test_token_outlives_the_node_that_made_it() -> None:
 
 
 @pytest.mark.parametrize("token", [b"", b"\x00", b"x" * 40, b"\xc1\xc1"])
-def test_bytes_that_are_no_token_are_refused(token: bytes) -> None:
+def test_malformed_token_is_refused(token: bytes) -> None:
     mesh = Mesh("a")
     with pytest.raises(TokenInvalid) as refused:
         await_token(mesh, "a", token, "read")
@@ -105,7 +105,7 @@ def test_token_of_a_cluster_with_other_shards_is_refused_and_leaves_no_replica_i
     assert 1 == mesh["a"].replica.summary()[0].replica_ids
 
 
-def test_token_of_a_shard_that_there_is_not_is_refused() -> None:
+def test_token_of_a_nonexistent_shard_is_refused() -> None:
     mesh = Mesh("a")
     mesh.update("a", LIST, add("milk"))
     token = mesh["a"].replica.token(LIST)
@@ -128,7 +128,7 @@ def test_token_of_a_shard_that_there_is_not_is_refused() -> None:
         await_token(mesh, "a", writer.finish(), "read")
 
 
-def test_client_that_keeps_the_latest_token_for_each_beginning_reads_all_its_writes() -> None:
+def test_client_that_keeps_the_latest_token_for_each_prefix_reads_all_its_writes() -> None:
     mesh = Mesh("ab")
     mesh.connect_all()
     kept = {}
@@ -145,7 +145,7 @@ def test_client_that_keeps_the_latest_token_for_each_beginning_reads_all_its_wri
     assert ("eggs", "milk") == mesh.value("b", LIST)
 
 
-def test_tokens_begin_alike_as_long_as_the_disk_is_the_same() -> None:
+def test_token_prefix_stays_the_same_while_the_disk_does() -> None:
     mesh = Mesh("a")
     beginnings = []
     for disk_id in ("0a0b", "0a0b", "0c0d", "", ""):

@@ -5,7 +5,7 @@ from crdtmesh.replication.outputs import LevelTimeout
 from tests.unit.crdtmesh.replication.quorum.test_writes import cut, voting
 
 
-def test_handover_that_another_one_follows_is_told_as_overtaken() -> None:
+def test_handoff_is_preempted_by_the_next_handoff() -> None:
     mesh = voting("abc")
     cut(mesh, "a", "bc")
     for ticket in ("first", "second"):

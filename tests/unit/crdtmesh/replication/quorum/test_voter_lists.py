@@ -37,7 +37,7 @@ def holders(mesh: Mesh, value: PlainValue) -> list[str]:
     return [name for name in mesh.nodes if mesh.value(name, LIST) == value]
 
 
-def test_answer_of_a_disk_that_was_lost_since_does_not_count() -> None:
+def test_confirmation_from_a_disk_that_was_later_lost_does_not_count() -> None:
     mesh = voting("abcde")
     cut(mesh, "a", "cde")
     mesh.acknowledge("a", LIST, add("milk"), level="majority", ticket="write")
@@ -85,7 +85,7 @@ def test_two_disks_that_were_lost_at_once_do_not_vouch_for_each_other() -> None:
     assert ("milk",) == read_of(mesh, "d", "late").view.value()
 
 
-def test_nodes_that_lost_too_many_disks_say_so_and_count_again_once_they_were_taken_off() -> None:
+def test_too_many_lost_disks_are_reported_and_their_nodes_count_again_after_removal() -> None:
     mesh = voting("abc")
     for name in "bc":
         mesh.restart(name, keep_disk=False)
@@ -133,7 +133,7 @@ def test_two_new_nodes_and_a_voter_that_missed_a_write_are_no_majority() -> None
     assert ("milk",) == read_of(mesh, "c", "early").view.value()
 
 
-def test_two_new_nodes_count_beside_one_that_was_alone() -> None:
+def test_two_new_nodes_count_toward_quorum_after_joining_a_single_voter() -> None:
     mesh = Mesh("abc")
     join(mesh, "a")
     mesh.connect_all()
@@ -176,7 +176,7 @@ def test_nodes_that_were_all_restored_from_backups_count_again() -> None:
     assert ["a", "b", "c"] == holders(mesh, ("milk",))
 
 
-def test_write_that_its_own_node_can_t_confirm_is_not_confirmed_by_it_under_the_next_list() -> None:
+def test_coordinator_still_refuses_its_own_preempted_write_after_the_voter_list_changes() -> None:
     mesh = voting("abc")
     mesh.prepare("a", PRICE, ticket="low")
     mesh.drain()
@@ -195,7 +195,7 @@ def test_write_that_its_own_node_can_t_confirm_is_not_confirmed_by_it_under_the_
     assert [] == mesh["a"].committed
 
 
-def test_older_node_that_was_taken_off_the_list_gets_no_answer_until_it_is_back() -> None:
+def test_removed_older_node_gets_no_response_until_it_is_listed_again() -> None:
     mesh = voting("abc")
     mesh.acknowledge("a", LIST, add("milk"), level="all", ticket="write")
     mesh.settle()
@@ -218,7 +218,7 @@ def test_older_node_that_was_taken_off_the_list_gets_no_answer_until_it_is_back(
     assert 1 == answers()
 
 
-def test_number_of_a_question_tells_under_which_list_it_was_asked() -> None:
+def test_request_number_contains_the_configuration_id() -> None:
     assert 0xFFFF_FFFF == lw.label_of(lw.labelled(0xFFFF_FFFF, 7))
     assert 0 == lw.label_of(lw.labelled(0, 1 << 58))
     assert lw.labelled(1, 7) != lw.labelled(1, 8)

@@ -58,14 +58,14 @@ def test_majority_is_acknowledged_when_one_of_two_others_has_it_on_disk() -> Non
     assert ["write"] == mesh["a"].committed
 
 
-def test_level_asks_only_as_many_as_it_needs() -> None:
+def test_write_asks_only_as_many_voters_as_its_level_needs() -> None:
     mesh = voting("abcde")
     mesh.acknowledge("a", LIST, add("milk"), level="majority", ticket="write")
     mesh["a"].sync()
     assert 2 == len(asked(mesh.take_sent("a")))
 
 
-def test_writes_of_one_flush_are_one_question_to_each() -> None:
+def test_writes_of_one_flush_share_one_request_to_each_voter() -> None:
     mesh = voting("abc")
     for number in range(10):
         mesh.acknowledge("a", LIST, add(number), level="all", ticket=f"write {number}")
@@ -96,7 +96,7 @@ def test_minority_times_out_as_unknown_and_the_update_stays() -> None:
     assert [("eggs", "milk")] * 5 == mesh.values(LIST)
 
 
-def test_all_needs_every_voter_also_one_that_is_gone() -> None:
+def test_level_all_needs_every_voter_even_if_one_is_unreachable() -> None:
     mesh = voting("abc")
     cut(mesh, "ab", "c")
     mesh.acknowledge("a", LIST, add("milk"), level="all", ticket="write")
@@ -211,7 +211,7 @@ def test_node_that_is_no_voter_is_not_counted() -> None:
     assert [LevelTimeout("write", 1, 2)] == told(mesh, "c", "write"), "a alone is a voter within reach"
 
 
-def test_without_voters_nobody_is_a_majority() -> None:
+def test_majority_write_is_not_acknowledged_without_voters() -> None:
     mesh = Mesh("a")
     mesh.acknowledge("a", LIST, add("milk"), level="majority", ticket="write")
     mesh["a"].sync()
@@ -272,7 +272,7 @@ def test_new_system_asks_for_as_many_as_the_mesh_has() -> None:
     assert [LevelTimeout("write", 1, 2)] == told(mesh, "a", "write")
 
 
-def test_no_effect_waits_until_what_it_saw_is_at_the_level() -> None:
+def test_update_without_effect_waits_until_the_state_that_it_saw_reaches_the_level() -> None:
     mesh = voting("abc")
     cut(mesh, "a", "bc")
     mesh.update("a", LIST, add("milk"))
@@ -288,7 +288,7 @@ def test_no_effect_waits_until_what_it_saw_is_at_the_level() -> None:
     assert ("milk",) == mesh.value("b", LIST)
 
 
-def test_local_is_this_nodes_disk() -> None:
+def test_level_local_waits_only_for_the_local_disk() -> None:
     mesh = voting("abc")
     cut(mesh, "a", "bc")
     for level in ("local", "to(1)"):
@@ -298,7 +298,7 @@ def test_local_is_this_nodes_disk() -> None:
     assert ["local", "to(1)"] == mesh["a"].committed
 
 
-def test_failed_disk_is_told_apart_from_a_timeout() -> None:
+def test_failed_disk_is_reported_differently_from_a_timeout() -> None:
     mesh = voting("abc")
     mesh.acknowledge("a", LIST, add("milk"), level="majority", ticket="write")
     mesh["a"].flush()
@@ -311,7 +311,7 @@ def test_failed_disk_is_told_apart_from_a_timeout() -> None:
     assert 1 == len(told(mesh, "a", "later"))
 
 
-def test_write_that_waits_wakes_the_driver_at_its_times() -> None:
+def test_waiting_write_wakes_the_driver_to_widen_and_to_time_out() -> None:
     mesh = voting("a", options=ReplicationOptions(expected_nodes=3))
     assert mesh["a"].replica.next_deadline_ns() is None
     mesh.acknowledge("a", STOCK, increment(), level="majority", ticket="write")
@@ -326,7 +326,7 @@ def test_write_that_waits_wakes_the_driver_at_its_times() -> None:
 
 @pytest.mark.parametrize("body", [b"", b"\x00", b"\xc1" * 20])
 @pytest.mark.parametrize("kind", [kind for kind in wire.Kind if kind >= wire.Kind.CONFIRM])
-def test_malformed_question_or_answer_is_rejected_and_changes_nothing(kind: wire.Kind, body: bytes) -> None:
+def test_malformed_request_or_response_is_rejected_and_changes_nothing(kind: wire.Kind, body: bytes) -> None:
     mesh = voting("ab")
     payload = b"\x00" + wire.header(kind, 16, "shop") + body
     mesh["a"].replica.receive(payload, "b", now_ns=0, wall_ms=0)
@@ -334,7 +334,7 @@ def test_malformed_question_or_answer_is_rejected_and_changes_nothing(kind: wire
     assert ["undecodable"] == mesh.rejections("a")
 
 
-def test_deadline_that_passes_within_the_loop_turn_of_its_write_is_told() -> None:
+def test_write_times_out_if_its_deadline_passes_before_the_first_flush() -> None:
     mesh = voting("abc")
     cut(mesh, "a", "bc")
     replica = mesh["a"].replica
