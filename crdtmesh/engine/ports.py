@@ -24,7 +24,7 @@ class LevelUnreached(Exception):
     """
 
     def __init__(self, acks: int, needed: int, *, is_overtaken: bool = False) -> None:
-        super().__init__(f"{needed} voters expected, {acks} answered in time; ask for a lower level, or later")
+        super().__init__(f"{acks} of {needed} required voters responded in time; use a lower level or retry later")
         self.acks = acks
         self.needed = needed
         self.is_overtaken = is_overtaken

@@ -129,7 +129,7 @@ class WatchStreams:
         )
         former = self._streams.get(watch.number)
         if former is not None:
-            former.end(WatchEnded("superseded", "another reader goes on with this watch"))
+            former.end(WatchEnded("superseded", "another reader has resumed this watch"))
         stream = self._streams[watch.number] = WatchStream(self, watch)
         self._wake()
         return stream

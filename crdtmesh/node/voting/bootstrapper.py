@@ -161,11 +161,11 @@ class Bootstrapper:
                 if not self._is_yielding:
                     self._is_yielding = True
                     asyncio.get_running_loop().call_soon(self._yield_to, peer)
-                return "this node joins the mesh of the other one first"
+                return "this node must first dissolve its own mesh to join the peer's"
             # This node only replicates a single-node mesh, whose voter decides for both. That mesh may have gained
             # voters meanwhile.
             if theirs.step < SEVERAL or any(own.founder == each.founder for each in self._linked.values()):
-                return f"{own.founder!r} joins the mesh of the other one first"
+                return f"{own.founder!r} must first dissolve its own mesh to join the peer's"
         if own == INVITED != theirs and theirs.step < SEVERAL and peer != self._invitation.by:
             return f"this node waits for {self._invitation.by!r:.64}, which invited it"
         self._linked[peer] = theirs

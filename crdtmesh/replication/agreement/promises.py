@@ -70,7 +70,7 @@ class Promises:
         """
         for key, data in rows:
             if len(data) != BALLOT_BYTES:
-                raise CodecError(f"a ballot of {BALLOT_BYTES} bytes expected, {len(data)} found")
+                raise CodecError(f"expected a ballot of {BALLOT_BYTES} bytes, got {len(data)}")
             if key:
                 self._by_key[key] = ballot_of(data)
             else:

@@ -240,7 +240,7 @@ def write_accept(writer: Writer, confirm: Confirm) -> None:
 def _read_accept(reader: Reader) -> Confirm:
     claims = tuple([Claim(name, ballot) for name, ballot in _CLAIMS.read(reader)])
     if any(not claim.name.key for claim in claims):
-        raise CodecError("expected a claim of an entry, got one without a key")
+        raise CodecError("expected a claim for an entry, got a claim without a key")
     return CONFIRM.read(reader)._replace(claims=claims)
 
 
@@ -254,7 +254,7 @@ def _read_prepare(reader: Reader) -> Read:
     ballot = _read_ballot(reader)
     read = READ.read(reader)
     if not read.name.type_name:
-        raise CodecError("expected one entry for a ballot, got the beginning of keys")
+        raise CodecError("expected a single entry for a ballot, got a key prefix")
     return read._replace(ballot=ballot)
 
 

@@ -203,7 +203,7 @@ class Quorum:
         """Handles a peer's request to confirm events or to read an entry."""
         shard = self._shard_of(request, system)
         if not self._voter.ask(source, shard, request, is_known=system.name in self._kernel.systems):
-            self._kernel.reject(source, "too_many_questions", "it did not wait for earlier answers")
+            self._kernel.reject(source, "too_many_questions", "the peer has too many unanswered requests")
 
     def on_lacks(self, source: str, lacks: quorum_wire.Lacks, system: System, _: wire.Frame) -> None:
         """Handles LACKS: a voter lacks some of the events that it was asked to confirm."""

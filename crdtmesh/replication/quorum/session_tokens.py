@@ -44,7 +44,7 @@ def token_of(text: str) -> bytes:
         # Without `validate`, invalid characters would be skipped and the rest decoded as a different token.
         return base64.b64decode(text.partition(".")[2].encode(), altchars=b"-_", validate=True)
     except ValueError:
-        raise TokenInvalid("a token of an earlier answer expected; read without it") from None
+        raise TokenInvalid("expected a session token from an earlier reply; read without it") from None
 
 
 class _Waiting(NamedTuple):
@@ -142,9 +142,9 @@ class Tokens:
             system, shard, applied = reader.text(), reader.integer(SHARDS_MAX - 1), reader.context()
             reader.finish()
         except CrdtError as error:
-            raise TokenInvalid(f"a token of an earlier answer expected; {error}") from None
+            raise TokenInvalid(f"expected a session token from an earlier reply; {error}") from None
         if version != _VERSION or shards != self._systems.shards or shard >= shards:
-            raise TokenInvalid("a token of this cluster and version expected, got one of another; read without it")
+            raise TokenInvalid("the session token is from another cluster or version; read without it")
         ranges = tuple(
             (table.id_of(first >> DOT_BITS), first & N_MAX, last & N_MAX) for first, last in applied.intervals()
         )
