@@ -1,11 +1,18 @@
-"""Actors: where calls go, turns over replicated state, and the replies to callers. A core, without I/O.
+"""The actor runtime: virtual actors, as in Orleans and Spawn, over replicated state. It is a core, without I/O.
 
-`runtime.Runtime` takes the commands; `definition`, `messages` and `errors` are its types. `registry` knows hosts,
-actors and activations, `routing` brings a call to its place, `turns` runs handlers over a state and holds their replies
-behind the commit, `messaging` runs the workflow that a turn asks for, and `durable` the work that is stored or that
-the clock starts. `state` has the stored formats.
+Read `runtime.Runtime` first: it takes all inputs. `definition`, `messages` and `errors` hold its types. A call passes
+through these packages:
 
-The parts share a kernel and are given the parts that they ask; calls that go the other way stand in one table, filled
-in `wiring`. The actors that a node offers stand in one entry of the system `_mesh`, which only this node writes, and
-which counts until the node stops or is started anew.
+- `registry` tracks hosts, actors and activations.
+- `routing` sends the call to a local host or to a peer.
+- `turns` dispatches it to the host, applies the result to the state, and holds the reply until the commit.
+- `messaging` runs the side effects, broadcast, pipe or forward that the turn requested.
+- `durable` runs stored and timed work: durable calls and messages, jobs, schedules, timers and projections.
+- `state` defines the stored formats.
+
+Invariants: each call gets exactly one reply, unless its caller cancels it or disconnects. A successful reply is sent
+only after the state that its turn could have seen is on disk.
+
+The components share a `Kernel` and receive their dependencies as constructor arguments. Calls in the opposite direction
+go through one table of callbacks, which `wiring` fills.
 """

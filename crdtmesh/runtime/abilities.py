@@ -1,7 +1,7 @@
 """Abilities: the features that nodes of this version have and earlier ones lack.
 
-While nodes of both run in one mesh, work that the earlier ones would drop or misread waits. A live node tells its
-abilities by its gossip tag (`crdtmesh.node.mesh_tag`), and its entry of offers says them while it is away
+In a mesh of mixed versions, work that older nodes would drop or misread has to wait. A live node advertises its
+abilities in its gossip tag (`crdtmesh.node.mesh_tag`). For an absent node they are read from its announcement
 (`announcements`).
 """
 
@@ -10,17 +10,17 @@ from typing import Final
 
 
 class Ability(enum.Enum):
-    """A feature that a node has; the value is its name in a node's entry of offers."""
+    """A feature that a node supports. The value is its name in the node's announcement."""
 
     BALLOTS = "ballots"
     """The node compares ballots (`crdtmesh.replication.agreement`)."""
     CALLS = "calls"
-    """The node understands calls that are kept in states (`crdtmesh.runtime.state.durable_calls`)."""
+    """The node understands durable calls that are stored with states (`crdtmesh.runtime.state.durable_calls`)."""
     WORK = "work"
-    """The node does the other work that waits in the mesh: schedules, jobs, kept messages, and histories."""
+    """The node supports all other durable work: schedules, jobs, durable messages and histories."""
     OWNERSHIP = "ownership"
     """The node honours the recorded owners of queues and jobs, and pinned task ids (`crdtmesh.runtime.durable`)."""
 
 
 ABILITIES: Final = frozenset(Ability)
-"""All of this version."""
+"""The abilities of this version."""

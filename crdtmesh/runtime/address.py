@@ -1,4 +1,4 @@
-"""Addresses of actors, and the keys under which their states are kept."""
+"""Actor addresses, and the keys under which actors' states are stored."""
 
 from typing import NamedTuple
 
@@ -6,7 +6,7 @@ from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR
 
 
 class ActorAddress(NamedTuple):
-    """Which actor: its system and its name, and the UNNAMED template it was spawned from, if any."""
+    """Identifies an actor by system and name. `parent` is the template that it was spawned from, if any."""
 
     system: str
     name: str
@@ -17,16 +17,16 @@ class ActorAddress(NamedTuple):
 
 
 def declared_as(address: ActorAddress) -> ActorAddress:
-    """The address under which hosts declare an actor: of an instance that of its template, else its own."""
+    """Returns the address that hosts declare for an actor: the template's for an instance, otherwise its own."""
     return ActorAddress(address.system, address.parent) if address.parent else address
 
 
 def state_key(address: ActorAddress) -> str:
-    """The key under which an actor's state is kept in its system; an instance's tells its parent too."""
+    """Returns the key of an actor's state within its system. An instance's key includes its template."""
     return f"{address.parent}{INSTANCE_SEPARATOR}{address.name}" if address.parent else address.name
 
 
 def address_of(system: str, key: str) -> ActorAddress:
-    """The actor whose state is kept under a key; the inverse of `state_key`."""
+    """Returns the actor whose state is stored under a key; the inverse of `state_key`."""
     parent, separator, name = key.partition(INSTANCE_SEPARATOR)
     return ActorAddress(system, name, parent) if separator else ActorAddress(system, key)

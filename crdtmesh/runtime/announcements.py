@@ -1,13 +1,12 @@
-"""Announcements: which actors each live node offers, and which channels its clients listen to.
+"""Announcements: which actors each live node offers, and which topics its clients subscribe to.
 
-One entry per node in the system `_mesh`, written only by that node.
+Each node has one entry in the system `_mesh`, which only that node writes. The entry contains the start id of its
+writer, and its offers are ignored unless a live member has that start id. Offers therefore lapse when their node stops
+or restarts, without a coordinator or an expiry time.
 
-An entry is stamped with the start id of its writer and ignored unless that start is a live member: an offer that a node
-made before it went away is never believed. There is no coordinator and nothing to expire.
-
-An entry also names the abilities of its writer (`abilities`), which are believed while the writer is away. Of a live
-member they are known by its tag. Older nodes say nothing of them, and those without actors have no entry: a node that
-is away and never named an ability is taken for an older one.
+An entry also lists its writer's `abilities`. They are used while the writer is absent; a live member's abilities come
+from its gossip tag. Older nodes list no abilities, and have no entry if they have no actors. An absent node that never
+listed an ability is therefore assumed to lack it.
 """
 
 from __future__ import annotations
@@ -30,17 +29,17 @@ ANNOUNCEMENT_TYPE: Final = "LWWRegister"
 
 
 def entry_key(node: str) -> EntryKey:
-    """Where a node's offers are."""
+    """Returns the key of a node's announcement."""
     return EntryKey(MESH_SYSTEM, node, ANNOUNCEMENT_TYPE)
 
 
 def is_entry_key(key: EntryKey) -> bool:
-    """Whether a node's offers are there: names of nodes are printable, and the keys of all else in `_mesh` are not."""
+    """Whether a key is an announcement's. Node names are printable, unlike all other keys in `_mesh`."""
     return key.system == MESH_SYSTEM and key.type_name == ANNOUNCEMENT_TYPE and key.key.isprintable()
 
 
 def announcement(start_id: bytes, offers: Offers, topics: Sequence[Topic] = ()) -> Operation:
-    """The operation by which a node announces the actors that it offers, and the topics that its clients listen to."""
+    """Returns the operation that announces a node's actors and the topics that its clients subscribe to."""
     actors: list[PlainValue] = [
         [
             offer.address.system,
@@ -90,7 +89,7 @@ class _Entry(NamedTuple):
 
 
 class Announcements:
-    """The offers of all nodes, as far as their starts are live.
+    """The announcements of all nodes. Only offers from the current run of a live node are reported.
 
     Attributes:
         read_only: live nodes whose disk has failed.
@@ -105,7 +104,7 @@ class Announcements:
         self._abilities: Mapping[str, Collection[Ability]] = {}
 
     def set_entry(self, node: str, value: Any) -> None:
-        """Takes a node's entry as replicated; one that can't be read counts as offering nothing."""
+        """Records a node's replicated entry. A malformed entry offers nothing."""
         entry = _read(value)
         if entry is None:
             self._entries.pop(node, None)
@@ -113,23 +112,23 @@ class Announcements:
             self._entries[node] = entry
 
     def start_of(self, node: str) -> str | None:
-        """The start id, in hex, of the run that wrote a node's entry, be it live or not; None where there is none."""
+        """Returns the hex start id of the run, live or not, that wrote a node's entry; None if it has no entry."""
         entry = self._entries.get(node)
         return None if entry is None else entry.start
 
     def has_said(self, node: str) -> bool:
-        """Whether a node's entry says all that this version says of itself."""
+        """Whether a node's entry lists all abilities of this version."""
         entry = self._entries.get(node)
         return entry is not None and entry.abilities == ABILITIES
 
     def without_ballots(self, nodes: Iterable[str]) -> list[str]:
-        """Those of these nodes that are not known to compare ballots, sorted."""
+        """Returns the given nodes that are not known to compare ballots, sorted."""
         return sorted(node for node in nodes if not self._is_able(node, Ability.BALLOTS))
 
     def without(self, ability: Ability, voters: Collection[str], abstaining: Collection[str]) -> list[str]:
-        """The other nodes that may drop or misread data that takes an ability, sorted.
+        """Returns the other nodes that lack an ability, and so might drop or misread data that needs it, sorted.
 
-        These are live ones of an older version, and of those that are away voters, and others that have offered actors.
+        Live nodes, absent voters, and absent non-voters that have offered actors are considered.
         """
         offering = {node for node, entry in self._entries.items() if entry.offers}
         concerned = {*self._live, *voters, *offering.intersection(abstaining)} - {self._node}
@@ -142,7 +141,7 @@ class Announcements:
 
     @property
     def are_known(self) -> bool:
-        """Whether this node has looked around, or has once heard the offers of nodes."""
+        """Whether this node has a list of live members or at least one announcement."""
         return bool(self._entries or self._live)
 
     def set_live(
@@ -152,13 +151,13 @@ class Announcements:
         read_only: Collection[str] = (),
         lost: Collection[str] = (),
     ) -> None:
-        """Takes the live members.
+        """Replaces the list of live members.
 
         Args:
-            starts: name to start id in hex.
-            abilities: of each; one that is not named has those of this version.
-            read_only: names of those whose disk has failed.
-            lost: names of those that went out of reach without a word.
+            starts: each member's start id in hex, by node name.
+            abilities: each member's abilities. A member that is not listed has all abilities of this version.
+            read_only: the members whose disk has failed.
+            lost: the nodes that became unreachable without announcing their departure.
         """
         self._live = dict(starts)
         self._abilities = dict(abilities)
@@ -166,7 +165,7 @@ class Announcements:
         self._lost = lost
 
     def offers(self) -> dict[str, Offers]:
-        """The offers of the other live nodes. On one whose disk has failed actors can't keep a state."""
+        """Returns the offers of the other live nodes, except read-only nodes, where actors cannot store state."""
         return {node: entry.offers for node, entry in self._others() if node not in self.read_only}
 
     def ever_offered(self, actor: ActorAddress) -> bool:
@@ -174,12 +173,12 @@ class Announcements:
         return any(offer.address == actor for entry in self._entries.values() for offer in entry.offers)
 
     def lost(self, actor: ActorAddress) -> list[str]:
-        """The nodes that offered an actor when they went out of reach, sorted."""
+        """Returns the nodes that were offering an actor when they became unreachable, sorted."""
         entries = [(node, self._entries[node]) for node in sorted(self._lost) if node in self._entries]
         return [node for node, entry in entries if any(offer.address == actor for offer in entry.offers)]
 
     def topics(self) -> dict[str, tuple[Topic, ...]]:
-        """The topics that clients of the other live nodes listen to."""
+        """Returns, for each other live node, the topics that its clients subscribe to."""
         return {node: entry.topics for node, entry in self._others() if entry.topics}
 
     def _others(self) -> list[tuple[str, _Entry]]:
@@ -226,7 +225,7 @@ def _read(value: Any) -> _Entry | None:
             )
             for system, name, state_type, actions, kind, state, is_available, channels in value["actors"]
         ]
-        # Nodes of the first version have no listeners.
+        # Nodes of the first version announce no topics.
         topics = tuple(Topic(system, name) for system, name in value.get("topics", ()))
     except (KeyError, TypeError, ValueError, AttributeError):
         return None

@@ -1,8 +1,7 @@
-"""Actor definitions: an actor and its actions as a host declares them, and the declarations that this version runs.
+"""Actor definitions: an actor and its actions as a host declares them, and the validation of these declarations.
 
-A definition comes from Spawn's `RegistrationRequest`; the adapter in `crdtmesh.wire` makes it. NAMED actors run, and
-UNNAMED ones, which are templates: their instances have names of their own and bear the template's as parent. The other
-kinds are refused here, with the reason; where an actor runs is decided in `placement`.
+`crdtmesh.wire` builds a definition from Spawn's `RegistrationRequest`. An UNNAMED actor is a template: its instances
+have their own names, and the template's name as their parent. `registry.placement` decides where an actor runs.
 """
 
 import enum
@@ -36,49 +35,55 @@ __all__ = [
 ]
 
 STATE_TYPE_PREFIX: Final = "crdtmesh.v1."
-"""A `state_type` that begins so names a replicated data type; the rest is the name in `crdtmesh.crdts.registry`."""
+"""A `state_type` with this prefix names a CRDT. The rest is the type's name in `crdtmesh.crdts.registry`."""
 
 READ_ACTIONS: Final = frozenset({"get", "Get", "get_state", "getState", "GetState"})
-"""Answered by the node with the state, unless the actor declares one of them itself: then all five go to its host."""
+"""Actions that the node answers itself, with the state. If an actor declares any of them, all five go to its host."""
 
 FOLD_ACTION: Final = "crdtmesh.fold"
-"""Of an actor whose state its events make: tells the state that the oldest ones had led to, before they are cut."""
+"""The action by which an event-sourced actor computes a base snapshot, before its oldest events are truncated."""
 
 INIT_ACTIONS: Final = ("init", "Init", "setup", "Setup")
-"""The first of these that an actor declares is called at each activation, without payload. Its answer counts for the
-state alone; that it failed is nobody's business."""
+"""The first of these actions that an actor declares is called on each activation, without a payload.
+
+Only its change to the state is used, and a failure is not reported to any caller.
+"""
 
 RESOLVE_ACTION: Final = "resolve"
-"""Called with each value of an opaque state that lost, but not to a higher ballot, while the one that won is the state;
-the state that it leaves stays."""
+"""Called with each losing sibling of an opaque state, except siblings that lost to a higher ballot.
+
+The handler sees the winning value as its state, and the state that it returns is stored.
+"""
 
 OPAQUE_TYPE: Final = "LWWRegister"
-"""The data type that holds an opaque state: it keeps values that were written concurrently until somebody saw them all,
-and knows the later one by the hybrid clock."""
+"""The CRDT that holds an opaque state.
+
+It keeps concurrent values until a write has seen them all, and orders them by the hybrid clock.
+"""
 
 JOB_CONCURRENCY_DEFAULT: Final = 16
-"""Long work keeps a core or more busy, or waits for others; this is above the cores of most machines."""
+"""Jobs of one action that a host runs at once. Most machines have fewer cores, but jobs may also wait for I/O."""
 
 DEACTIVATION_TIMEOUT_MS: Final = 10_000
 SNAPSHOT_INTERVAL_MS: Final = 2_000
 """Spawn's defaults."""
 
-# A name is a key of the replicated state, travels with every delta and stands in messages to people. 256 bytes hold a
-# URN with a UUID or two; a thousand names of this length make a quarter of a megabyte of announcements.
+# A name is a key in the replicated state, is sent with every delta, and appears in error messages. 256 bytes hold a URN
+# with one or two UUIDs, and a thousand such names add 256 kB to the announcements.
 NAME_SIZE_BYTES_MAX: Final = 256
 # An SDK declares one action per method. 1,024 is far above any actor seen, and 256 KiB of names at worst.
 ACTIONS_MAX: Final = 1_024
-# They stand in announcements, which every node holds.
+# Subscriptions of one actor. They are limited because they are part of announcements, which every node stores.
 CHANNELS_MAX: Final = 256
-# Each is an item of a heap for every instance that was ever active.
+# Timers and schedules of one actor. Each timer takes a heap entry for every instance that has been active.
 TIMERS_MAX: Final = 64
 
 
 class Kind(enum.IntEnum):
     """Spawn's kinds of actors, with the numbers of `spawn.actors.Kind`.
 
-    UNKNOWN and PROXY, which stand for nothing in Spawn, are NAMED by another number. So is a PROJECTION, beside the
-    sources that it follows.
+    UNKNOWN and PROXY have no meaning in Spawn, and are treated as NAMED. A PROJECTION is a NAMED actor that also
+    consumes the events of its sources.
     """
 
     UNKNOWN = 0
@@ -97,25 +102,25 @@ class StateKind(enum.Enum):
     MERGED = enum.auto()
     """A replicated data type: concurrent changes merge."""
     OPAQUE = enum.auto()
-    """Bytes that nobody here can merge."""
+    """Bytes that the node cannot interpret or merge."""
 
 
 class Channel(NamedTuple):
-    """A topic that an actor listens to, and the action that its messages run; empty for the default."""
+    """A subscription: a topic, and the action that its messages call. An empty action means the default action."""
 
     topic: str
     action: str = ""
 
 
 class Follow(NamedTuple):
-    """Whose events run an action: those of an actor of the same system, or of all instances of a template.
+    """A projection's source: an actor of the same system, or all instances of a template.
 
     Attributes:
-        action: that gets them.
+        action: the projection's action that receives the events.
         source: name of the actor or template.
-        from_start: with those that are kept already; else with those of turns that end from now on.
-        routes: by the action that was called there, the one that gets its events in place of `action`; the others are
-            left out. Empty for none.
+        from_start: the projection also receives the events that are already stored, not only future events.
+        routes: (source's action, projection's action) pairs that replace `action`. If there are any, the events of
+            other source actions are skipped.
         since_ms: with `from_start`, events before this time are left out.
         track: the name under which the node stores the offsets, if it has assigned one (`durable.projection_tracks`).
     """
@@ -128,7 +133,7 @@ class Follow(NamedTuple):
     track: str = ""
 
     def action_for(self, called: str) -> str:
-        """The action that runs for an event of a call; empty for none."""
+        """Returns the action that receives the events of a source's action, or an empty string if they are skipped."""
         return dict(self.routes).get(called, "") if self.routes else self.action
 
 
@@ -156,22 +161,22 @@ class ActorDefinition:
         state_type: `crdtmesh.v1.<Type>` for a replicated data type, any other name for an opaque state, or None.
         actions: names of the actions that can be called.
         deactivation_timeout_ms: idle time after which the activation is dropped; 0 or less means the default.
-        initial: the opaque state and the tags that an activation begins with when nothing else is known.
-        write_level: the level that its writes wait for unless a call says otherwise; None for this node's disk.
-        channels: topics that it listens to, and the action for each; an empty one means the default.
+        initial: the opaque state and tags that an activation starts with if no state is stored.
+        write_level: the level that its writes wait for, unless a call overrides it; None for this node's disk.
+        channels: its subscriptions.
         timers: (action, period in milliseconds).
-        crons: (action, times): calls that are made once in the mesh.
+        crons: (action, times) of its schedules. Each occurrence runs once in the whole mesh.
         is_eager: it is activated as soon as it is registered, and not only by its first call.
-        is_available: an opaque state is served by another node when the actor's own is out of reach, at the price that
-            both may write; the later one is kept, the other counted and put aside.
-        in_order: actions that get kept messages one after the other, in the order in which they were published.
+        is_available: another node serves the opaque state while the owner is unreachable. Both may then write: the
+            later value wins, and the other is counted and saved as a losing sibling.
+        in_order: actions that receive durable messages one at a time, in publishing order.
         revisions_max: earlier opaque states to keep; 0 for none.
-        snapshot_interval_ms: the least time between two of them; 0 or less means the default.
-        history_ms: for how long its events are kept; 0 for an actor without a history.
-        follows: whose events it gets.
+        snapshot_interval_ms: the minimum time between two revisions; 0 or less means the default.
+        history_ms: the retention time of its events; 0 for an actor without a history.
+        follows: its sources, if it is a projection.
         handlers: details of the actions in `follows`.
-        tells_states: its events are the states that its turns leave, in place of its calls.
-        limits: (action, how many of its turns one host has beside each other): of jobs, and of TASK actors.
+        tells_states: its events record the state after each turn, instead of the call.
+        limits: (action, turns that one host runs concurrently), for jobs and TASK actors.
         retries: (action, its retry policy as a job, durable call or subscriber).
     """
 
@@ -214,22 +219,22 @@ class ActorDefinition:
 
     @property
     def entry_type(self) -> str | None:
-        """Name of the data type of the entry that holds the state; None when there is none to hold."""
+        """Name of the CRDT that stores the state; None for a stateless actor."""
         return OPAQUE_TYPE if self.state is StateKind.OPAQUE else self.type_name
 
     @property
     def is_template(self) -> bool:
-        """Instances can be spawned from it."""
+        """Whether instances can be spawned from this actor."""
         return self.kind is Kind.UNNAMED
 
     @property
     def has_instances(self) -> bool:
-        """It never runs under its own name: it is a template, or a pool with members."""
+        """Whether the actor is a template or a pool, and so never runs under its own name."""
         return self.kind in {Kind.UNNAMED, Kind.POOLED}
 
     @property
     def keeps_calls(self) -> bool:
-        """Whether a call that changes its state is an event, if its action emits none."""
+        """Whether a call that changes the state is recorded as an event, if its action emits no events."""
         return self.history_ms > 0 and not self.tells_states
 
     @property
@@ -240,12 +245,12 @@ class ActorDefinition:
 
     @property
     def revision_interval_ms(self) -> int:
-        """The least time between two revisions; Spawn's 0 and less mean the default."""
+        """The minimum time between two revisions. As in Spawn, 0 or less means the default."""
         return self.snapshot_interval_ms if self.snapshot_interval_ms > 0 else SNAPSHOT_INTERVAL_MS
 
     @property
     def runs_apart(self) -> bool:
-        """Each of its turns goes on beside the others, as Spawn's TASK actors have it."""
+        """Whether the actor's turns run concurrently, as those of Spawn's stateless TASK actors do."""
         return self.kind is Kind.TASK and self.state is StateKind.NONE
 
     def handler(self, action: str) -> Handler:
@@ -257,17 +262,17 @@ class ActorDefinition:
         return dict(self.retries).get(action)
 
     def beside_max(self, action: str) -> int:
-        """How many turns of an action one host has at once, where they go on beside each other."""
+        """Returns how many turns of an action one host may run concurrently, as jobs or in a TASK actor."""
         return dict(self.limits).get(action, JOB_CONCURRENCY_DEFAULT)
 
     @property
     def init_action(self) -> str | None:
-        """The action that is called at each activation before anything else; None for none."""
+        """The action that is called first on each activation, or None."""
         return next((action for action in INIT_ACTIONS if action in self.actions), None)
 
     @property
     def resolves(self) -> bool:
-        """The actor wants to see the values of its opaque state that were written at two places at once."""
+        """Whether the actor has an action that resolves concurrent writes of its opaque state."""
         return self.state is StateKind.OPAQUE and RESOLVE_ACTION in self.actions
 
     @property
@@ -277,10 +282,10 @@ class ActorDefinition:
 
 
 def check_definitions(definitions: Iterable[ActorDefinition]) -> None:
-    """Lets definitions pass that this version can run.
+    """Checks that this version can run the definitions.
 
     Raises:
-        RegistrationRefused: for the first definition that it can't run; names the change to make.
+        RegistrationRefused: for the first invalid definition. The message says what to change.
     """
     for definition in definitions:
         check_name("actor system", definition.address.system, SYSTEM_BYTES_MAX)
@@ -307,10 +312,10 @@ def check_definitions(definitions: Iterable[ActorDefinition]) -> None:
 
 
 def check_name(label: str, name: str, size_bytes_max: int = NAME_SIZE_BYTES_MAX) -> None:
-    """Lets a name pass that can be one.
+    """Checks that a name is printable and has a valid length. `label` says in the error what is named.
 
     Raises:
-        RegistrationRefused: it can't; says why.
+        RegistrationRefused: the name is invalid.
     """
     size = len(name.encode("utf-8", "surrogatepass"))
     if not 1 <= size <= size_bytes_max:

@@ -1,13 +1,14 @@
 """Error codes of calls: a closed set, each with its outcome (`not_applied` or `unknown`).
 
-    RuntimeRefusal (exception; for the caller of a command, nothing was changed)
-    ├── RegistrationRefused   a definition that this version doesn't run, or a name that can't be one
-    │   └── DefinitionConflict   another host declares the actor as something else; it stays until it leaves
-    ├── SpawnRefused          an instance of a template that nobody knows
-    └── SubscriptionRefused   one listener more than a node takes
+RuntimeRefusal               a command was rejected, and nothing was changed
+    ├── RegistrationRefused      a definition is unsupported or has an invalid name
+    │   └── DefinitionConflict   a connected host has declared the actor differently
+    ├── SpawnRefused             instances cannot be spawned, for example from an unknown template
+    ├── SubscriptionRefused      the node has reached its limit of subscribers
+    └── ShuttingDown             the node is draining
 
-Calls don't raise: their failures are values, `CallFailure(id, code, outcome, message)`. The codes and outcomes carry
-the numbers of `crdtmesh.v1.ErrorCode` and `crdtmesh.v1.Outcome`, so that the edge passes them on as they are.
+Calls do not raise exceptions: a failure is a value, `CallFailure(id, code, outcome, message)`. Codes and outcomes have
+the numbers of `crdtmesh.v1.ErrorCode` and `crdtmesh.v1.Outcome`, so the edge forwards them unchanged.
 
 | code | outcome | when |
 |---|---|---|
@@ -55,19 +56,19 @@ class ErrorCode(enum.IntEnum):
 
 
 class Outcome(enum.IntEnum):
-    """The effect of a call, as far as its failure tells; the numbers of `crdtmesh.v1.Outcome`."""
+    """What is known about the effect of a failed call; the numbers of `crdtmesh.v1.Outcome`."""
 
     NOT_APPLIED = 1
     """Nothing was changed; a retry is safe."""
     UNKNOWN = 2
-    """The call may have had its effect, or still get it."""
+    """The call may have taken effect, or may still do so."""
 
 
 class RuntimeRefusal(MeshError):
     """A command was refused; nothing was changed.
 
     Attributes:
-        code: the error code to answer with.
+        code: the error code that the caller gets.
         outcome: always `Outcome.NOT_APPLIED`.
     """
 
@@ -76,7 +77,7 @@ class RuntimeRefusal(MeshError):
 
 
 class ShuttingDown(RuntimeRefusal):
-    """The node is shutting down: another one may take it."""
+    """The node is shutting down. Another node may accept the request."""
 
     code = ErrorCode.DRAINING
 
@@ -85,14 +86,14 @@ class ShuttingDown(RuntimeRefusal):
 
 
 class RegistrationRefused(RuntimeRefusal):
-    """A definition can't be registered; no definition of the same request was."""
+    """A definition was rejected. None of the definitions in the request were registered."""
 
 
 class DefinitionConflict(RegistrationRefused):
-    """Another host, here or on another node, declares an actor as something else. Try again when it has left.
+    """A host on this or another node has declared the actor differently. Retry after that host has disconnected.
 
     Attributes:
-        nodes: the other nodes that offer it; empty when it is a host of this node.
+        nodes: the other nodes that offer the actor; empty if the conflicting host is on this node.
     """
 
     def __init__(self, message: str, *, actor: ActorAddress, nodes: tuple[str, ...] = ()) -> None:
@@ -102,10 +103,10 @@ class DefinitionConflict(RegistrationRefused):
 
 
 class SpawnRefused(RuntimeRefusal):
-    """Instances can't be spawned; none of the same request was."""
+    """An instance could not be spawned. None of the instances in the request were spawned."""
 
 
 class SubscriptionRefused(RuntimeRefusal):
-    """A client can't listen to a channel at this node."""
+    """A client cannot subscribe to a topic at this node."""
 
     code = ErrorCode.LIMIT_REACHED

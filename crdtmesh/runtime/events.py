@@ -7,7 +7,7 @@ from crdtmesh.runtime.messages import CallFailure, HostId
 
 
 class OffersChanged(NamedTuple):
-    """`Runtime.offers` gives something else now: publish it."""
+    """This node's offers or topics have changed, so the driver must announce them again."""
 
 
 class PeerRejected(NamedTuple):
@@ -18,11 +18,11 @@ class PeerRejected(NamedTuple):
 
 
 class StateConflict(NamedTuple):
-    """An opaque state had been written at two places at once; the values that were not kept were put aside.
+    """Two nodes wrote an opaque state concurrently. The losing siblings were saved.
 
     Attributes:
-        actor: whose state.
-        losers: how many values were put aside.
+        actor: the actor that owns the state.
+        losers: the number of saved siblings.
     """
 
     actor: ActorAddress
@@ -30,10 +30,10 @@ class StateConflict(NamedTuple):
 
 
 class DefinitionsConflict(NamedTuple):
-    """Hosts declare one actor as different things.
+    """Hosts have declared the same actor with conflicting definitions.
 
     Attributes:
-        hosts: those of this node that are to be told.
+        hosts: the local hosts to notify.
     """
 
     actor: ActorAddress
@@ -42,11 +42,11 @@ class DefinitionsConflict(NamedTuple):
 
 
 class TurnAbandoned(NamedTuple):
-    """A host did not end a turn long after its deadline; the actor was taken from it, and begins anew.
+    """A turn was still running long after its deadline. Its activation was ended, and the actor starts again.
 
     Attributes:
-        actor: whose turn.
-        hosts: the one that is to be told.
+        actor: the actor whose turn hung.
+        hosts: the host to notify.
     """
 
     actor: ActorAddress
@@ -55,13 +55,7 @@ class TurnAbandoned(NamedTuple):
 
 
 class OneWayCallFailed(NamedTuple):
-    """A call that nobody waits for has failed: an effect, a message of a channel, a timer's, or one for later.
-
-    Attributes:
-        actor: whom the call was for.
-        action: its name.
-        failure: how it failed.
-    """
+    """A one-way call has failed: a side effect, a topic's message, a timer's call or a delayed call."""
 
     actor: ActorAddress
     action: str

@@ -1,8 +1,8 @@
 """The values that go into a `Runtime` and come out of it.
 
-A value that passes once per call is a plain tuple or stands in columns; nothing here is built by a constructor on the
-hot path. `Call` and `TurnAnswer` *name* the fields of a tuple: the edge may pass `zip(ids, addresses, actions, ...)`
-straight from a batch's columns, and the outputs are columns that it can hand to protobuf as they are.
+Per-call values are plain tuples or columns, so that the hot path calls no constructors. `Call` and `TurnAnswer` only
+*name* the fields of a tuple: the edge may pass `zip(ids, addresses, actions, ...)` straight from a batch's columns. The
+outputs are columns that it can pass to protobuf unchanged.
 """
 
 from collections.abc import Callable, Sequence
@@ -28,46 +28,52 @@ CallerId = NewType("CallerId", int)
 """One open `InvokeStream`, or one unary call; numbered by the edge, never used again."""
 
 LOCAL_CALLER: Final = "local"
-"""The name of a client that showed none: it is on the machine of its node."""
+"""The name of a client that presented no identity, and so is on the node's own machine."""
 
 ONE_WAY_TIMEOUT_MS: Final = (1 << 32) - 1
-"""In the place of a timeout, between nodes too: nobody waits for the call. Its time begins with its turn, and not while
-it stands behind others. An older node takes it for a long timeout, and cuts it to its own longest."""
+"""A special timeout that marks a one-way call, also between nodes.
+
+The call's deadline starts with its turn, so time in the mailbox does not count. An older node reads the value as a very
+long timeout, and reduces it to its own maximum.
+"""
 
 NO_PAYLOAD: Final = ""
 """The type URL of a call or reply without payload."""
 
 
 NOOP_URL: Final = "type.googleapis.com/spawn.Noop"
-"""The type URL of Spawn's explicit nothing."""
+"""The type URL of Spawn's explicit empty payload."""
 
 STATE_VALUE: Final = "type.googleapis.com/crdtmesh.v1.Value"
-"""The type URL of a read action's answer."""
+"""The type URL of the reply to a read action."""
 
 STATE_CHANGED: Final = "changed"
 STATE_UNCHANGED: Final = "unchanged"
 STATE_REPEATED: Final = "repeated"
-"""Stand in the place of the type URL in replies to `Runtime.update`; the last one for an update that was done before
-under the operation id of an agreed value, and in replies to calls for an answer that was too long to be kept."""
+"""Used instead of a type URL in replies to `Runtime.update`.
+
+`STATE_REPEATED` means that a linearizable register had already applied the update's operation id. It is also the reply
+to a retried call whose original result was too large to store.
+"""
 
 
 STOP: Final = "\x1fstop"
 MESSAGE: Final = "\x1fmessage"
 CONFLICT: Final = "\x1fconflict"
 RESTORE: Final = "\x1frestore"
-"""Starts an actor from one of its revisions; a call to where the actor runs, whose payload is the number in digits."""
+"""Restores a revision of an actor. It is routed like a call, and its payload is the revision number in decimal."""
 
 CALLS: Final = "\x1fcalls"
-"""Asks a node for the facts that it alone knows of kept calls."""
+"""Requests the details of durable calls that only the receiving node knows."""
 
 CONFIRM: Final = "\x1fconfirm"
-"""Has the owner of an actor confirm its opaque state under the actor's own ballot; the reply is the state's value."""
+"""Asks an actor's owner to confirm the opaque state under the activation's ballot. The reply is the state's value."""
 
 SUBSCRIBED: Final = "\x1fsubscribed"
 """Asks a node to reply when it has an actor's subscription on disk. The type URL holds the topic."""
 
 COMMANDS: Final = frozenset({SUBSCRIBED, STOP, MESSAGE, CONFLICT, CALLS, CONFIRM})
-"""Names of the requests that nodes send each other beside calls (`commands`). Not printable, so no action has them."""
+"""Commands between nodes (`node_commands`). The names are not printable, so they cannot collide with actions."""
 
 
 class TaskGuard(NamedTuple):
@@ -91,10 +97,11 @@ class CallExtra(NamedTuple):
         metadata: passed on to the host.
         caller: the actor that calls, if any; passed on to the host.
         hops: pipes and forwards that led to this call.
-        scheduled_ms: Unix time from which on it is to be made; 0 for now. Its reply then says that it is kept.
-        by: the caller that asks for the call to be kept, if no actor does.
-        is_kept: the caller makes the call again if its host is lost.
-        guard: of a durable task for an opaque state.
+        scheduled_ms: the due time in Unix milliseconds; 0 for now. The reply to a delayed call only confirms that it is
+            stored.
+        by: the client that requested the durable call; empty if an actor did.
+        is_kept: the caller retries the call if the host is lost.
+        guard: set if the call is a durable task for an opaque state.
     """
 
     metadata: dict[str, str]
@@ -107,10 +114,10 @@ class CallExtra(NamedTuple):
 
 
 class Call(NamedTuple):
-    """One call. Any tuple of these seven will do.
+    """One call. Any tuple with these seven fields is accepted.
 
-    `id` is unique among the caller's calls in flight; `timeout_ms` counts from arrival, 0 means the node's default;
-    `type_url` and `payload` are the parts of an Any that nobody here reads.
+    `id` is unique among the caller's calls in flight. `timeout_ms` counts from arrival, and 0 means the node's default.
+    `type_url` and `payload` are the fields of a protobuf Any, which the runtime does not decode.
     """
 
     id: int
@@ -123,7 +130,7 @@ class Call(NamedTuple):
 
 
 class CallFailure(NamedTuple):
-    """How a call failed; see `refusals` for the last field, which the edges fill."""
+    """The failure of a call. The edge fills in `refusal`; see `refusals`."""
 
     id: int
     code: ErrorCode
@@ -133,15 +140,15 @@ class CallFailure(NamedTuple):
 
 
 class TurnEffects(NamedTuple):
-    """The effects of a turn, where they are more than operations.
+    """The effects of a turn that did more than apply CRDT operations.
 
     Attributes:
         operations: the turn's operations on a replicated state.
-        state: the opaque state that the turn left; None when it left the state alone, tags included.
-        workflow: the steps to take next; None for none.
-        is_checkpoint: the state must be on disk before the reply. It always is, where there is anything to keep.
+        state: the new opaque state; None if the turn changed neither the state nor its tags.
+        workflow: the side effects, broadcast and route that the turn requested, or None.
+        is_checkpoint: the turn asks that the state be on disk before the reply, which is always the case anyway.
         events: the events that the turn emitted, for the history of its actor.
-        beginning: the state that the oldest events had led to; they are to be cut then.
+        beginning: a base snapshot. The events that it covers are to be truncated.
     """
 
     operations: Sequence[Operation] | InvalidOperation = ()
@@ -153,14 +160,16 @@ class TurnEffects(NamedTuple):
 
 
 Operations: TypeAlias = Sequence[Operation] | InvalidOperation | TurnEffects
-"""The operations of a turn on its state; or the reason why they can't be read, which refuses the turn in its place
-among the answers; or these and more."""
+"""What a turn did: its operations, the error from decoding them, or a `TurnEffects`.
+
+A decoding error is passed as a value, so that the turn fails in order with the host's other results.
+"""
 
 
 class TurnAnswer(NamedTuple):
-    """A host's answer to a turn. Any tuple of these four will do.
+    """A host's result for a turn. Any tuple with these four fields is accepted.
 
-    `operations` are in order; empty when the turn changed nothing, the error itself when they can't be read.
+    `operations` are in order, and empty if the turn changed nothing.
     """
 
     turn: int
@@ -170,13 +179,17 @@ class TurnAnswer(NamedTuple):
 
 
 class TurnFailure(NamedTuple):
-    """A turn that left nothing.
+    """A turn that failed without changing the state.
 
-    `code` is HANDLER_ERROR (the handler raised; `message` is its own words), UNKNOWN_ACTION (the host has no such
-    action), INVALID_OPERATION (its mutations can't be read, and it stands behind no other answer of its actor; the
-    host is given the whole state again), NO_HOST (the host could not be reached, so it did nothing), INVALID_REQUEST
-    (no message to it can carry the call, so it did nothing), or HOST_LOST or TIMEOUT (it was reached and did not
-    answer, so the effect of the turn is unknown).
+    `code` is one of:
+
+    - HANDLER_ERROR: the handler raised an exception, whose text is `message`.
+    - UNKNOWN_ACTION: the host has no such action.
+    - INVALID_OPERATION: its mutations cannot be decoded, and no other result of its actor precedes it. The host is sent
+      the whole state again.
+    - NO_HOST: the host was unreachable, so it did nothing.
+    - INVALID_REQUEST: the call cannot be encoded for this host, so it did nothing.
+    - HOST_LOST or TIMEOUT: the host got the call and did not respond, so the outcome is unknown.
     """
 
     turn: int
@@ -187,8 +200,9 @@ class TurnFailure(NamedTuple):
 class StateUpdate(NamedTuple):
     """Brings a host's copy of one actor's state up to date, before the turns of the same batch.
 
-    Either `value` with `is_whole`, or the elements of a set that others added and removed; or, for an actor without
-    replicated state, `opaque`. In place of the value of a long state there is a `copy` of it, to be read in a thread.
+    It has one of three forms: the whole `value`, with `is_whole` set; the elements that others have `added` to and
+    `removed` from a set; or an `opaque` state. A large state has a `copy` instead of a `value`, so that it can be read
+    in a worker thread.
     """
 
     actor: ActorAddress
@@ -209,7 +223,7 @@ class TurnColumns:
     """The batch for one host: states first, then turns, item i of every column being the i-th turn.
 
     Attributes:
-        states: updates of copies, in order; before the turns.
+        states: updates to the host's copies of states. The host applies them in order, before the turns.
         turns, actors, actions, type_urls, payloads, timeouts_ms: the columns; `timeouts_ms` is the time that is left.
         extras: (turn, extra) of the few turns that have one.
         cancelled: turns whose caller no longer waits.
@@ -243,7 +257,7 @@ class TurnColumns:
 
 
 class ReplyColumns:
-    """The replies for one caller: item i of the columns is the i-th reply; failures stand apart."""
+    """The replies for one caller. Item i of each column belongs to reply i; failures are listed separately."""
 
     __slots__ = ("failures", "ids", "payloads", "type_urls")
 
@@ -255,7 +269,7 @@ class ReplyColumns:
 
 
 class ChannelMessage(NamedTuple):
-    """A message that an actor has published: the parts of an Any that nobody here reads."""
+    """A message on a topic. `type_url` and `payload` are the fields of a protobuf Any."""
 
     type_url: str
     payload: bytes
@@ -263,7 +277,7 @@ class ChannelMessage(NamedTuple):
 
 
 class ToPeer(NamedTuple):
-    """A message for the INVOKE channel of a peer. If the link refuses it, give it back by `Runtime.peer_refused`."""
+    """A message for a peer's INVOKE channel. If the link refuses it, pass it to `Runtime.peer_refused`."""
 
     peer: str
     payload: bytes
@@ -271,7 +285,7 @@ class ToPeer(NamedTuple):
 
 
 class Outgoing(NamedTuple):
-    """The output to send, emptied by taking it. The columns are the receiver's to keep."""
+    """The result of `Runtime.take_outgoing`. The receiver owns the columns."""
 
     hosts: list[tuple[HostId, TurnColumns]]
     callers: list[tuple[CallerId, ReplyColumns]]
@@ -287,10 +301,10 @@ class ActorOffer:
         address: the actor; instances of a template are not listed.
         state_type: full name of its state's type, or empty.
         actions: names of its actions, sorted.
-        kind: NAMED or UNNAMED.
+        kind: Spawn's kind of the actor.
         state: the kind of its state, which decides where it runs.
         is_available: see `placement.where`.
-        channels: topics that it listens to.
+        channels: its subscriptions.
         consumers: (action, host) for each host that shares the messages of an action; see `messaging.consumers`.
         job_hosts: how many of its hosts accept jobs; None if the node does not announce that.
         retries: the retry policies of its actions, for a node that dispatches its tasks without a host.

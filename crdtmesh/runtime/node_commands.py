@@ -1,8 +1,8 @@
-"""Commands between nodes: stop an actor, restore or confirm its state, pass a message on, tell of a wrong declaration.
+"""Commands between nodes: stop an actor, restore or confirm its state, forward a message, report a conflict.
 
-They travel as calls with names that no action can have, so they share the calls' queues, deadlines and replies, and a
-node that does not know one refuses it as an unknown action. Only nodes are taken at their word: a client that calls
-such a name is told that there is no such action.
+Commands are sent as calls whose names no action can have. They therefore share the queues, deadlines and replies of
+calls, and a node that does not know a command rejects it as an unknown action. Only nodes may send commands: a client
+that calls such a name gets `unknown_action`.
 """
 
 from collections.abc import Callable, Mapping
@@ -40,12 +40,12 @@ from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.turns.replies import Replies
 
-# The limit on another node's text about a conflict; a node's own words are far shorter.
+# The limit on a conflict description from another node. Real descriptions are far shorter.
 CONFLICT_CHARS_MAX: Final = 1_000
 
 
 class Commands:
-    """Gives commands to other nodes, and carries out theirs."""
+    """Sends commands to other nodes, and executes the commands that arrive."""
 
     def __init__(  # noqa: PLR0913 - the parts, by name
         self,
@@ -79,7 +79,7 @@ class Commands:
         }
 
     def take(self, turn: Turn, now_ns: int) -> None:
-        """Carries out the command of a node, this one or another."""
+        """Executes a command from this node or a peer."""
         self._take[turn.call[2]](turn, turn.call[1], now_ns)
 
     # --- stopping
@@ -119,11 +119,11 @@ class Commands:
         elif failures:
             self._replies.fail(turn, ErrorCode.PEER_LOST, Outcome.UNKNOWN, "; ".join(failures))
         else:
-            # Behind the commit: that its timers are to rest is on disk.
+            # The reply waits for the commit, so that the stop of the actor's timers is on disk.
             self._replies.hold(turn, STATE_CHANGED if has_stopped else STATE_UNCHANGED, b"")
 
     def _stop_here(self, turn: Turn, address: ActorAddress, now_ns: int) -> None:
-        """Stops an actor on this node, behind the calls that wait for it already."""
+        """Stops an actor on this node, after the calls that are already in its mailbox."""
         if address not in self._lifecycle.activations:
             self._replies.reply(turn, STATE_UNCHANGED, b"")
             return
@@ -132,7 +132,7 @@ class Commands:
         self._lifecycle.settle_drained(now_ns=now_ns)
 
     def restore(self, caller: Caller, call_id: int, actor: ActorAddress, revision: int, *, now_ns: int) -> None:
-        """Starts an actor from one of its revisions, once: where it runs, behind the calls that wait for it."""
+        """Restores a revision at the node where the actor runs, after the calls that are already in its mailbox."""
         turn = self._router.admit(caller, (call_id, actor, RESTORE, "", b"", 0, None), now_ns=now_ns)
         if turn is None:
             return
@@ -148,7 +148,7 @@ class Commands:
         self._workflows.call(actor, RESTORE, "", str(revision).encode(), extra, now_ns=now_ns, done=told)
 
     def _confirm_here(self, turn: Turn, actor: ActorAddress, now_ns: int) -> None:
-        """Looks at an opaque state for a reader at another node, behind the calls that wait for its actor."""
+        """Confirms an opaque state for a reader on another node, after the calls in the actor's mailbox."""
         update = Update(EntryKey(actor.system, state_key(actor), OPAQUE_TYPE), ())
         turn.kind, turn.update = TurnKind.UPDATE, update
         self._router.place_update(turn, update, now_ns=now_ns)
@@ -156,12 +156,12 @@ class Commands:
     # --- definitions
 
     def _conflict_came(self, turn: Turn, actor: ActorAddress, now_ns: int) -> None:
-        """A host of another node declares an actor of ours as something else."""
+        """Notifies local hosts that a host on another node has declared their actor differently."""
         self._conflicts.tell(actor, turn.call[4].decode(errors="replace")[:CONFLICT_CHARS_MAX])
         self._replies.reply(turn, "", b"")
 
     def tell_conflict(self, conflict: DefinitionConflict, *, now_ns: int) -> None:
-        """Tells the nodes that offer an actor already that somebody meant another one by its name."""
+        """Reports a rejected, conflicting definition to the nodes that already offer the actor."""
         for node in conflict.nodes:
             if node in self._routes.reachable:
                 words = f"{conflict} (tried at another node)".encode()

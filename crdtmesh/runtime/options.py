@@ -1,41 +1,41 @@
-"""The settings of a runtime: every bound on the load that callers, hosts and peers may make it hold."""
+"""Runtime settings: the limits on the load that callers, hosts and peers can put on a node."""
 
 from dataclasses import dataclass, fields
 from typing import Final
 
-# Definitions without a host are kept so that a call can be told `no_host` apart from `unknown_actor`. At about 1 kB
-# each (two names, a set of action names) this is 100 MB at worst; above it those without a host are forgotten first.
+# Definitions are kept after their host has left, so that a call can fail with `no_host` instead of `unknown_actor`.
+# Each takes about 1 kB, so they take at most 100 MB. Above the limit, definitions without a host are dropped first.
 DEFINITIONS_MAX: Final = 100_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RuntimeOptions:
-    """Bounds and times of a runtime. Unit in each name.
+    """Limits and timeouts of a runtime.
 
     Attributes:
-        mailbox_max: calls that may wait for one actor; the next is refused. Small: bursts are refused. Large: a slow
-            actor lets callers time out instead of telling them.
-        unheard_max: the same for effects and messages. Nobody can be told to call later, so a refused one is lost.
-            Unless they are kept they are handed out one at a time, about a thousand in a second; each costs 600 bytes
-            and its payload.
-        window_max: turns of one actor handed to its host before the first is answered. Small: a round trip to the host
-            for each few turns. Large: more turns end with `host_lost` when a host dies, and a remote change waits for
-            more turns before the host sees it.
-        host_turns_max: turns handed to one host and not answered; beyond, calls wait in their mailboxes.
-        calls_max: calls of all callers without a reply. One costs about 600 bytes and its payload: 40 MB and payloads.
-        peer_calls_max: calls sent to one peer without a reply.
-        timeout_default_ms: deadline of a call that names none; Spawn's is a minute.
-        timeout_max_ms: longest deadline; a longer one is cut to it.
-        timeout_unheard_ms: how long a turn may take whose caller does not wait, from its beginning on.
-        overdue_max_ms: how long after its deadline a turn may go on at its host. Then it is given up, and its actor
-            begins anew. Small: work that its caller no longer waits for is thrown away. Large: a handler that can't be
-            stopped holds its actor for longer.
+        mailbox_max: calls that may wait for one actor; further calls are refused. A small value refuses bursts. With a
+            large value, the callers of a slow actor time out instead of being refused at once.
+        unheard_max: the mailbox limit for one-way calls (side effects and messages). It is higher because no caller can
+            retry, so a refused call is lost. Unless they are durable, they are dispatched one at a time, about 1,000
+            per second. Each takes 600 bytes plus its payload.
+        window_max: turns of one actor that may be in flight at its host. A small value costs a round trip to the host
+            every few turns. With a large value, more turns fail with `host_lost` when a host dies, and the host sees
+            remote changes later.
+        host_turns_max: turns that may be in flight at one host. Further calls wait in their mailboxes.
+        calls_max: calls in flight, from all callers. Each takes about 600 bytes, so 40 MB in all, plus payloads.
+        peer_calls_max: calls in flight to one peer.
+        timeout_default_ms: the timeout of a call that specifies none. Spawn's default is also a minute.
+        timeout_max_ms: the longest timeout; longer timeouts are reduced to this value.
+        timeout_unheard_ms: the timeout of a one-way call, measured from the start of its turn.
+        overdue_max_ms: how long a turn may keep running after its deadline. It is then abandoned, and its actor is
+            restarted. A small value discards work whose caller has stopped waiting. With a large value, a handler that
+            cannot be stopped blocks its actor for longer.
         definitions_max: actors that this node may know from its own hosts.
-        activations_max: actors in memory at once. Beyond, the ones that were idle for longest are put out before their
-            time; when none is idle a call to a further one is refused. An idle one costs about a kilobyte here
-            and its share of its host's memory, so a quarter of a million is a quarter of a gigabyte.
-        awaits_host: a host of this node's own is being started, so calls of actors that nobody knows wait for it.
-        type_rules: (pattern of actors, name of a data type): the type of their state, see `type_rules`.
+        activations_max: actors in memory at once. At the limit, the actors that have been idle longest are evicted; if
+            none is idle, a call to an inactive actor is refused. An idle actor takes about 1 kB in the node, so 250 MB
+            in all, plus memory in its host.
+        awaits_host: the node is starting a host of its own, so calls to unknown actors wait until it connects.
+        type_rules: (actor name pattern, data type) pairs that set the state type of actors; see `registry.type_rules`.
     """
 
     mailbox_max: int = 1_024

@@ -1,7 +1,7 @@
-"""Refusals: failures that an action means, with a reason and values for programs.
+"""Refusals: deliberate failures of an action, with a machine-readable reason and values.
 
-Between nodes a failure is one text. The part that programs read stands behind the words, after a separator that no
-people write: so it passes through nodes of earlier versions, which know nothing of it. The edges take the two apart.
+Between nodes a failure is a single string. The refusal is appended to the message after a control character, so it
+passes unchanged through older nodes that do not know the format. The edge splits the two again.
 """
 
 import json
@@ -13,21 +13,21 @@ from crdtmesh.runtime.messages import CallFailure
 _SEPARATOR: Final = "\x1f"
 
 WORDS_CHARS_MAX: Final = 2_000
-"""A handler's words are for the caller; an SDK that sends a stack trace is cut here."""
+"""The longest error message of a handler. Longer messages, such as stack traces, are truncated."""
 
 REFUSAL_CHARS_MAX: Final = 1_024
-"""As JSON in ASCII. It travels in trailers too, of which gRPC's clients take 8 KiB with the message."""
+"""The longest refusal, as ASCII JSON. It is also sent in gRPC trailers, which clients limit to 8 KiB in all."""
 
 # Ends the text of a failure that its retry policy excludes. Callers never see it.
 _FINAL: Final = "\x1e"
 
 _NO_RIGHTS: Final = "insufficient_rights"
 INSUFFICIENT_RIGHTS: Final = json.dumps({"reason": _NO_RIGHTS, "values": {}})
-"""Of a bounded counter that can't spend as much."""
+"""The refusal for an update that spends more than a bounded counter's local rights."""
 
 
 def with_refusal(words: str, refusal: str) -> str:
-    """The text of a failure between nodes; the words are cut so that the refusal stays whole."""
+    """Joins a message and a refusal into one string. The message is truncated so that the refusal stays whole."""
     if not refusal or len(refusal) > REFUSAL_CHARS_MAX:
         return words
     return f"{words[: WORDS_CHARS_MAX - len(refusal) - 1]}{_SEPARATOR}{refusal}"
@@ -44,20 +44,20 @@ def is_final(failure: CallFailure) -> bool:
 
 
 def told(failure: CallFailure) -> CallFailure:
-    """A failure as callers are told of it: the words alone, and beside them the refusal."""
+    """Returns a failure as callers see it: without the `as_final` mark, and with the refusal in its own field."""
     if is_final(failure):
         return failure._replace(message=failure.message.removesuffix(_FINAL))
     words, separator, refusal = failure.message.rpartition(_SEPARATOR)
     reason = _reason(refusal) if separator else ""
     if not reason:
         return failure
-    # A handler that meets the limit of its state says the same as a node that applies an update.
+    # A handler that exceeds a bounded counter's rights gets the same code as a direct update that does.
     code = ErrorCode.INVALID_OPERATION if reason == _NO_RIGHTS else failure.code
     return failure._replace(code=code, message=words, refusal=refusal)
 
 
 def _reason(refusal: str) -> str:
-    """Why a call was refused; empty where the text is none of a refusal."""
+    """Returns the reason in a refusal, or an empty string if the text is not a valid refusal."""
     try:
         document = json.loads(refusal)
     except (RecursionError, ValueError):

@@ -1,8 +1,8 @@
-"""Actor runtime of one node: calls come in as values, turns and replies go out as values. A core, without I/O.
+"""The actor runtime of one node. It is a core, without I/O: calls go in, and turns and replies come out as values.
 
-Each call gets exactly one reply, unless its caller is lost or cancels it. Driven by the node's engine: inputs, `tick`,
-`seal`, the replica's outputs and events, `take_outgoing`, `take_events`. The module is long because it has a method for
-each thing that a driver may tell or ask.
+Each call gets exactly one reply, unless its caller cancels it or disconnects. The node's engine drives the runtime in
+this order: inputs, `tick`, `seal`, the replica's outputs and events, `take_outgoing`, `take_events`. The module is long
+because it has one method for each input and query of the driver.
 """
 
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
@@ -51,15 +51,16 @@ class Runtime:
 
     Args of the constructor:
         placement: where actors run, as this node sees it.
-        replica: the replicated state; the runtime updates it, reads it and asks it for barriers, its driver does the
-            rest.
-        encode_state: `(type name, plain value) -> bytes` of a `crdtmesh.v1.Value`, for the node's own answers.
+        replica: the replicated state. The runtime reads it, updates it and requests commit barriers; the driver does
+            the rest.
+        encode_state: encodes `(type name, plain value)` as a `crdtmesh.v1.Value`, for replies that the node makes
+            itself.
 
     Attributes:
-        given_up, crons: calls for later that nobody makes any more, and those that come again at set times.
-        calls: the commands of operators for kept calls.
-        jobs: calls whose answers are kept.
-        instances: the actor that an address means, and the template of one.
+        given_up, crons: the dead letters and the cron schedules.
+        calls: the operator commands for durable calls.
+        jobs: durable calls whose results are stored.
+        instances: resolves addresses to actors and their templates.
     """
 
     def __init__(
@@ -101,7 +102,7 @@ class Runtime:
         self.publishing = parts.publishing
 
     def at(self, now_ns: int, wall_ms: int) -> "Runtime":
-        """Sets the time for all that is asked next: `runtime.at(now_ns, wall_ms).invoke(...)`."""
+        """Sets the time for the following method calls: `runtime.at(now_ns, wall_ms).invoke(...)`."""
         self._kernel.now_ns, self._kernel.wall_ms = now_ns, wall_ms
         return self
 
@@ -111,8 +112,8 @@ class Runtime:
         """Declares actors without a host, as `Actors.Register` does; known ones are overwritten.
 
         Raises:
-            RegistrationRefused: one of them can't run here, contradicts a host that is there, or there are too many;
-                none was registered.
+            RegistrationRefused: a definition is invalid or conflicts with a connected host, or there are too many. None
+                was registered.
         """
         self._register(None, self._type_rules.applied(definitions))
 
@@ -131,7 +132,7 @@ class Runtime:
 
     @property
     def awaits_host(self) -> bool:
-        """Whether the host that this node starts is still on its way."""
+        """Whether the host that this node starts itself has yet to connect."""
         return self._router.awaits_host
 
     def host_connected(
@@ -142,26 +143,26 @@ class Runtime:
         keeps_state: bool = True,
         is_reader: bool = False,
     ) -> None:
-        """A host offers these actors; one that is already connected offers them besides.
+        """Registers a host's actors. If the host is already connected, they are added to its earlier actors.
 
-        Activations that run on a host with another definition end their turns in flight and move.
+        Activations on a host with a different definition finish their turns in flight, and then move.
 
         Args:
-            host: the edge's number of it.
+            host: the id that the edge has assigned to the host.
             definitions: the actors that the host offers.
-            keeps_state: whether it keeps copies of states; said at its first connection.
-            is_reader: it is a program that reads messages, and never the host that this node has started.
+            keeps_state: whether the host caches states. Only the value from its first connection is used.
+            is_reader: the host only consumes messages, so it cannot be the host that this node has started.
 
         Raises:
-            RegistrationRefused: one of them can't run here, or there are too many; none was registered.
-            DefinitionConflict: another host declares one as something else, and stays; none was registered.
+            RegistrationRefused: a definition is invalid, or there are too many. None was registered.
+            DefinitionConflict: a connected host has declared one of the actors differently. None was registered.
         """
         definitions = self._type_rules.applied(definitions)
         self._register(host, definitions)
         self._hosts.connect(host, definitions, keeps_state=keeps_state)
         self._kernel.lease.hold(is_held=True)
         self._retire_replaced()
-        if keeps_state and not is_reader:  # others come by HTTP, and may be known from before the start
+        if keeps_state and not is_reader:  # HTTP hosts keep no state, and may be known from an earlier run
             self._router.awaits_host = False
         self._channels.declared(definitions)
         now_ns = self._kernel.now_ns
@@ -179,17 +180,17 @@ class Runtime:
         answers: Iterable[tuple[int, str, bytes, Operations]],
         failures: Iterable[tuple[int, str, int]] = (),
     ) -> None:
-        """Takes answers to turns, in the host's order; those that nobody asked for are counted and ignored.
+        """Applies a host's results in the order given. Results for unknown turns are counted and ignored.
 
         Args:
-            answers: `TurnAnswer`s, or any such tuples.
-            failures: `TurnFailure`s, or any such tuples; taken after the answers.
+            answers: tuples with the fields of `TurnAnswer`.
+            failures: tuples with the fields of `TurnFailure`. They are handled after the answers.
         """
         if (record := self._hosts.get(host)) is not None:
             self.publishing.host_answered(record, answers, failures)
 
     def long_update(self, answer: tuple[int, str, bytes, Operations]) -> Update | None:
-        """The update of a replicated state that an answer is about to make; None where that does not take long."""
+        """Returns the update that a result would make if it is large enough to offload, otherwise None."""
         turn = self._kernel.live.get(answer[0])
         if turn is None or self.publishing.has_to_wait(answer[3]):
             return None
@@ -212,7 +213,7 @@ class Runtime:
             self._kernel.emit(OffersChanged())
 
     def host_leaving(self, host: HostId) -> None:
-        """The host wants to end: it gets no further turns, and may answer those that it has."""
+        """Stops sending turns to a host that is leaving. It may still finish the turns that it has."""
         if (record := self._hosts.retire(host)) is not None:
             self._channels.names_changed()
             self._lifecycle.host_leaving(record, now_ns=self._kernel.now_ns)
@@ -220,7 +221,7 @@ class Runtime:
             self._kernel.emit(OffersChanged())
 
     def host_lost(self, host: HostId) -> None:
-        """The host's stream has ended: the calls that it had are `host_lost`, those that waited are placed again."""
+        """Handles the end of a host's stream. Its turns fail with `host_lost`, and queued calls are routed again."""
         if (record := self._hosts.lose(host)) is None:
             return
         self._channels.names_changed()
@@ -232,16 +233,16 @@ class Runtime:
     # --- instances of templates
 
     def spawn(self, instances: Sequence[ActorAddress]) -> None:
-        """Remembers instances of templates, on every node; nothing is activated. See `Instances.spawn`."""
+        """Records instances of templates in the replicated state, without activating them. See `Instances.spawn`."""
         self.instances.spawn(instances, wall_ms=self._kernel.wall_ms)
 
     def forget(self, actor: ActorAddress) -> bool:
-        """Forgets that an instance was spawned, and an actor's subscriptions; its state is an entry, and stays.
+        """Deletes an actor's spawn record and subscriptions. Its state is a separate entry, and is not deleted.
 
-        Activations without calls end with it, and so do its timers.
+        A deleted instance's idle activations and timers end too.
 
         Returns:
-            Whether it was remembered.
+            Whether there was a spawn record or a subscription.
 
         Raises:
             ReplicationError: the node is read-only; nothing was changed.
@@ -255,34 +256,34 @@ class Runtime:
     # --- callers
 
     def invoke(self, caller: CallerId, calls: Iterable[CallTuple]) -> None:
-        """Takes calls; the replies come out of `take_outgoing` under the same ids, exactly one for each."""
+        """Accepts calls. `take_outgoing` later returns exactly one reply for each, under the call's id."""
         self._router.take(self._replies.caller(caller), calls, now_ns=self._kernel.now_ns)
 
     def update(self, caller: CallerId, number: int, update: Update) -> None:
-        """`State.Update`, in the queue of the actor that has the state.
+        """Queues a `State.Update` in the mailbox of the actor that owns the state.
 
-        The reply is one as to a call with this number: type URL `STATE_CHANGED` or `STATE_UNCHANGED`, payload the
-        encoded state after it.
+        The reply has `number` as its id, `STATE_CHANGED` or `STATE_UNCHANGED` as its type URL, and the encoded new
+        state as its payload.
         """
         self._router.take_update(self._replies.caller(caller), number, update, now_ns=self._kernel.now_ns)
 
     def stop(self, caller: CallerId, call_id: int, actor: ActorAddress) -> None:
-        """Takes an actor out of memory wherever it is, behind the calls that wait for it; its timers rest with it.
+        """Passivates an actor on all nodes, after the calls in its mailbox, and stops its timers.
 
-        The reply's type URL is `STATE_CHANGED` when it was in memory somewhere, else `STATE_UNCHANGED`.
+        The reply's type URL is `STATE_CHANGED` if the actor was active on any node, otherwise `STATE_UNCHANGED`.
         """
         self._commands.stop_everywhere(self._replies.caller(caller), call_id, actor, now_ns=self._kernel.now_ns)
 
     def restore(self, caller: CallerId, call_id: int, actor: ActorAddress, revision: int) -> None:
-        """Starts an actor from one of its revisions instead of its newest state; the reply is that it has."""
+        """Replaces an actor's state with one of its revisions. The reply follows when that is done."""
         self._commands.restore(self._replies.caller(caller), call_id, actor, revision, now_ns=self._kernel.now_ns)
 
     def subscribe(self, subscriber: CallerId, topic: Topic) -> None:
-        """A client listens to a channel; the messages that are published there come out of `take_outgoing`.
+        """Subscribes a client to a topic. `take_outgoing` returns the messages that are published there.
 
         Raises:
-            RuntimeRefusal: the name can't be a topic's, there are too many subscribers, or this node shuts down;
-                nothing was changed.
+            RuntimeRefusal: the topic's name is invalid, there are too many subscribers, or this node is shutting down.
+                Nothing was changed.
         """
         if self._router.is_draining:
             raise ShuttingDown
@@ -290,16 +291,16 @@ class Runtime:
             self._kernel.emit(OffersChanged())
 
     def unsubscribe(self, subscriber: CallerId) -> None:
-        """A client listens no more."""
+        """Ends a client's subscription."""
         if self._subscribers.remove(subscriber):
             self._kernel.emit(OffersChanged())
 
     def publish(self, topic: Topic, message: ChannelMessage) -> None:
-        """Passes a message of the node itself to all clients that listen, on this node and on others."""
+        """Publishes a message from the node itself to the subscribed clients on all nodes."""
         self._workflows.tell_listeners(topic, message, now_ns=self._kernel.now_ns)
 
     def groups(self, system: str, broadcast: Broadcast) -> list[Group]:
-        """The listeners whose actions a message would run now, in groups."""
+        """Returns the consumer groups that would receive a message now."""
         return self._channels.groups(system, broadcast.channel, broadcast.action)
 
     def is_hosted(self, system: str, name: str) -> bool:
@@ -312,7 +313,7 @@ class Runtime:
         return self._messages.lags()
 
     def backlogs(self) -> list[Lag]:
-        """Returns the lags of the groups that no live node has a host of."""
+        """Returns the lags of the consumer groups that have no host on any live node."""
         return [lag for lag in self._messages.lags() if not self._messages.has_host(lag.actor)]
 
     def projection_lags(self) -> list[Lag]:
@@ -320,7 +321,7 @@ class Runtime:
         return self.projections.lags()
 
     def end_subscription(self, subscription: ActorAddress, topic: str) -> bool:
-        """Ends a named subscription, and drops the messages that wait for it; whether there was one.
+        """Ends a named subscription and drops its backlog. Returns whether the subscription existed.
 
         Raises:
             ReplicationError: the node is read-only.
@@ -330,7 +331,7 @@ class Runtime:
         return is_found
 
     def cancel(self, caller: CallerId, ids: Iterable[int]) -> None:
-        """The caller no longer waits for these calls: they get no reply, and those not dispatched are dropped."""
+        """Cancels calls. They get no reply, and are dropped if they have not been dispatched yet."""
         if (record := self._replies.known(caller)) is not None:
             self._router.cancel(record, ids)
 
@@ -346,11 +347,11 @@ class Runtime:
         return record is not None and (bool(record.calls) or record.out is not None)
 
     def open_calls(self, count: int) -> tuple[list[OpenCall], int]:
-        """The calls that came first and have no reply yet, at most so many; and how many there are."""
+        """Returns the `count` oldest calls in flight, and the total number in flight."""
         return open_calls(self._kernel.live.values(), count, now_ns=self._kernel.now_ns)
 
     def topics(self) -> Sequence[Topic]:
-        """The topics that clients of this node listen to, sorted; the event `OffersChanged` announces changes."""
+        """Returns the topics that this node's clients subscribe to, sorted. `OffersChanged` reports changes."""
         return self._subscribers.topics()
 
     # --- peers
@@ -360,13 +361,13 @@ class Runtime:
         return node in self._routes.reachable
 
     def peer_up(self, peer: str) -> None:
-        """A link to this node is up."""
+        """Records that the link to a peer is up."""
         self._routes.up(peer)
 
     def peer_down(self, peer: str) -> None:
-        """The link to this node is down: calls that were sent are `peer_lost`, the others are placed again.
+        """Handles the loss of a link. Calls already sent to the peer fail with `peer_lost`; others are routed again.
 
-        Calls that came from there are cancelled, but for those that nobody waits for: they were accepted.
+        Calls from the peer are cancelled, except one-way calls, because these have already been accepted.
         """
         caller, unsent = self._routes.down(peer)
         if caller is not None:
@@ -376,7 +377,7 @@ class Runtime:
         self._router.place_again(unsent, now_ns=self._kernel.now_ns)
 
     def peer_message(self, peer: str, payload: bytes) -> None:
-        """A message of the INVOKE channel. Never raises for its content."""
+        """Handles a message from a peer's INVOKE channel. A malformed message emits `PeerRejected`."""
         try:
             message = decode(payload)
         except Malformed as error:
@@ -390,7 +391,7 @@ class Runtime:
             self._router.place_again(self._routes.answered(record, message), now_ns=self._kernel.now_ns)
 
     def peer_refused(self, message: ToPeer) -> None:
-        """The link would not take a message of `take_outgoing`; its calls were not applied."""
+        """Handles a message from `take_outgoing` that the link refused. Its calls were not applied."""
         self._routes.refused(message)
 
     def remote_offers_changed(
@@ -399,7 +400,7 @@ class Runtime:
         topics: Mapping[str, Sequence[Topic]] = MappingProxyType({}),
         read_only: Collection[str] = (),
     ) -> None:
-        """Replaces the offers and topics of the *other* live nodes, by name, and the nodes whose disk failed."""
+        """Replaces the offers and topics of the *other* live nodes, and the list of nodes whose disk has failed."""
         self._subscribers.remote_offers_changed(topics)
         self._remote_offers.replace(offers)
         self._remote_offers.read_only = read_only
@@ -419,7 +420,7 @@ class Runtime:
     # --- the replica's events
 
     def state_changed(self, key: EntryKey, touched: Touched, version: int) -> None:
-        """`Changed` of the replica, for a change of any origin. Give the event on before other inputs."""
+        """Handles the replica's `Changed` event, for local and remote changes. Call it before any other input."""
         is_of_mesh, is_beside = key.system == MESH_SYSTEM, SEPARATOR in key.key
         if is_of_mesh:
             self.jobs.changed(key)
@@ -430,19 +431,19 @@ class Runtime:
         if is_of_mesh:
             self._scheduler.changed(key)
             self._forgotten(key)
-            if key.type_name != OPAQUE_TYPE:  # a register of the mesh has an activation, which must see other writes
+            if key.type_name != OPAQUE_TYPE:  # registers in `_mesh` have activations, which must see other writes
                 return
         if (activation := self._lifecycle.by_key.get(key)) is not None:
             activation.account(touched, version)
         self._in_doubt_writes.changed(key, now_ns=self._kernel.now_ns)
         if not is_of_mesh and (
             is_beside or key.type_name == OPAQUE_TYPE
-        ):  # a state that merges has no followers, and no write is unheard
+        ):  # projections and reproposals concern only opaque states
             self._scheduler.followed_changed(key)
             self._unheard.changed(key, now_ns=self._kernel.now_ns)
 
     def _forgotten(self, key: EntryKey) -> None:
-        """An entry of the system `_mesh` changed: perhaps an instance was deleted, here or on another node."""
+        """Ends an instance's timers and idle activations if this change in `_mesh` deleted the instance."""
         if (gone := self.instances.forgotten(key)) is None:
             return
         for address in [
@@ -452,7 +453,7 @@ class Runtime:
             self._lifecycle.put_out_idle(address)
 
     def answered(self, event: TicketEvent) -> None:
-        """The outcome of a ticket of the replica; tickets of others are ignored."""
+        """Handles the outcome of a commit ticket. Tickets that the runtime did not issue are ignored."""
         self.jobs.answered(event)
         ticket, now_ns, followers = event.ticket, self._kernel.now_ns, self._scheduler.followers
         if isinstance(event, ReadAt):
@@ -490,11 +491,11 @@ class Runtime:
 
     @property
     def put_out_early(self) -> int:
-        """How many were put out of memory before their time, to make room."""
+        """How many actors were evicted to free capacity."""
         return self._lifecycle.put_out_early
 
     def relieve(self) -> int:
-        """Puts a tenth of the actors out of memory, the longest idle ones first; how many it found."""
+        """Evicts up to a tenth of the actors, longest idle first. Returns how many were evicted."""
         return self._lifecycle.relieve(now_ns=self._kernel.now_ns)
 
     def _loaded(self, ticket: Hashable, problem: tuple[ErrorCode, str] | None, ballot: Ballot | None = None) -> None:
@@ -504,19 +505,19 @@ class Runtime:
             self._lifecycle.loaded(activation, problem, now_ns=self._kernel.now_ns)
 
     def use_ballots(self, *, has_ballots: bool) -> None:
-        """Takes whether all voters compare ballots; activations ask a majority for one before they go on."""
+        """Sets whether all voters compare ballots. If so, activations get a ballot from a majority before they run."""
         own_work = self._turns.own_work
         if own_work.has_ballots is not has_ballots:
             own_work.has_ballots = has_ballots
             self._lifecycle.ask_again()
 
     def give_way(self) -> None:
-        """Ends all claims on opaque states, and the calls under way: this node is about to join another mesh."""
+        """Releases all ballots and fails in-doubt writes, because this node is about to yield to another mesh."""
         self._in_doubt_writes.give_up()
         self._lifecycle.ask_again()
 
     def keep_calls(self, *, are_kept: bool, is_work_kept: bool) -> None:
-        """Takes whether all nodes know calls that are kept in states, which they would drop else, and other work."""
+        """Sets whether all nodes support durable calls, which older nodes would drop, and all other durable work."""
         self._left.are_kept = are_kept
         if self._kernel.keeps_work is not is_work_kept:
             self._kernel.keeps_work = is_work_kept
@@ -535,13 +536,13 @@ class Runtime:
         self._kernel.earlier_runs.update(replica_ids)
 
     def name_callers(self, name_of: Callable[[Cause], str]) -> None:
-        """Takes the function that names the cause of a change in histories of actors, also of those at other nodes."""
+        """Sets the function that names the caller in history events, including events written on other nodes."""
         self._kernel.name_of = lambda turn: name_of(cause_of(turn))
 
     def await_rights(self, counters: Iterable[EntryKey]) -> None:
-        """Takes the bounded counters whose rights of earlier runs this node is about to take back; none when it has.
+        """Sets the bounded counters whose rights this node is still reclaiming from its earlier runs; empty when done.
 
-        Updates that lack these rights wait for them, and so do calls of actors that have such a state.
+        Updates that need these rights wait, and so do calls to the actors that own these counters.
         """
         self._kernel.awaited_rights = frozenset(counters)
         self._router.hurry(now_ns=self._kernel.now_ns)
@@ -555,19 +556,19 @@ class Runtime:
         self.jobs.owners_changed()
 
     def drain(self) -> None:
-        """Refuses new calls from here on; those that are here go on to their end."""
+        """Refuses new calls from now on. Calls that were already accepted run to completion."""
         self._router.is_draining = True
         self.jobs.drain()
 
     @property
     def is_drained(self) -> bool:
-        """Draining, and every call has its reply, taken."""
+        """Whether the runtime is draining and all replies have been taken."""
         return self._router.is_draining and not self._replies.are_awaited
 
     # --- verbs
 
     def seal(self) -> None:
-        """Asks the replica to say when all that the finished turns could have seen is on disk."""
+        """Requests a commit barrier that covers everything that the finished turns could have seen."""
         self._go_on()
         self._replies.seal()
 
@@ -584,7 +585,7 @@ class Runtime:
         self._workflows.run(now_ns=self._kernel.now_ns)
 
     def tick(self, *, now_ns: int, wall_ms: int) -> None:
-        """Does the work that is due; a part that has nothing to do is not asked."""
+        """Runs the work that is due."""
         turns, scheduler = self._turns, self._scheduler
         self.at(now_ns, wall_ms)
         if now_ns >= turns.deadlines.first_ns:
@@ -597,14 +598,14 @@ class Runtime:
             scheduler.tick(now_ns=now_ns)
 
     def next_deadline_ns(self) -> int | None:
-        """When `tick` is wanted; may be early."""
+        """Returns when `tick` should next be called, or None. The time may be earlier than necessary."""
         if self._replies.are_open:
             return self._kernel.now_ns
         due_ns = min(self._kernel.timers.due_ns, self._turns.deadlines.next_ns(), self._turns.overdue.next_ns())
         return None if due_ns == NEVER_NS else due_ns
 
     def take_outgoing(self) -> Outgoing:
-        """The messages to be sent, emptied; the columns are the receiver's to keep."""
+        """Returns and clears the pending output. The receiver owns the columns."""
         self._go_on()
         hosts = self._turns.take()
         peers = self._routes.take_calls(self._kernel.now_ns)

@@ -35,11 +35,11 @@ from gossip.timers import Timers
 
 
 class TimedTasks:
-    """Calls the part whose time has come, and arms it for its next one.
+    """Runs each timed task when it is due, and re-arms its timer.
 
     Args:
-        timers: armed by the parts.
-        parts: by duty, the function that does it, and one that says when it is due next.
+        timers: the deadlines, which the components also set themselves.
+        parts: for each task, the function that runs it and the function that returns its next deadline.
     """
 
     def __init__(
@@ -49,7 +49,7 @@ class TimedTasks:
         self._parts = parts
 
     def work_off(self, now_ns: int) -> None:
-        """Does all duties that are due; the work that a slice leaves has the next turn."""
+        """Runs all tasks that are due. A task with work left over continues in the next loop iteration."""
         while (due := self._timers.pop_due(now_ns)) is not None:
             work, following = self._parts[due[0]]
             work(now_ns=now_ns)

@@ -1,6 +1,6 @@
-"""Workflow values: the effects, the broadcast and the route that a turn's answer asks for.
+"""Workflow values: the side effects, broadcast and route that a turn can request.
 
-The wire adapters read them from an answer; `messaging.workflow_runner` carries them out.
+The wire adapters decode them from a host's result, and `messaging.workflow_runner` executes them.
 """
 
 import enum
@@ -17,11 +17,11 @@ class Invocation(NamedTuple):
         actor: the actor to call.
         action: the action to call.
         type_url, payload: the parts of an Any; an empty type URL is no payload.
-        is_async: nobody waits for the reply.
+        is_async: it is a one-way call.
         caller: the calling actor, if any.
         metadata: passed on to the handler.
         scheduled_ms: when to run, in Unix milliseconds; 0 for now.
-        templates: UNNAMED actors that this one may have to be spawned from first; the first that is registered counts.
+        templates: templates from which the actor may have to be spawned first. The first registered one is used.
     """
 
     actor: ActorAddress
@@ -36,14 +36,14 @@ class Invocation(NamedTuple):
 
 
 class Broadcast(NamedTuple):
-    """A message to all subscribers of a channel.
+    """A message to all subscribers of a topic.
 
     Attributes:
-        channel: its topic.
-        action: overrules theirs when it is not empty.
+        channel: the topic.
+        action: if not empty, it is called instead of each subscriber's own action.
         type_url, payload: the parts of an Any.
-        is_kept: it waits for actors that are away, and comes again until they took it.
-        answers: the sender's action that is called with the answer of each listener; empty for none.
+        is_kept: the message is durable. It is stored for absent subscribers, and redelivered until acknowledged.
+        answers: the reply action: the publisher's action that receives each subscriber's result. Empty for none.
     """
 
     channel: str
@@ -58,13 +58,13 @@ class RouteKind(enum.Enum):
     """The payload that the next actor gets."""
 
     PIPE = enum.auto()
-    """The answer of this actor."""
+    """This actor's result."""
     FORWARD = enum.auto()
     """The payload that this actor was called with."""
 
 
 class Route(NamedTuple):
-    """The actor whose answer the caller gets instead; `templates` as in `Invocation`."""
+    """A pipe or forward: the caller gets this actor's reply instead. `templates` is as in `Invocation`."""
 
     kind: RouteKind
     actor: str
@@ -73,7 +73,7 @@ class Route(NamedTuple):
 
 
 class Workflow(NamedTuple):
-    """All that an answer asks for; one that asks for nothing is None in its place."""
+    """Everything that a turn requests. A turn that requests nothing has None instead of a workflow."""
 
     effects: Sequence[Invocation]
     broadcast: Broadcast | None

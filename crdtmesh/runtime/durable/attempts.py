@@ -93,7 +93,7 @@ class Attempts:
         return failures is not None and failures.losses >= SUSPECT_LOSSES
 
     def culprit(self, lost: Sequence[EntryKey]) -> EntryKey | None:
-        """Returns the task that is charged with a host's death, of those that were in flight; None if it is unclear."""
+        """Returns the task in flight that is charged with a host's death, or None if that is unclear."""
         position = culprit_among([self.is_suspect(key) for key in lost])
         return None if position is None else lost[position]
 

@@ -43,7 +43,7 @@ from crdtmesh.runtime.work_counts import WorkCount
 # A node that does not answer by then is left out of the list.
 PEER_TIMEOUT_MS: Final = 2_000
 
-# Requests to other nodes begin with these words. An older node takes them for the id of a projection that it lacks.
+# Prefixes of requests to other nodes. An older node reads such a request as the id of an unknown projection.
 _WITHHOLD: Final = "withhold\x1f"
 _REMOVE: Final = "remove\x1f"
 _SKIP: Final = "skip\x1f"
@@ -52,7 +52,7 @@ _ALL: Final = ActorAddress("", CALLS)
 
 
 class CallCommands:
-    """The commands of operators about kept calls, at one node."""
+    """Executes operator commands for durable work at one node."""
 
     def __init__(
         self,
@@ -79,7 +79,7 @@ class CallCommands:
         return self._list.counts()
 
     def list(self, caller: CallerId, call_id: int, count: int, selection: Selection = EVERYTHING) -> None:
-        """Replies with so many rows at most: a plain value of their number and the `ListedCall`s, encoded."""
+        """Replies with an encoded plain value: the number of selected rows, and at most `count` `ListedCall`s."""
         if (turn := self._admit(caller, call_id)) is None:
             return
         found = self._list.told()
@@ -101,7 +101,7 @@ class CallCommands:
         told(LocalCallReport([], {}).encode())
 
     def asked(self, turn: Turn, _: ActorAddress, now_ns: int) -> None:
-        """Answers another node, which lists work, cancels a call, or retries the projection that it names."""
+        """Handles a peer's request to list, withhold or remove calls, to skip or retry an event, or to check a link."""
         request = turn.call[4].decode(errors="replace")
         if request.startswith(witnesses.REQUEST):
             is_linked = request.removeprefix(witnesses.REQUEST) in self._routes.reachable
@@ -122,9 +122,9 @@ class CallCommands:
         self._replies.reply(turn, "", found.encode())
 
     def retry(self, caller: CallerId, call_id: int, name: str) -> None:
-        """Has a call made again that was given up, or an event told again; STATE_UNCHANGED if there is none of that id.
+        """Retries a dead letter or a stuck projection event. The reply is STATE_UNCHANGED if the id is unknown.
 
-        Only the node that has a follower knows that it is stuck, so the others are asked.
+        Only a projection's owner knows that it is stuck, so the other nodes are asked too.
         """
         if (turn := self._admit(caller, call_id)) is None:
             return
@@ -151,7 +151,7 @@ class CallCommands:
         told("", self._list.told().encode() if self._scheduler.followers.retry(name) else b"")
 
     def drop(self, caller: CallerId, call_id: int, name: str) -> None:
-        """Has nobody make a call, or ends a schedule; the reply is STATE_UNCHANGED where there is none of that id."""
+        """Drops the task, dead letter, schedule, gap or stuck event with this id. Replies STATE_UNCHANGED if none."""
         if (turn := self._admit(caller, call_id)) is None:
             return
         if self.drop_job(turn, name):
@@ -247,7 +247,7 @@ class CallCommands:
         told(b"")
 
     def schedule(self, caller: CallerId, call_id: int, cron: CronSchedule) -> None:
-        """Makes a schedule, or gives the one of this actor, action and times another argument."""
+        """Creates a schedule, or replaces the argument of the schedule with the same actor, action and times."""
         turn = self._admit(caller, call_id, cron.actor, cron.action)
         if turn is None or self._router.refuses_unknown(turn, cron.actor) or self._router.refuses_action(turn):
             return

@@ -34,7 +34,7 @@ class CallIndex:
 
     Args:
         find: decodes the call under a key; None if there is none.
-        keys: those that are stored at the start.
+        keys: the keys of the calls that are stored at startup.
     """
 
     def __init__(self, find: Callable[[EntryKey], ScheduledCall | None], keys: Iterable[EntryKey]) -> None:

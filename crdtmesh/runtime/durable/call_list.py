@@ -36,27 +36,27 @@ WAITING: Final = "waiting"
 RUNNING: Final = "running"
 GIVEN_UP: Final = "given up"
 
-# Rows, and tries, that one node tells another: some hundred kilobytes.
+# The most rows, and the most attempts, that one node reports to another. This is a few hundred kilobytes.
 REPORTED_ROWS_MAX: Final = 1_000
 
-# A longer argument is told by its length alone.
+# For a larger argument, only its size is listed.
 ARGUMENT_BYTES_MAX: Final = 1_024
 
 # The whole list is one value, which has 3 MiB at most.
 LISTED_BYTES_MAX: Final = 2 << 20
 
-# The size of a row beside its texts and its argument.
+# The size of a row without its strings and its argument.
 _ROW_BYTES: Final = 64
 
 MESSAGES_LISTED_MAX: Final = 1_000
-"""There may be hundreds of thousands of messages, and the oldest show what is wrong."""
+"""Only the oldest messages are listed. There may be hundreds of thousands, and the oldest show what is wrong."""
 
 SHOWN_MS_MAX: Final = 253_370_764_800_000
 """The start of the year 9999. Earlier releases stored later due times, which clients cannot convert to a date."""
 
 
 class ListedCall(NamedTuple):
-    """A row of the list: `crdtmesh.v1.KeptCall` describes each field; the last three are about its argument."""
+    """A row of the list. `crdtmesh.v1.KeptCall` describes the fields; the last three concern the call's argument."""
 
     id: str
     kind: str
@@ -75,12 +75,12 @@ class ListedCall(NamedTuple):
 
 
 class LocalCallReport(NamedTuple):
-    """The timers and tries that one node alone knows.
+    """The timers, stuck projections and attempts that only one node knows about.
 
     Attributes:
-        rows: of its timers, as `ListedCall`s.
-        tries: by id, whether it makes a call now, how the last try failed, and when the next one is due, in Unix
-            milliseconds; 0 for none.
+        rows: its timers and stuck projections.
+        tries: by task id: whether the task is running, why its last attempt failed, and when the next attempt is due
+            (Unix milliseconds; 0 for none).
     """
 
     rows: list[ListedCall]
@@ -92,7 +92,7 @@ class LocalCallReport(NamedTuple):
 
 
 def read_told(payload: bytes) -> LocalCallReport:
-    """The timers and tries that another node has told; empty where this version can't read the payload."""
+    """Decodes another node's report. Returns an empty report if this version cannot read the payload."""
     try:
         found: Any = values.decode(payload)
         rows, tries = found
@@ -260,7 +260,7 @@ class CallList:
         return self._kernel.wall_ms + (at_ns - self._kernel.now_ns) // 1_000_000
 
     def _stuck_rows(self) -> Iterator[ListedCall]:
-        """The followers that don't take the next event of a source, which is told them again and again."""
+        """Yields a row for each projection that keeps failing to apply the next event of a source."""
         again = self._schedules.tried_again()
         for task, reason in self._followers.stuck():
             (actor, follow), source = task
@@ -309,7 +309,7 @@ class CallList:
 
 
 def _fitting(rows: Iterable[ListedCall]) -> Iterator[ListedCall]:
-    """As many rows as have room, without their long arguments."""
+    """Yields as many rows as fit into LISTED_BYTES_MAX, with large arguments omitted."""
     left = LISTED_BYTES_MAX
     for whole in rows:
         size = len(whole.payload)

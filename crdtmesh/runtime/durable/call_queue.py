@@ -22,9 +22,9 @@ class _Ready:
     """The due calls of one target.
 
     Attributes:
-        count: how many there are, including those that were taken.
-        heap: (due time, key) of those that were not taken. Removed calls are skipped when they come up.
-        foreign: the same for calls that were skipped because they are not this node's own.
+        count: the number of due calls, including calls that the dispatcher has taken.
+        heap: (due time, key) of the calls that were not taken. Removed calls are skipped when they reach the top.
+        foreign: (due time, key) of the calls that were skipped because they were not submitted at this node.
     """
 
     __slots__ = ("count", "foreign", "heap")
@@ -36,7 +36,7 @@ class _Ready:
 
 
 class CallQueue:
-    """Every node holds the due calls of all targets, and does no further work for a call that it does not run.
+    """The due calls of all targets. Every node holds them, but only a call's owner does further work for it.
 
     Attributes:
         by_action: by actor or template and action, the due calls and since when each has waited, oldest first.

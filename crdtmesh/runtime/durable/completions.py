@@ -71,7 +71,7 @@ class Completions:
         if not batch or not (is_urgent or len(batch) >= CLEAR_BATCH_MAX or self._kernel.now_ns >= self._batch_ns):
             return []
         pinned, self._batch, self._pinned = self._pinned, [], {}
-        with suppress(ReplicationError):  # read-only, as above
+        with suppress(ReplicationError):  # the node is read-only, and the next owner runs the tasks again
             for key, event, tasks in self._calls.end(batch, wall_ms=self._kernel.wall_ms):
                 pins = [(pinned[task.key], pin_of(task.key)) for task in tasks if task.key in pinned]
                 if pins and event is not None:

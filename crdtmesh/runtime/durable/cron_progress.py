@@ -20,7 +20,7 @@ from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.state.durable_calls import turn_name
 
 CRON_MARK: Final = f"{SEPARATOR}cron{SEPARATOR}"
-"""Between the key of an actor's state and the name of a schedule, or the number of a bucket."""
+"""Separates the key of an actor's state from the name of a schedule or the number of a bucket."""
 
 CRON_BUCKETS: Final = 64
 """More buckets give smaller values, and fewer give fewer writes. With 10,000 schedules a bucket has 156, in 4 kB."""

@@ -25,10 +25,11 @@ class CronSchedule(NamedTuple):
     """One stored schedule.
 
     Attributes:
-        actor, action, type_url, payload, metadata: of the call.
+        actor, action, type_url, payload, metadata: the call that each occurrence makes.
         times: the cron expression and its zone.
         by: the name of the caller that created it; empty if its actor declares it.
-        last_ms: the time after which its next occurrence is, in Unix milliseconds. Stored is the time of its creation.
+        last_ms: the next occurrence is the first after this time, in Unix milliseconds. The stored value has the
+            schedule's creation time here; its progress is stored separately (`cron_progress`).
     """
 
     actor: ActorAddress

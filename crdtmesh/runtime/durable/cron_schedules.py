@@ -168,7 +168,7 @@ class CronSchedules:
     # --- changes
 
     def changed(self, key: EntryKey) -> None:
-        """Takes a change of a schedule or a bucket, made by any node."""
+        """Handles a change of a schedule or a bucket, made by any node."""
         value, calls = self._stored(key)
         if is_bucket(key):
             self._bucket_changed(key, read_bucket(value))
@@ -273,10 +273,10 @@ class CronSchedules:
     def change(
         self, key: EntryKey, schedule: CronSchedule | None, *, done: Callable[[CallFailure | str], None] | None = None
     ) -> None:
-        """Replaces the schedule that this node knows, if no other node has changed it; None removes it.
+        """Replaces a schedule by compare-and-set against the version that this node knows. None removes it.
 
         Args:
-            key: of both.
+            key: the entry of the schedule.
             done: gets the outcome, as the caller of `Runtime.update` does.
         """
         known, before = self._find(key), self.find(key)

@@ -20,7 +20,7 @@ from crdtmesh.runtime.durable.scheduled_calls import ScheduledCall, schedule_in
 
 RETENTION_MS: Final = 7 * 24 * 3_600_000
 
-# A handler that fails at each call gives up thousands in a minute. The latest tell as much as all of them.
+# A handler that always fails produces thousands of dead letters per minute. Only the latest are kept.
 COUNT_MAX: Final = 10_000
 SIZE_BYTES_MAX: Final = 64 << 20
 
@@ -30,12 +30,12 @@ _CLEAR: Final = (Operation("clear"),)
 
 
 class DeadLetter(NamedTuple):
-    """A call that nobody makes any more.
+    """A task that has failed for the last time.
 
     Attributes:
-        key: where it is noted.
-        call: as it was kept.
-        at_ms: when it was given up, in Unix milliseconds.
+        key: the entry of the dead letter.
+        call: the task as it was stored.
+        at_ms: when it became a dead letter, in Unix milliseconds.
     """
 
     key: EntryKey
@@ -53,7 +53,7 @@ class DeadLetters:
 
     def __init__(self, replica: Replica) -> None:
         self._replica = replica
-        # By entry, the oldest first: their sizes.
+        # The size of each dead letter, oldest first.
         self._sizes: dict[EntryKey, int] = {}
         self._size_bytes = 0
         self.index = CallIndex(self._call, ())
@@ -61,7 +61,7 @@ class DeadLetters:
             self.changed(key)
 
     def __iter__(self) -> Iterator[DeadLetter]:
-        """The latest first."""
+        """Yields all dead letters, latest first."""
         return (found for key in reversed(list(self._sizes)) if (found := self.find(key)) is not None)
 
     def keys(self) -> list[EntryKey]:
@@ -73,7 +73,7 @@ class DeadLetters:
         return None if found is None else found.call
 
     def changed(self, key: EntryKey) -> None:
-        """One was given up, retried or dropped, or is forgotten after its week."""
+        """Updates the index after a dead letter was added, retried, dropped or has expired."""
         self._size_bytes -= self._sizes.pop(key, 0)
         view = self._replica.read(key)
         if view is not None and not view.is_hidden:
@@ -82,7 +82,7 @@ class DeadLetters:
         self.index.changed(key, is_stored=key in self._sizes)
 
     def find(self, key: EntryKey) -> DeadLetter | None:
-        """The one under a key; None when it was retried, dropped or forgotten."""
+        """Returns the dead letter under a key, or None if it was retried, dropped or has expired."""
         view = self._replica.read(key)
         match None if view is None or view.is_hidden else view.value():
             case (kept, int(at_ms), str(reason)):
@@ -91,10 +91,11 @@ class DeadLetters:
         return None
 
     def add(self, call: ScheduledCall, reason: str, others: Sequence[Part] = (), *, wall_ms: int) -> None:
-        """Clears a kept call, and keeps why; the oldest give way to it.
+        """Replaces a task with its dead letter. The oldest dead letters are dropped if a limit is reached.
 
         Args:
-            others: further changes that are written with the call, in its shard, and kept for as long.
+            others: further changes in the same shard. They are written atomically with the dead letter, and expire with
+                it.
 
         Raises:
             ReplicationError: nothing was changed.
@@ -115,7 +116,7 @@ class DeadLetters:
         self._replica.apply(update, wall_ms=wall_ms)
 
     def retry(self, found: DeadLetter, *, wall_ms: int) -> None:
-        """Has a call made again.
+        """Turns a dead letter back into a pending task.
 
         Raises:
             ReplicationError: nothing was changed.
@@ -124,7 +125,7 @@ class DeadLetters:
         self._replica.apply(Update(found.call.key, kept, beside=[(found.key, _CLEAR)]), wall_ms=wall_ms)
 
     def drop(self, key: EntryKey, *, wall_ms: int) -> None:
-        """Forgets a call.
+        """Deletes a dead letter.
 
         Raises:
             ReplicationError: nothing was changed.

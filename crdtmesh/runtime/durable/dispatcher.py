@@ -49,7 +49,10 @@ WITHHOLD_NS: Final = 5_000_000_000
 """How long a task does not start after another node has asked to cancel it."""
 
 RECENT_MAX: Final = 1_024
-"""Ended calls with a caller's id that are remembered, for a node that cancels one before it has the removal."""
+"""How many completed calls with a caller's id are remembered.
+
+A node that has not received a call's removal yet may try to cancel it, and must learn that it has already run.
+"""
 
 
 class Terms(NamedTuple):
@@ -63,7 +66,7 @@ class _Run:
     """A task that was taken from its source.
 
     Attributes:
-        number: of its call; 0 if the call has not started or has ended.
+        number: the number of its call; 0 if the call has not started or has ended.
         pinned_in: the opaque state that pins the task; None for other targets.
         result: the payload of its reply, if that is needed.
     """
@@ -97,11 +100,11 @@ class Dispatcher:
     """Runs the calls and messages that are this node's to run.
 
     Args:
-        sources: by the kind of their partitions.
-        terms: by the kind of a task.
+        sources: the source for each kind of partition.
+        terms: the retry defaults and the timeout for each kind of task.
 
     Attributes:
-        witnesses: says whether a node is missing for a majority.
+        witnesses: finds out whether a majority has lost its links to a node.
         attempts: the tasks that have failed here and are still open.
     """
 

@@ -1,11 +1,11 @@
-"""Moving out: takes kept calls out of an opaque state, once a majority has confirmed the value that has them.
+"""Outbox relay: moves durable calls out of an opaque state, once a majority has confirmed the value that holds them.
 
-The event that takes a call out of the value puts it beside the state, where the scheduler finds it. The turn that asked
-for the call waits until a majority has that event; a turn that merely saw the value does not. Calls that were confirmed
-in one turn of the loop share a write, as far as an event has room for them.
+One replication event removes a call from the value and creates its companion entry, where the scheduler finds it. The
+turn that requested the call waits until a majority has that event; a turn that only saw the value does not wait. Calls
+that were confirmed in the same loop iteration share a write, up to the limit of one event.
 
-An activation that was overtaken moves nothing. The next one finds the calls in the value that it goes on from, and
-moves them out when its first turn is confirmed. `InDoubtWrites` tells the waiting callers when that was done.
+A preempted activation relays nothing. Its successor finds the calls in the value that it adopts, and relays them when
+its first turn is confirmed. `InDoubtWrites` then replies to the waiting callers.
 """
 
 from collections.abc import Mapping
@@ -23,12 +23,12 @@ from crdtmesh.runtime.turns.replies import Replies
 
 
 class OutboxRelay:
-    """Moves calls out of the states of one node's activations.
+    """Relays the outbox calls of one node's activations.
 
     Args:
-        replies: has the turns whose value is confirmed and holds calls.
-        left: names them.
-        activations: those whose state is an entry, by the entry.
+        replies: holds the turns whose confirmed value contains outbox calls.
+        left: derives the operation ids of a turn's outbox calls.
+        activations: the stateful activations, by the key of their state.
     """
 
     def __init__(
@@ -40,7 +40,7 @@ class OutboxRelay:
         self._activations = activations
 
     def run(self, *, now_ns: int) -> None:
-        """Moves out the calls confirmed since the last time, and lets the turns go on that wait for nothing more."""
+        """Relays the newly confirmed calls, and releases the replies of turns that did not request any of them."""
         turns, self._replies.carrying = self._replies.carrying, []
         confirmed: dict[Activation, set[str]] = {}
         for turn in turns:
@@ -60,7 +60,7 @@ class OutboxRelay:
                 self._replies.doubtful.append(turn)
 
     def _move(self, activation: Activation, names: set[str]) -> bool:
-        """Writes the state without these calls, and the calls beside it; False when the activation was overtaken."""
+        """Moves these calls to companion entries. Returns False if the activation was preempted or a write failed."""
         assert activation.key is not None
         entry = self._kernel.replica.written(activation.key)
         history = opaque.NO_LINEAGE if entry is None else opaque.lineage_in(entry.store)

@@ -11,7 +11,7 @@ from crdtmesh.runtime.state.opaque_state import lineage_in
 
 
 def is_own(kernel: Kernel, key: EntryKey, dot: Dot, state_key: str) -> bool:
-    """Whether a run of this node wrote a task without a ballot.
+    """Whether this node, in this or an earlier run, wrote a task without a ballot, or is needed for any majority.
 
     Args:
         key: the entry that holds the task.

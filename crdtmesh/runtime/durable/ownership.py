@@ -64,7 +64,7 @@ class Permit(enum.Enum):
 
     NONE = enum.auto()
     OWN = enum.auto()
-    """Those that were submitted at this node."""
+    """Only the tasks that were submitted at this node."""
     ALL = enum.auto()
 
 
@@ -72,7 +72,7 @@ class Queue(NamedTuple):
     """The unit of ownership.
 
     Attributes:
-        name: the same on every node.
+        name: identifies the queue, on every node.
         actor: the resolved target of the partition for which the queue was looked up.
         hashed: the address whose rendezvous hash proposes the owner.
         needs_majority: the target has an opaque state under ballots, so its activation owns the queue.

@@ -6,7 +6,7 @@ from crdtmesh.runtime.durable.task import Partition
 
 
 class Parking:
-    """A partition is parked under the name of its queue while this node may not serve it. That costs no work."""
+    """Ready and parked partitions. A partition that this node may not serve is parked by queue, and costs no work."""
 
     def __init__(self) -> None:
         self._ready: OrderedDict[Partition, None] = OrderedDict()

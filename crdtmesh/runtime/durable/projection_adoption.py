@@ -18,7 +18,7 @@ from crdtmesh.runtime.state.history.reading import place_before, tail_in
 from crdtmesh.runtime.state.linearizable_registers import standing_history
 
 UNKNOWN: Final = -1
-"""In place of an offset: there are offsets for this history, but it is not certain which one is the handler's."""
+"""Used instead of an offset if a history has several stored offsets, and it is unclear which is the handler's."""
 
 
 class StoredOffsets:

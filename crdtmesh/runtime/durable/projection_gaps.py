@@ -48,7 +48,7 @@ class Gap(NamedTuple):
         life: the generation of the history.
         first, last: the sequence numbers between which the events were.
         missed: how many events there were.
-        cause: one of the four constants.
+        cause: DELETED, TRUNCATED, SKIPPED or TOO_LARGE.
         at_ms: when the latest was recorded.
     """
 
@@ -113,7 +113,7 @@ class Gaps:
             self.changed(key)
 
     def changed(self, key: EntryKey) -> None:
-        """Takes a change of any companion entry."""
+        """Reloads a projection's gaps if this companion entry holds them."""
         if not key.key.endswith(GAPS_MARK):
             return
         entry = self._replica.read(key)
@@ -149,7 +149,7 @@ class Gaps:
             self._store(following.actor, name, gap)
 
     def applied(self, following: ProjectionSource, source: EntryKey, life: int, first: int, last: int) -> None:
-        """Takes events that a projection has applied after all out of its gaps."""
+        """Removes events from a projection's gaps, because it has applied them after all."""
         gaps = self.by_actor.get(following.actor)
         for cause in (DELETED, TRUNCATED) if gaps else ():
             name = _id(following, source.key, life, cause)

@@ -20,7 +20,8 @@ from crdtmesh.runtime.state.linearizable_registers import standing_history
 # Sources that one request measures from each of its three queues. One source takes about 30 µs.
 MEASURED_MAX: Final = 128
 
-# Events that are read to count those of some actions only. All further events are counted unread.
+# For a handler with routes, the most events that are read to count the matching ones. All further events are assumed to
+# match.
 _FILTERED_MAX: Final = 256
 
 
@@ -69,7 +70,7 @@ def unapplied(
     wanted = [(place, event.at_ms) for place, event in read if follow.action_for(event.action)]
     if wanted:
         return Unapplied(len(wanted) + last - after - len(read), wanted[0][0], wanted[0][1])
-    # A handler of some actions only keeps its offset while it gets nothing, so its latest events decide.
+    # A handler with routes does not advance its offset over skipped events, so check the latest events instead.
     if follow.routes and read and read[-1][0] < last:
         return unapplied(replica, following, source, last, max(read[-1][0], last - _FILTERED_MAX), places)
     return Unapplied(last - after - len(read), after + len(read) + 1, 0)
@@ -79,7 +80,7 @@ class _Backlog:
     """The sources of one handler that it may be behind.
 
     Attributes:
-        changed: sources that have changed since they were measured; a dict for its order.
+        changed: sources that have changed since they were measured, in order.
         behind: sources that had unapplied events when they were measured.
         unseen: all sources, until each was measured once.
         offsets_life: the generation of the projection's offsets at the last request.
@@ -110,7 +111,7 @@ class LagMeter:
         self._backlogs: dict[ProjectionSource, _Backlog] = {}
 
     def changed(self, key: EntryKey) -> None:
-        """Takes a change of an opaque state or a companion entry."""
+        """Marks a source for measuring if this entry is its state."""
         if self._backlogs and SEPARATOR not in key.key:
             for following in self._tracks.following(key):
                 if (backlog := self._backlogs.get(following)) is not None:

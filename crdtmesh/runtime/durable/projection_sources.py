@@ -75,7 +75,7 @@ class OwnedProjection:
     Attributes:
         since_ms: when this node became the owner.
         is_resolving: a majority is being asked about the tracks, or has answered.
-        tracks: as the majority has stored them.
+        tracks: the tracks that a majority has stored.
         followings: the handlers that get events; empty until the tracks are stored.
         ambiguous: the handlers that match several tracks, with the explanation.
         adopted: see `StoredOffsets.adopted`.
@@ -99,7 +99,7 @@ class ProjectionSources:
     """The projections that hosts of this node declare.
 
     Args of the constructor:
-        schedules: is told which sources are due.
+        schedules: the heap in which sources are marked as due.
         owns: returns whether this node runs an actor's durable work.
         arm: is called when something may be due earlier.
 
@@ -139,7 +139,7 @@ class ProjectionSources:
         return self._by_source.get((source.system, source.key.partition(INSTANCE_SEPARATOR)[0]), [])
 
     def declare(self, definition: ActorDefinition) -> None:
-        """Takes the definition of an actor that a host offers."""
+        """Registers the definition of an actor that a host offers."""
         actor = definition.address
         before = self._declared.get(actor)
         if before is not None and (before.follows, before.handlers) == (definition.follows, definition.handlers):
@@ -180,7 +180,7 @@ class ProjectionSources:
                 self._by_source.setdefault((actor.system, following.follow.source), []).append(following)
 
     def changed(self, key: EntryKey) -> bool:
-        """Takes a change of an opaque state or a companion entry. Returns True if it has made something due."""
+        """Handles a change of an opaque state or a companion entry. Returns True if it has made something due."""
         if key.key.endswith(TRACKS_MARK):
             self.tracks.read(owner_of(key))
         for observer in self.observers:

@@ -34,7 +34,7 @@ class ViewCalls:
         self._kernel.view_tables = dict(tables)
 
     def changed(self, key: EntryKey) -> None:
-        """Takes a change of an opaque state or a companion entry."""
+        """Forwards a change of an opaque state or a companion entry to the query service."""
         if self._kernel.view_tables:
             self.on_change(key)
 
@@ -53,7 +53,7 @@ class ViewCalls:
         return ""
 
     def take(self, turn: Turn, now_ns: int) -> None:
-        """Takes a call of a view."""
+        """Forwards a call of a view to the query service."""
         del now_ns
         turn.kind, turn.phase = TurnKind.READ, TurnPhase.HELD
         self.on_query(turn.number, turn.call)

@@ -78,7 +78,7 @@ class _Page(NamedTuple):
     Attributes:
         before: the handler's offset.
         is_sure: the offset is embedded in the projection's state. Otherwise a majority has to be asked for it.
-        events: with their sequence numbers.
+        events: (sequence number, event) pairs.
         is_settled: a majority has confirmed the events.
     """
 
@@ -130,9 +130,9 @@ class _Lane:
     """The events that are in flight to one projection.
 
     Attributes:
-        batches: by task.
+        batches: the batch in flight for each task.
         count: the number of their events.
-        waiting: tasks that are checked when there is capacity; a dict for its order.
+        waiting: tasks that are checked, in order, when there is capacity.
     """
 
     __slots__ = ("batches", "count", "waiting")
@@ -149,7 +149,7 @@ class Projections:
     Args of the constructor:
         schedules: has the sources that are due.
         workflows: calls the projections.
-        activations: by the entry of their state.
+        activations: the stateful activations, by the key of their state.
         owns: returns whether this node runs an actor's durable work.
         arm: is called when something may be due earlier.
 
@@ -176,7 +176,7 @@ class Projections:
         self._arm = arm
         self._lanes: dict[ActorAddress, _Lane] = {}
         self._in_flight_max = min(IN_FLIGHT_PER_ACTOR_MAX, kernel.options.mailbox_max)
-        # For handlers of some actions only: the generation and sequence number up to which they want no event.
+        # For handlers with routes: the generation and sequence number up to which all events were skipped.
         self._passed: dict[Task, tuple[int, int]] = {}
         self._problems: dict[Task, _Problem] = {}
         self.followings = ProjectionSources(kernel, schedules, owns, arm)
@@ -303,7 +303,7 @@ class Projections:
     # --- requests to a majority
 
     def answered(self, ticket: Hashable, *, is_confirmed: bool) -> None:
-        """Takes the outcome of a request to a majority. Tickets of others are ignored."""
+        """Handles the outcome of a request to a majority. Tickets of other components are ignored."""
         self._requests.answered(ticket, is_confirmed=is_confirmed)
 
     def _read_offset(self, task: Task, life: int) -> None:
@@ -390,7 +390,7 @@ class Projections:
             )
 
     def _answered(self, task: Task, delivery: EventDelivery, skip_cause: str, answer: CallFailure | str) -> None:
-        """Takes the outcome of one event."""
+        """Handles the outcome of one delivery."""
         lane, life, place = self._lanes[task.following.actor], delivery.life, delivery.place
         batch = lane.batches[task]
         lane.count -= 1

@@ -58,7 +58,7 @@ class RetentionSweep:
         kernel.replica.remove_with(self._belongings)
 
     def declare(self, definition: ActorDefinition) -> None:
-        """Takes the definition of an actor that a host offers."""
+        """Schedules sweeps for an actor that a host offers, if it has a history."""
         key = EntryKey(definition.address.system, f"{state_key(definition.address)}{AGEING_MARK}", OPAQUE_TYPE)
         is_new = definition.history_ms and key not in self._history_ms
         self._history_ms[key] = definition.history_ms

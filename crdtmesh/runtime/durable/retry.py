@@ -87,7 +87,7 @@ def decide(
     """Returns when to retry a failed task, or None if it becomes a dead letter.
 
     Args:
-        defaults: of the task's kind.
+        defaults: the defaults for the task's kind.
         declared: the policy of its action, if it has one.
         failure: how this execution ended.
         attempts: how many earlier attempts count.

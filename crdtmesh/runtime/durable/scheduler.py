@@ -51,8 +51,11 @@ from crdtmesh.runtime.turns.results import refusal
 from gossip.timers import NEVER_NS
 
 UNKNOWN_ACTOR_NS: Final = 3_600_000_000_000
-"""How long a node must have run before it dead-letters the calls of an actor that no host has declared. The calls must
-also be overdue by `UPGRADE_MS_MAX`, but after a long downtime they are that before any host has had time to connect."""
+"""How long a node must have run before it dead-letters the calls of an actor that no host has declared.
+
+The calls must also be overdue by `UPGRADE_MS_MAX`. That alone is not enough, because after a long downtime they are
+overdue before any host has had time to connect.
+"""
 
 
 class Scheduler:
@@ -136,7 +139,8 @@ class Scheduler:
         self._beats: dict[tuple[ActorAddress, str], int] = {}
         # The local actors whose schedules need no activation. A dict keeps their order.
         self._with_crons: dict[ActorAddress, None] = {}
-        # The cancellations by turns of other nodes that this node has already left to their writer once.
+        # Cancellations that another node wrote, and that this node has already postponed once so that the writer goes
+        # first.
         self._deferred: set[EntryKey] = set()
         self.list = CallList(
             kernel,
@@ -385,7 +389,7 @@ class Scheduler:
         return not (self._router.is_draining or self._kernel.replica.is_read_only) and self._router.owns(actor)
 
     def _take_over(self) -> None:
-        """Begins with the timers of actors whose owner this node has become."""
+        """Starts the timers and declares the schedules of actors that this node has come to own."""
         for actor in self._timed.take_suspects():
             definition = self._hosts.definition(actor)
             if definition is None or not self._router.owns(actor):
@@ -405,12 +409,12 @@ class Scheduler:
             self._timers.stop(actor)
             self._beats.pop((actor, action), None)
             if definition is not None and definition.state is StateKind.MERGED:
-                return  # it would run here; its owner has begun by what `timed` says
-            # This call wakes the actor at its owner, whose timers go on from there.
+                return  # the call would run here, and the new owner has started the timer from the registry
+            # This call activates the actor at its new owner, which continues the timers.
             self._workflows.call(actor, action, NOOP_URL, b"", CallExtra({}, actor), now_ns=self._kernel.now_ns)
             return
         if definition is not None and action not in dict(definition.timers):
-            self._timers.activated(definition, now_ns=self._kernel.now_ns)  # a new version has others
+            self._timers.activated(definition, now_ns=self._kernel.now_ns)  # the actor was redeclared with other timers
             return
         extra = CallExtra({}, actor)
         self._beats[actor, action] = self._workflows.call(

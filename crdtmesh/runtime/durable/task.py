@@ -50,7 +50,7 @@ class ScheduledCall(NamedTuple):
 
     @property
     def asked_ms(self) -> int:
-        """The due time to show. For a task that is due by every clock, this is when it was requested."""
+        """The due time to show in lists. For a task without a due time of its own, it is the time of the request."""
         asked_ms = self.about.notes.get(ASKED_NOTE)
         return asked_ms if isinstance(asked_ms, int) else self.at_ms
 

@@ -1,8 +1,8 @@
 """Registry of running timers: replicated state, so that a timer outlives the node that runs it.
 
-One entry of the system `_mesh` for each actor with timers, written when it is spawned or first activated. The actor's
-owner runs its timers; a node that becomes the owner, because another one died or a host came, begins with them. A node
-looks for the actors that it has come to own in slices, since there may be a hundred thousand instances.
+Each actor with timers has one entry in the system `_mesh`, written when the actor is spawned or first activated. The
+actor's owner runs its timers. A node that becomes the owner, because another node died or a host connected, starts
+them. It checks the actors in slices, because there may be 100,000 instances.
 """
 
 from collections import deque
@@ -17,11 +17,11 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM
 
 _SEPARATOR: Final = "\x1f"
-# No name has the separator, so these keys are nobody else's.
+# Names cannot contain the separator, so these keys collide with no others.
 _PREFIX: Final = f"timed{_SEPARATOR}"
 _TYPE: Final = "EWFlag"
 
-# Looked at in one loop turn. One costs a hash for each node that offers the actor, about 1 µs each.
+# Actors checked in one loop iteration. Each costs one hash of about 1 µs for every node that offers it.
 SLICE: Final = 1_000
 
 
@@ -30,22 +30,22 @@ class TimerRegistry:
 
     def __init__(self, replica: Replica) -> None:
         self._replica = replica
-        # A dict for its order.
+        # A dict is used as an ordered set.
         self._known: dict[ActorAddress, None] = {}
         self._suspects: deque[ActorAddress] = deque()
         for key in sorted(replica.keys(MESH_SYSTEM, _PREFIX)):
             self.changed(key)
 
     def remember(self, actor: ActorAddress, *, wall_ms: int) -> None:
-        """An actor with timers was activated. A node that is read-only says so in the reply to the call itself."""
+        """Registers an actor's timers. On a read-only node this does nothing; the call itself reports the error."""
         if actor not in self._known:
             self._update(actor, "enable", wall_ms)
 
     def forget(self, actor: ActorAddress, *, wall_ms: int) -> None:
-        """An actor was stopped or deleted: nobody runs its timers until it is activated again."""
+        """Unregisters a stopped or deleted actor. No node runs its timers until it is activated again."""
         if actor in self._known:
             self._update(actor, "disable", wall_ms)
-            # Now, and not when the change is heard of: it may be activated again before.
+            # Removed now and not when the change is reported, because the actor may be activated again before that.
             self._known.pop(actor, None)
 
     def _update(self, actor: ActorAddress, operation: str, wall_ms: int) -> None:
@@ -55,7 +55,7 @@ class TimerRegistry:
             return
 
     def changed(self, key: EntryKey) -> ActorAddress | None:
-        """An entry of the system `_mesh` changed; gives the actor whose timers are to end, if any."""
+        """Handles a change in the system `_mesh`. Returns the actor whose timers must end, if any."""
         actor = _actor(key)
         if actor is None:
             return None
@@ -69,22 +69,22 @@ class TimerRegistry:
         return None
 
     def spawned(self, actor: ActorAddress) -> None:
-        """An instance was spawned: its timers, if it has any, run from now on."""
+        """Queues an actor for a check, so that its owner starts its timers and schedules, if it has any."""
         self._suspects.append(actor)
 
     def owners_changed(self) -> None:
-        """Other nodes, or this one, offer other actors than before."""
+        """Queues all registered actors for a check, because the offers of some node have changed."""
         self._suspects = deque(self._known)
 
     def take_suspects(self) -> Iterator[ActorAddress]:
-        """The next slice of those that may be this node's to run."""
+        """Yields the next slice of actors whose timers this node may have to start."""
         suspects = self._suspects
         for _ in range(min(SLICE, len(suspects))):
             yield suspects.popleft()
 
     @property
     def has_suspects(self) -> bool:
-        """Whether there is something to look at."""
+        """Whether any actors are waiting to be checked."""
         return bool(self._suspects)
 
 

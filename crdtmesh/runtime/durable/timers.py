@@ -1,4 +1,4 @@
-"""Interval timers: an action that runs every so many milliseconds, from one period after the first activation on.
+"""Interval timers: an action that runs periodically, starting one period after the actor's first activation.
 
 Timers belong to the actor's owner, keep running while the actor is passivated, and activate it again. Every node knows
 which actors have timers (`timer_registry`). The rate is fixed: a late occurrence does not move the following ones.

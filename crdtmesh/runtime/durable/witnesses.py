@@ -1,4 +1,4 @@
-"""Whether a missing node is missing for a majority, which a takeover requires.
+"""Confirms that a majority has lost its links to a node, which a takeover requires.
 
 A node's own view is not enough. After a partition it may take a healthy owner for dead for many seconds, and in a
 partial partition for as long as that lasts. So it asks the linked voters whether they have a link to the owner. If a

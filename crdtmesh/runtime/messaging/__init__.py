@@ -1,1 +1,9 @@
-"""Workflows (effects, broadcasts, pipes, forwards) and the listeners of channels."""
+"""Spawn's workflows (side effects, broadcasts, pipes and forwards), and publish/subscribe over topics.
+
+A workflow starts only after its turn has committed. A plain message is delivered at most once. A durable message is
+stored for each consumer group and delivered at least once, as in NATS JetStream.
+
+Read `workflow_runner` first. `channels` has the subscriptions of actors, and `subscribers` those of clients.
+`publishing` orders subscribing before publishing, `message_blocks` is the stored format of durable messages, and
+`consumers` shares them among hosts. `durable.messages` delivers them.
+"""

@@ -125,7 +125,7 @@ class Channels:
         self._offered, self._groups = None, {}
 
     def changed(self, key: EntryKey, touched: Touched) -> bool:
-        """Takes a change of an entry in the system `_mesh`. Returns True if former names of actions have changed."""
+        """Handles a change of an entry in the system `_mesh`. Returns True if former action names have changed."""
         self._of_instances.changed(key, touched)
         version = self._former.version
         self._former.changed(key, touched)
@@ -141,7 +141,7 @@ class Channels:
     def activated(self, definition: ActorDefinition, now_ns: int) -> None:
         """Subscribes an instance of a template when it is activated."""
         if definition.channels and definition.address.parent:
-            with suppress(ReplicationError):  # a read-only node says so in the reply to the call itself
+            with suppress(ReplicationError):  # a read-only node reports its state in the reply to the call
                 for topic in dict.fromkeys(channel.topic for channel in definition.channels):
                     self._replace(self._of_instances, definition, topic)
 

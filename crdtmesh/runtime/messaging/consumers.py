@@ -82,7 +82,7 @@ def consumers_of(
 
 
 class Balancer:
-    """Chooses consumers for one shared group, at the owner of its queue. It is true while it has messages in flight."""
+    """Chooses consumers for a shared group, at the owner of its queue. It is truthy while messages are in flight."""
 
     def __init__(self) -> None:
         self._position = 0
@@ -98,7 +98,7 @@ class Balancer:
         return bool(self._held)
 
     def offer(self, consumers: Sequence[Consumer], *, now_ns: int) -> int:
-        """Takes the present consumers, and returns how many more messages they accept. Complexity: O(consumers)."""
+        """Sets the current consumers, and returns how many more messages they accept. Complexity: O(consumers)."""
         self._avoided_ns = {each: until_ns for each, until_ns in self._avoided_ns.items() if until_ns > now_ns}
         working = [each for each in consumers if self._stalled_ns.get(each, now_ns + 1) > now_ns]
         self._active = [each for each in working if each not in self._avoided_ns] or list(consumers)

@@ -61,7 +61,7 @@ class Message(NamedTuple):
         name: its operation id, in bytes.
         type_url, payload: the parts of an Any.
         publisher: the actor that sent it; None for a client.
-        answers: the publisher's action that is called with the answer; empty for none.
+        answers: the reply action: the publisher's action that receives the subscriber's result. Empty for none.
     """
 
     place: int

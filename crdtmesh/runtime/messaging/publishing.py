@@ -159,7 +159,7 @@ class Publishing:
             return False
         is_new = Channel(topic, DEFAULT_ACTION) not in self._channels.durable.of_actor(actor)
         try:
-            # Also if it exists, so that it survives an earlier removal that has not arrived here yet.
+            # Added even if it exists, so that it survives an earlier removal that has not arrived here yet.
             self._channels.durable.change(actor, topic, add=[DEFAULT_ACTION])
         except ReplicationError as error:
             code, words = refusal(error)
@@ -194,7 +194,7 @@ class Publishing:
         return self._router.admit(self._replies.caller(caller), call, now_ns=self._kernel.now_ns)
 
     def _run(self, turn: Turn, step: Callable[[], bool], *, is_ordered: bool = False) -> None:
-        """Runs a step now, or until it is done. If it is ordered, the requests that wait go first."""
+        """Runs a step now, and again until it returns True. With `is_ordered`, waiting requests go first."""
         if is_ordered and self._waiting:
             self.tick(now_ns=self._kernel.now_ns)
         if not step():

@@ -1,8 +1,8 @@
-"""Subscriptions of clients: which clients of this node, and which other nodes, listen to a topic.
+"""Subscriptions of clients: which clients of this node, and which other nodes, subscribe to a topic.
 
-A node announces which topics its clients listen to. So a publisher's node sends one message to each node that has
-any, and that node passes it to all of its own. A message arrives at most once, as in every channel: a node that can't
-be reached now is not told later.
+Each node announces the topics that its clients subscribe to. A publisher's node sends one copy of a message to each
+node with subscribers, and that node delivers it to its own clients. Delivery is at most once: a message is not sent
+later to a node that is unreachable now.
 """
 
 from collections.abc import Mapping, Sequence
@@ -12,33 +12,33 @@ from crdtmesh.runtime.definition import check_name
 from crdtmesh.runtime.errors import SubscriptionRefused
 from crdtmesh.runtime.messages import CallerId, ChannelMessage
 
-# Each is a few hundred bytes here. The topics stand in announcements, which every node holds: 256 KiB at worst.
+# Subscribed clients of one node. Their topics are part of its announcement, which every node stores: up to 256 KiB.
 SUBSCRIBERS_MAX: Final = 1_024
 
 
 class Topic(NamedTuple):
-    """A channel of an actor system."""
+    """A topic within an actor system."""
 
     system: str
     name: str
 
 
 class Subscribers:
-    """The clients that listen, here and elsewhere."""
+    """The subscribed clients of this node, and the other nodes that have subscribed clients."""
 
     def __init__(self) -> None:
-        # Dicts for their order.
+        # Dicts are used as ordered sets.
         self._here: dict[Topic, dict[CallerId, None]] = {}
         self._topic_of: dict[CallerId, Topic] = {}
         self._nodes: dict[Topic, tuple[str, ...]] = {}
         self._messages: list[tuple[CallerId, ChannelMessage]] = []
 
     def add(self, subscriber: CallerId, topic: Topic) -> bool:
-        """A client of this node listens from now on; whether it is the first one of its topic.
+        """Subscribes a client of this node. Returns True if it is the topic's first subscriber here.
 
         Raises:
-            RegistrationRefused: the topic's name can't be one.
-            SubscriptionRefused: there are too many.
+            RegistrationRefused: the name of the system or the topic is invalid.
+            SubscriptionRefused: this node has too many subscribers.
         """
         check_name("actor system", topic.system)
         check_name("topic", topic.name)
@@ -50,7 +50,7 @@ class Subscribers:
         return len(listeners) == 1
 
     def remove(self, subscriber: CallerId) -> bool:
-        """A client listens no more; whether it was the last one of its topic."""
+        """Unsubscribes a client. Returns True if it was the topic's last subscriber here."""
         topic = self._topic_of.pop(subscriber, None)
         if topic is None:
             return False
@@ -61,11 +61,11 @@ class Subscribers:
         return not listeners
 
     def topics(self) -> Sequence[Topic]:
-        """The topics that clients of this node listen to, sorted."""
+        """Returns the topics that this node's clients subscribe to, sorted."""
         return sorted(self._here)
 
     def remote_offers_changed(self, topics: Mapping[str, Sequence[Topic]]) -> None:
-        """Takes the topics that clients of the other live nodes listen to, by node."""
+        """Replaces the topics that the clients of each other live node subscribe to."""
         nodes: dict[Topic, list[str]] = {}
         for node in sorted(topics):
             for topic in topics[node]:
@@ -73,15 +73,15 @@ class Subscribers:
         self._nodes = {topic: tuple(names) for topic, names in nodes.items()}
 
     def nodes(self, topic: Topic) -> tuple[str, ...]:
-        """The other nodes that have a listener."""
+        """Returns the other nodes that have a subscriber of a topic."""
         return self._nodes.get(topic, ())
 
     def deliver(self, topic: Topic, message: ChannelMessage) -> None:
-        """Passes a message to the clients of this node. Complexity: O(listeners)."""
+        """Queues a message for this node's subscribers of a topic. Complexity: O(subscribers)."""
         for subscriber in self._here.get(topic, ()):
             self._messages.append((subscriber, message))
 
     def take(self) -> list[tuple[CallerId, ChannelMessage]]:
-        """Takes the messages that are to be passed on, and leaves none."""
+        """Returns and clears the queued messages."""
         messages, self._messages = self._messages, []
         return messages

@@ -1,9 +1,11 @@
 """Workflow runner: runs a turn's workflow in Spawn's order: side effects, a broadcast, then a pipe or a forward.
 
-All of it begins when the turn's reply may leave, that is behind the commit of all that the turn could have seen.
-Effects and messages are calls that nobody waits for; that one failed is an event. A route is a call whose reply the
-caller gets in the place of the first actor's own. The first actor's turn has had its effect however the route ends, so
-a failure of the route is `unknown` to the caller.
+A workflow starts when the turn's reply could be sent, which is after the commit of everything that the turn could have
+seen. Side effects and messages are one-way calls, and a failure emits `OneWayCallFailed`. A route (pipe or forward) is
+a call whose reply replaces the first actor's reply. The first actor's turn has taken effect however the route ends, so
+a failed route has the outcome `unknown`.
+
+All other calls that the node makes itself, such as those of timers and schedules, also go through this module.
 
 Timers and schedules make their calls from here too: this is the node as a caller.
 """
@@ -32,18 +34,18 @@ from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.workflow import Broadcast, Route, RouteKind
 
 HOPS_MAX: Final = 32
-"""Pipes and forwards in a row. A chain of stages is shorter; a cycle would go on until the caller's deadline."""
+"""The longest chain of pipes and forwards. Without a limit, a cycle would run until the caller's deadline."""
 
 MS_NS: Final = 1_000_000
 
 _ROUTE_FAILED: Final = " ran, and the call that it routed to failed: "
 
 Done = Callable[[CallFailure | str], None]
-"""Is told how a call of the node ended: how it failed, or the type URL of its reply."""
+"""Callback for the end of a call that the node made. It gets the failure, or the type URL of the reply."""
 
 
 class WorkflowRunner:
-    """The node as a caller of actors."""
+    """Runs workflows, and makes the calls that originate in the node itself."""
 
     def __init__(
         self,
@@ -70,12 +72,12 @@ class WorkflowRunner:
         self._done: dict[int, Done] = {}
         self._confirming: set[EntryKey] = set()
         self._reads: dict[int, Callable[[bytes], None]] = {}
-        # By the numbers of the calls that they wait for: their own, below zero.
+        # Turns that wait for a routed call, by that call's id, which is the negated number of the turn.
         self._routed: dict[int, Turn] = {}
         self._alone: dict[int, tuple[ActorAddress, str]] = {}
 
     def run(self, *, now_ns: int) -> None:
-        """Runs the workflows of finished turns, and takes the replies to its own calls, until nothing is left."""
+        """Runs the workflows of finished turns and handles replies to the node's calls, until neither is left."""
         while self._replies.flowing or self._caller.out is not None:
             turns, self._replies.flowing = self._replies.flowing, []
             for turn in turns:
@@ -94,7 +96,7 @@ class WorkflowRunner:
         done: Done | None = None,
         timeout_ms: int = 0,
     ) -> int:
-        """A call by the node itself; gives its number."""
+        """Makes a call from the node itself. Returns the call's number."""
         self._last = number = self._last + 1
         if done is not None:
             self._done[number] = done
@@ -105,17 +107,17 @@ class WorkflowRunner:
         return number
 
     def read_reply(self, number: int, read: Callable[[bytes], None]) -> None:
-        """Has `read` told the bytes of the reply to a call that was just made, before its `done` is called."""
+        """Passes the reply payload of a call that was just made to `read`, before the call's `done` runs."""
         self._reads[number] = read
 
     def change(self, update: Update, left: tuple[DurableCall, ...], *, now_ns: int, done: Done) -> None:
-        """An update by the node itself, which may leave calls in a value that all voters agree on."""
+        """Makes an update from the node itself. A linearizable register stores the given outbox calls with it."""
         self._last = number = self._last + 1
         self._done[number] = done
         self._router.take_update(self._caller, number, update, left=left, now_ns=now_ns)
 
     def confirm(self, key: EntryKey, now_ns: int) -> None:
-        """Has a value confirmed under a new ballot, unless that is under way."""
+        """Starts a majority confirmation of a value, unless one is already in flight."""
         if key not in self._confirming:
             self._confirming.add(key)
             update = Update(key, (), wants_value=False)
@@ -134,7 +136,7 @@ class WorkflowRunner:
         done: Done | None = None,
         timeout_ms: int = 0,
     ) -> None:
-        """A command to another node, which is within reach; see `commands`."""
+        """Sends a command to a reachable node; see `node_commands`."""
         self._last = number = self._last + 1
         if done is not None:
             self._done[number] = done
@@ -150,7 +152,7 @@ class WorkflowRunner:
         timeout_ms: int,
         now_ns: int,
     ) -> None:
-        """Calls `read` with another node's answer to a command; not at all if the node does not answer."""
+        """Sends a command to another node, and passes the response payload to `read`, or empty bytes if it fails."""
         self._last = number = self._last + 1
         self._reads[number] = read
         self._command(node, (number, ActorAddress("", node), command, "", payload, timeout_ms, None), now_ns)
@@ -224,7 +226,7 @@ class WorkflowRunner:
         self.tell_listeners(Topic(source.system, broadcast.channel), message, now_ns=now_ns)
 
     def tell_listeners(self, topic: Topic, message: ChannelMessage, *, now_ns: int) -> None:
-        """Passes a message to all clients that listen, on this node and on others. Complexity: O(listeners)."""
+        """Sends a message to the subscribed clients on all nodes. Complexity: O(subscribers)."""
         self._subscribers.deliver(topic, message)
         address, extra = ActorAddress(topic.system, topic.name), CallExtra({}, message.publisher)
         for node in self._subscribers.nodes(topic):
@@ -232,7 +234,7 @@ class WorkflowRunner:
                 self.ask(node, address, MESSAGE, message.type_url, message.payload, extra=extra, now_ns=now_ns)
 
     def message_came(self, turn: Turn, channel: ActorAddress, now_ns: int) -> None:
-        """An actor of another node has published."""
+        """Delivers a message that was published on another node to this node's clients."""
         _, _, _, type_url, payload, _, extra = turn.call
         publisher = None if extra is None else extra.caller
         self._subscribers.deliver(Topic(channel.system, channel.name), ChannelMessage(type_url, payload, publisher))
@@ -255,13 +257,13 @@ class WorkflowRunner:
         self._router.take(self._caller, (call,), now_ns=now_ns)
 
     def unroute(self, turn: Turn, now_ns: int) -> None:
-        """Nobody waits for the reply to a routed call, so nobody is to work on it."""
+        """Cancels a turn's routed call, because the original caller no longer waits for the reply."""
         if self._routed.pop(-turn.number, None) is not None:
             self._replies.reply(turn, "", b"")
             self._router.cancel(self._caller, (-turn.number,))
 
     def _settle(self) -> None:
-        """Takes the replies to calls of the node."""
+        """Handles the replies to the node's own calls."""
         out, self._caller.out = self._caller.out, None
         if out is None:
             return
@@ -275,7 +277,7 @@ class WorkflowRunner:
             if routed is not None:
                 message = failure.message
                 if _ROUTE_FAILED not in message:
-                    # Of a chain of routes the last one that ran says it for all before it.
+                    # In a chain of routes, only the last actor that ran is named.
                     message = f"actor {routed.call[1]}{_ROUTE_FAILED}{message}"
                 self._replies.fail(routed, failure.code, Outcome.UNKNOWN, message)
             elif alone := self._alone.get(failure.id):

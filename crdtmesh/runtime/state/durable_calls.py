@@ -1,23 +1,25 @@
-"""Kept calls: a call that a turn asks for, for later or for sure, is written in the event that writes the turn's state.
+"""Transactional outbox for durable calls.
 
-A node may be killed between any two commits. Kept by a commit of its own, a call could be missing beside the state that
-its turn left. The caller would repeat under its operation id and hear "done", and nobody would make the call. So
+A call that a turn requests with a delay or with `keep=True` is written atomically with the turn's state. With two
+separate commits, a crash could store the state and lose the call. The caller's retry would then be deduplicated by its
+operation id, and the call would never run. The rules are:
 
-1. the calls that a turn leaves are part of its write: beside a replicated state (`replication.state.durable_calls`),
-   and inside the value of an opaque one that voters agree on (`state_lineage`), which takes its calls along if it
-   loses;
-2. a call leaves the value only when a majority has confirmed it;
-3. the event that takes it out of the value puts it beside the state, from where it is made (`durable.scheduler`);
-4. callers wait for that event, also those that repeat a call that was done. So nobody has to wake an actor whose node
-   died: the next activation moves out the calls that it finds;
-5. each call has an operation id, made of its turn and of its request: a call that is moved out twice, or made twice,
-   has one effect.
+1. A turn's outbox calls are part of its write. For a CRDT state they are companion entries
+   (`replication.state.durable_calls`). For an opaque state that is written under ballots they are embedded in the value
+   (`state_lineage`), so they are discarded if the value loses.
+2. An embedded call is relayed only after a majority has confirmed the value.
+3. One replication event removes the call from the value and creates its companion entry, from which `durable.scheduler`
+   runs it.
+4. Replies wait for that event, including replies to deduplicated retries. An actor whose node has died therefore need
+   not be woken: its next activation relays the calls that it finds.
+5. Each call has an operation id, derived from its turn and its content. A call that is relayed twice or run twice
+   therefore takes effect once.
 
-`tests/property/kept_call_model.py` tries these rules in all orders of steps, and shows the failure without each.
+`tests/property/kept_call_model.py` checks these rules in all interleavings, and shows the failure without each.
 
-A call has a *kind*, which gives its origin and the meaning of its end. Another kind joins by a name in `CallKind`: the
-facts that it needs of its calls stand in `CallDetails`, `durable.scheduled_calls` keeps the calls,
-`durable.scheduler` makes them and gives them up, and `durable.dead_letters` has the reason for a week.
+A call's *kind* says where it came from and what its completion means. To add a kind, add a name to `CallKind` and put
+its data in `CallDetails`. `durable.scheduled_calls` stores calls, `durable.scheduler` runs them, and
+`durable.dead_letters` keeps the reason of a final failure for a week.
 """
 
 import enum
@@ -44,29 +46,29 @@ CANCEL_COMMAND: Final = "\x1fcancel"
 
 
 class CallKind(enum.StrEnum):
-    """The origin of a kept call, as lists of calls show it."""
+    """The origin of a durable call, as shown in call lists."""
 
     CALL = "call"
-    """A turn or a client asked for it, for later or for sure."""
+    """A turn or a client requested it, with a delay or with `keep=True`."""
     TIMER = "timer"
     SCHEDULE = "schedule"
     JOB = "job"
     MESSAGE = "message"
     EVENT = "event"
-    """An actor that follows others does not take it."""
+    """An event that a projection fails to apply."""
 
 
 ASKED_NOTE: Final = "asked_ms"
-"""Among the notes of a call that is due by every clock: when it was asked for, in Unix milliseconds."""
+"""The note that holds a job's submission time, in Unix milliseconds. A job's key has no real due time."""
 
 
 class CallDetails(NamedTuple):
-    """The facts kept of a call beside its actor's input. Older nodes skip calls that have any of them.
+    """Details that are stored with a call. Older nodes skip calls that have any details.
 
     Attributes:
         kind: the origin of the call.
-        by: the caller that asked for it, where that was no actor.
-        notes: the facts that its kind has to know when it ends.
+        by: the client that requested the call; empty if an actor did.
+        notes: data that is specific to the kind, and is needed when the call completes.
     """
 
     kind: CallKind = CallKind.CALL
@@ -77,16 +79,16 @@ class CallDetails(NamedTuple):
 NOTHING: Final = CallDetails()
 
 ANSWERS: Final = "answers"
-"""The note of a message that names the publisher's action which is called with the listener's answer."""
+"""The note that names a message's reply action, which receives the subscriber's result."""
 
 
 class DurableCall(NamedTuple):
-    """A call as a turn leaves it.
+    """An outbox call.
 
     Attributes:
         at_ms: when it is due, in Unix milliseconds.
         name: its operation id.
-        call: the value that `plain` makes of it; for a message the key of its block, and its element there.
+        call: the stored form, from `plain`. For a message, the key of its block and its element in that block.
     """
 
     at_ms: int
@@ -95,11 +97,11 @@ class DurableCall(NamedTuple):
 
     @property
     def place(self) -> str:
-        """Its name beside the state."""
+        """The name of the call's companion entry."""
         return place_of(self.at_ms, self.name)
 
     def part(self, state: EntryKey) -> Part:
-        """The change that puts it beside a state."""
+        """Returns the change that stores the call in a companion entry of a state."""
         match self.call:
             case (str(block), message):
                 return EntryKey(state.system, block, BLOCK_TYPE), [Operation("add", (message,))]
@@ -107,12 +109,12 @@ class DurableCall(NamedTuple):
 
 
 def place_of(at_ms: int, name: str) -> str:
-    """The name of a call beside the state that it was left with."""
+    """Returns the name of a call's companion entry: its due time, then its operation id."""
     return f"{at_ms:016x}\x1f{name}"
 
 
 def parts_beside(state: EntryKey, calls: Iterable[DurableCall]) -> list[Part]:
-    """The changes that put calls beside a state, one for each entry."""
+    """Returns the changes that store calls in companion entries of a state, one change for each entry."""
     found: dict[EntryKey, list[Operation]] = {}
     for call in calls:
         key, operations = call.part(state)
@@ -129,13 +131,13 @@ def plain(
     caller: Sequence[str] | None,
     about: CallDetails = NOTHING,
 ) -> PlainValue:
-    """A call as a value, which `durable.scheduled_calls` reads."""
+    """Returns the stored form of a call, which `durable.scheduled_calls` reads."""
     call = [list(actor), action, type_url, payload, dict(metadata), None if caller is None else list(caller)]
     return call if about == NOTHING else [*call, [about.kind.value, about.by, dict(about.notes)]]
 
 
 def about_in(value: Any) -> CallDetails:
-    """The facts that `plain` has written about a call; a kind that a newer version has is read as a plain call."""
+    """Parses the details that `plain` has stored. A kind from a newer version is read as `CallKind.CALL`."""
     match value:
         case (str(kind), str(by), Mapping() as notes):
             return CallDetails(next((each for each in CallKind if each == kind), CallKind.CALL), by, notes)
@@ -170,16 +172,16 @@ def cancelled_keys(payload: bytes) -> list[EntryKey]:
 
 
 def turn_name(actor: Sequence[str], operation: str) -> str:
-    """The prefix of the names of all calls that a turn leaves; the same when the turn is repeated.
+    """Returns the prefix of the operation ids of a turn's outbox calls. A retry of the turn has the same prefix.
 
     Args:
         actor: the actor whose turn it is.
-        operation: its operation id, or a text that no other turn has.
+        operation: the turn's operation id or, if it has none, any string that is unique to the turn.
     """
     return blake2b("\0".join((*actor, operation)).encode(), digest_size=_TURN_BYTES).hexdigest()
 
 
 def call_name(turn: str, number: int, actor: Sequence[str], action: str, payload: bytes) -> str:
-    """The operation id of a call: another one if a repeated turn asks for something else in its place."""
+    """Returns an outbox call's operation id. It differs if a retried turn requests a different call instead."""
     asked = "\0".join((str(number), *actor, action)).encode()
     return f"{turn}-{blake2b(asked + payload, digest_size=_CALL_BYTES).hexdigest()}"

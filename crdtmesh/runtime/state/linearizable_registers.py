@@ -1,13 +1,13 @@
-"""Agreed values: plain values that all voters agree on, kept as an opaque state is and written under the same ballots.
+"""Linearizable registers: plain values that are stored like opaque states, and written under the same ballots.
 
-`compare_and_set` and `swap` make one of a register, and every later change of the entry goes by a ballot too. None
-stands for nothing: a removal is a write with a stamp, so that an older write that arrives late is not back.
+The first `compare_and_set` or `swap` makes a register linearizable, and all later changes of the entry need a ballot. A
+removal is a stamped write of None, so that an older write that arrives late cannot resurrect the value.
 
     register    [AGREED_URL, version and canonical bytes of the value, tags with stamps and operation ids]
 
-A *version* is made of the stamp of its write: the counter of the ballot, and the number of the write under it. So it
-grows with each write, regardless of the clocks, also past a removal or an expiry of which nothing is left: voters keep
-their promises of ballots.
+A *version* combines the counter of the write's ballot with the write's number under that ballot. It increases with
+every write, regardless of clocks. It also increases across a removal or expiry that leaves nothing stored, because
+voters keep their promises.
 """
 
 from collections.abc import Mapping
@@ -27,11 +27,11 @@ _NOTHING: Final = values.encode(None)
 
 
 class RegisterValue(NamedTuple):
-    """The content of a register, as a user means it.
+    """The content of a register as users see it.
 
     Attributes:
-        value: plain; an opaque state as type URL, bytes and tags; None for nothing.
-        version: of an agreed value; 0 for any other.
+        value: the plain value, or None if the register is empty. An opaque state is [type URL, bytes, tags].
+        version: the version of a linearizable register; 0 for other registers.
     """
 
     value: PlainValue
@@ -39,10 +39,10 @@ class RegisterValue(NamedTuple):
 
 
 def state_of(value: PlainValue, version: int) -> OpaqueState:
-    """The form in which an agreed value is kept; that of an actor's state for one that is written out as such.
+    """Returns the stored form of a register's value. A value in the format of an actor's state is stored as such.
 
     Raises:
-        InvalidValue: it is no plain value.
+        InvalidValue: the value is not a plain value.
     """
     if opaque.is_state(value):
         return opaque.from_plain(value)
@@ -50,7 +50,7 @@ def state_of(value: PlainValue, version: int) -> OpaqueState:
 
 
 def found_in(kept: Any) -> RegisterValue:
-    """The plain value and the version that the value of a register stands for."""
+    """Decodes the stored form of a register into its plain value and version."""
     value = plain(kept)
     return RegisterValue(
         value, 0 if kept is value or kept[0] != AGREED_URL else int.from_bytes(kept[1][:VERSION_BYTES], "big")
@@ -58,7 +58,7 @@ def found_in(kept: Any) -> RegisterValue:
 
 
 def current(entry: EntryView | None) -> tuple[PlainValue, Ballot | None]:
-    """The plain value of a register, and the ballot under which it was written; None for one without a ballot."""
+    """Returns a register's plain value, and the ballot under which it was written (None if there was none)."""
     kept = None if entry is None else opaque.current(entry.store)
     history = opaque.lineage_of(kept)
     value = None if entry is None or entry.is_hidden else plain(kept)
@@ -66,13 +66,13 @@ def current(entry: EntryView | None) -> tuple[PlainValue, Ballot | None]:
 
 
 def standing_history(entry: EntryView | None) -> Lineage:
-    """The history of a state that is there; none of one that was removed, or is over."""
+    """Returns the lineage of a state, or NO_LINEAGE if the state is absent, removed or expired."""
     kept = None if entry is None or entry.is_hidden else current_state(entry.store)
     return opaque.NO_LINEAGE if is_nothing(kept) else opaque.lineage_of(kept)
 
 
 def is_nothing(kept: Any) -> bool:
-    """Whether the value of a register is none, or says that there is none any more."""
+    """Whether a register's stored value is absent or a removal marker."""
     match kept:
         case [str(type_url), bytes(data), Mapping()]:
             return type_url == AGREED_URL and data[VERSION_BYTES:] == _NOTHING
@@ -85,9 +85,9 @@ def version_of(ballot: Ballot, number: int) -> int:
 
 
 def ballot_in(store: RegisterStore) -> Ballot:
-    """The ballot that the value in a register shows; the next one has to be above it.
+    """Returns the ballot of a register's current value. The next ballot must be higher.
 
-    Nodes of commit afffa618 make versions by the time, which may be above the ballot of the write.
+    Nodes of commit afffa618 derive versions from the clock, so a version may imply a higher ballot than its stamp.
     """
     kept = current_state(store)
     ballot = opaque.lineage_of(kept).ballot

@@ -1,10 +1,9 @@
-"""Opaque state: the two parts of an Any and its tags, kept as bytes in a register.
+"""Opaque state: a protobuf Any and its tags, stored as bytes in a register.
 
-It is kept as the value of a register whose concurrent values stay until a write has seen them all (`LWWRegister`).
-They come about only when two nodes ran the actor at once: while their views of the members differed, or in a split. The
-value with the greatest stamp (`state_lineage`), then with the greatest hybrid time, is the state. The others are
-*losers*, which the next write supersedes. Before it does, they are put aside under the same key, in a map from their
-hybrid time to their values, for people to look at.
+The register (`LWWRegister`) keeps concurrent values until a write has seen them all. They arise only if two nodes ran
+the actor at once, because their membership views differed or during a partition. The value with the greatest stamp
+(`state_lineage`), and then the greatest hybrid time, is the state. The others are *losing siblings*. Before the next
+write supersedes them, they are saved for inspection in a map under the same key, indexed by hybrid time.
 
     register    [type_url, data, {tag: text, "crdtmesh.stamps": bytes, "crdtmesh.operations": bytes,
                  "crdtmesh.calls": [[due, name, call]], "crdtmesh.events": bytes,
@@ -57,16 +56,16 @@ __all__ = [
 ]
 
 LOSERS_TYPE: Final = "LWWMap"
-"""The data type of the entry that keeps losers, under the key of the state."""
+"""The CRDT of the entry that saves losing siblings. The entry has the same key as the state."""
 
 
 class OpaqueState(NamedTuple):
-    """The parts of a `google.protobuf.Any`, passed on as they came, and Spawn's tags.
+    """The fields of a `google.protobuf.Any`, stored unchanged, and Spawn's tags.
 
     Attributes:
         type_url: never rewritten, since SDKs find their class by it; empty when there is no state.
-        data: the bytes that belong to it.
-        tags: Spawn's, replaced as a whole.
+        data: the serialized state.
+        tags: Spawn's tags. A write replaces all of them.
     """
 
     type_url: str = ""
@@ -74,7 +73,7 @@ class OpaqueState(NamedTuple):
     tags: Mapping[str, str] = MappingProxyType({})
 
     def followed_by(self, later: "OpaqueState") -> "OpaqueState":
-        """The state and tags after an answer: a state that the answer leaves out stays, its tags always replace."""
+        """Applies a turn's result. The state is kept if the result omits it; the tags are always replaced."""
         return later if later.type_url else later._replace(type_url=self.type_url, data=self.data)
 
 
@@ -83,7 +82,7 @@ NO_STATE: Final = OpaqueState()
 
 
 def to_plain(state: OpaqueState, history: Lineage = NO_LINEAGE) -> PlainValue:
-    """The value that stands in the register."""
+    """Returns the value to store in the register, with the lineage embedded in its tags."""
     tags: dict[str, PlainValue] = dict(state.tags)
     if history.stamps:
         tags[STAMPS_TAG] = history.stamps
@@ -105,9 +104,10 @@ def to_plain(state: OpaqueState, history: Lineage = NO_LINEAGE) -> PlainValue:
 
 
 def from_plain(value: Any) -> OpaqueState:
-    """The state that a register's value stands for; no state for a value that is none of ours.
+    """Decodes a register's value. Returns NO_STATE if it is not in the format of an opaque state.
 
-    Somebody may have set the register directly (`State.Update`); the actor begins anew, and its next write mends it.
+    That happens if a client has set the register directly (`State.Update`). The actor then starts without a state, and
+    its next write repairs the register.
     """
     match value:
         case [str(type_url), bytes(data), Mapping() as tags]:
@@ -117,12 +117,12 @@ def from_plain(value: Any) -> OpaqueState:
 
 
 def is_state(value: Any) -> bool:
-    """Whether a register's value is one that an actor's state is kept as."""
+    """Whether a register's value is in the format of an opaque state."""
     return isinstance(value, list | tuple) and len(value) == 3 and isinstance(value[2], Mapping)
 
 
 def lineage_of(value: Any) -> Lineage:
-    """The history in a register's value; none for a value without a ballot."""
+    """Returns the lineage that is embedded in a register's value, or NO_LINEAGE if there is none."""
     match value:
         case [str(), bytes(), Mapping() as tags]:
             stamps, operations = tags.get(STAMPS_TAG, b""), tags.get(OPERATIONS_TAG, b"")
@@ -145,23 +145,24 @@ def _calls(kept: Any) -> tuple[DurableCall, ...]:
 
 
 def lineage_in(store: RegisterStore) -> Lineage:
-    """The history of the value that stands in a register."""
+    """Returns the lineage of a register's winning value."""
     return lineage_of(current_state(store))
 
 
 def losers(store: RegisterStore) -> list[tuple[str, OpaqueState]]:
-    """The values that were written concurrently and are not the state: (stamp, value), the latest first."""
+    """Returns the losing siblings of a register as (hybrid time and writer, value), latest first."""
     if len(store) < 2:
         return []
     return [(f"{cell[0]:016x}-{cell[1].hex()}", from_plain(decoded(cell))) for cell in by_rank(store)[1:]]
 
 
 def undecided(store: RegisterStore) -> list[OpaqueState]:
-    """The losers that the actor itself decides about, the latest first: those that no ballot has decided about.
+    """Returns the losing siblings that are passed to the actor's `resolve` action, latest first.
 
-    A value of a lower ballot than the state's was overtaken. Its callers are told `not_applied`, and call again:
+    Siblings with a lower ballot than the state's are excluded. They were preempted, so their callers get `not_applied`
+    and retry:
 
-        A writes x behind a cut. B goes on without it. If B's actor merged x, the second try would do it twice.
+        A writes x during a partition, and B continues without it. If B merged x, the retry would apply it twice.
     """
     if len(store) < 2:
         return []
@@ -171,9 +172,10 @@ def undecided(store: RegisterStore) -> list[OpaqueState]:
 
 
 def given_way(store: RegisterStore) -> list[tuple[str, Any]]:
-    """The values that a node agreed on alone, and that lost against the others: (stamp, kept value), latest first.
+    """Returns the unstamped siblings that lost to a stamped value, as (hybrid time and writer, stored value).
 
-    A value that was over at some time is no loss.
+    A node wrote these on its own, before it yielded to this mesh. The latest comes first. Values with an expiry time
+    are left out, because they were not meant to last.
     """
     if len(store) < 2 or not lineage_in(store).stamps:
         return []
@@ -187,5 +189,5 @@ def given_way(store: RegisterStore) -> list[tuple[str, Any]]:
 
 
 def set_aside(stamp: str, loser: OpaqueState) -> Operation:
-    """The operation by which a loser is kept; the same one on every node that does it."""
+    """Returns the operation that saves a losing sibling. Every node produces the same operation."""
     return Operation("put", (stamp, to_plain(loser)))

@@ -1,13 +1,13 @@
-"""History of an opaque state: the stamps that order its writes, the operation ids that were done in it, kept calls.
+"""Lineage of an opaque state: the stamps that order its writes, its applied operation ids, and its outbox calls.
 
-It is kept inside the value, so that it is lost with the value:
+The lineage is embedded in the value, so that it is discarded if the value loses:
 
-    Call 7 writes at n0 and loses against a write of n1. If its id were kept beside the value, a repeat of call 7 would
-    be told that it was done.
+    Call 7 writes at n0 and loses to a write of n1. If its id were stored outside the value, a retry of call 7 would
+    be deduplicated, although its effect is lost.
 
-A stamp is the ballot of an activation and the number of its write, as bytes in their order. The first one is that of
-the value; the others are the last writes of earlier activations that it went on from, the latest first. By them the
-node of an overtaken activation learns whether one of its writes counts.
+A stamp is an activation's ballot followed by the number of its write, encoded so that byte order is write order. The
+first stamp is the value's own. The others, latest first, are the last writes of earlier activations that the value
+builds on. From them, a preempted activation learns whether its in-doubt writes took effect.
 """
 
 from hashlib import blake2b
@@ -24,20 +24,23 @@ _COUNT_BYTES: Final = 8
 _STAMP_BYTES: Final = BALLOT_BYTES + _COUNT_BYTES
 
 NUMBER_BITS: Final = 10
-"""Of the number of a write, where it stands behind the counter of its ballot in a version.
+"""The low bits of a version, which hold the number of the write. The high bits hold the ballot's counter.
 
-Counters follow the milliseconds since 1970. So versions stay below 2**53 until the year 2248: numbers that every
-language reads from JSON.
+Counters track Unix time in milliseconds, so versions stay below 2**53 until the year 2248. Every language can read such
+numbers from JSON exactly.
 """
 
 WRITES_MAX: Final = (1 << NUMBER_BITS) - 1
-"""After so many writes an activation takes a new ballot. Two ballots of one entry differ in their counters, so no two
-writes have one version. The last number is for an update that has to make another write again before its own."""
+"""After this many writes an activation takes a new ballot.
 
-# An activation that is overtaken asks within seconds, while there are one or two new ones.
+Two ballots of one entry have different counters, so no two writes have the same version. The last number is reserved
+for an update that must repropose another write before its own.
+"""
+
+# Stamps in a lineage. A preempted activation checks within seconds, when it has only one or two successors.
 _STAMPS_MAX: Final = 4
 
-# Of an operation: the second until which its id is kept, and a hash of the id.
+# Each operation is stored as the Unix second at which its id expires, followed by a hash of the id.
 _SECOND_BYTES: Final = 4
 _OPERATION_BYTES: Final = 12
 
@@ -45,7 +48,7 @@ NO_STAMP: Final = b""
 
 
 def stamp(ballot: bytes, number: int) -> bytes:
-    """The stamp of an activation's write: its ballot as bytes, and the number of the write, counted from 0."""
+    """Returns the stamp of a write: the encoded ballot, then the write's number under that ballot, from 0."""
     return ballot + number.to_bytes(_COUNT_BYTES, "big")
 
 
@@ -53,12 +56,12 @@ class Lineage(NamedTuple):
     """The record of the writes that led to a value.
 
     Attributes:
-        stamps: one after the other; none for a value that was written without a ballot.
-        operations: the ids under which operations were done, the oldest first.
-        until_ms: when the value is over, in milliseconds since 1970; 0 for never.
-        calls: that its turns have left, and that were not moved out yet.
-        events: of the actor, the latest ones.
-        places: up to where it has the events of those that it follows.
+        stamps: concatenated stamps, latest first; empty for a value that was written without a ballot.
+        operations: the expiry times and hashes of applied operation ids, oldest first.
+        until_ms: when the value expires, in Unix milliseconds; 0 for never.
+        calls: the outbox calls that have not been relayed yet.
+        events: the tail of the actor's history.
+        places: a projection's most recent offsets (`history.offsets`).
         rows: the latest rows of its views; None if it has no table.
         pins: the durable tasks that it has applied and that may still be stored (`turns.task_pins`).
     """
@@ -74,7 +77,7 @@ class Lineage(NamedTuple):
 
     @property
     def stamp(self) -> bytes:
-        """The stamp of the value: of two values the one with the greater stamp is the state."""
+        """The value's own stamp. Of two concurrent values, the greater stamp wins."""
         return self.stamps[:_STAMP_BYTES]
 
     @property
@@ -88,7 +91,7 @@ class Lineage(NamedTuple):
         return int.from_bytes(self.stamps[BALLOT_BYTES:_STAMP_BYTES], "big")
 
     def written(self, new: bytes) -> "Lineage":
-        """The history of the next value, which has this stamp."""
+        """Returns the lineage of the next value, whose stamp is `new`."""
         is_same = self.stamps[:BALLOT_BYTES] == new[:BALLOT_BYTES]
         earlier = self.stamps[_STAMP_BYTES:] if is_same else self.stamps[: _STAMP_BYTES * (_STAMPS_MAX - 1)]
         return Lineage(
@@ -96,17 +99,17 @@ class Lineage(NamedTuple):
         )
 
     def with_events(self, events: Tail) -> "Lineage":
-        """It with these events."""
+        """Returns a copy with this history tail."""
         return Lineage(
             self.stamps, self.operations, self.until_ms, self.calls, events, self.places, self.rows, self.pins
         )
 
     def following(self) -> "Lineage":
-        """The history of a value that is written without a ballot, and must not fall behind this one."""
+        """Returns the lineage for a write without a new ballot, stamped so that it still wins over this value."""
         return self.written(stamp(self.stamps[:BALLOT_BYTES], self.number + 1))
 
     def includes(self, write: bytes) -> bool | None:
-        """Whether the value went on from the write with this stamp; None when that is forgotten."""
+        """Whether the value builds on the write with this stamp; None if the lineage does not reach back that far."""
         for start in range(0, len(self.stamps), _STAMP_BYTES):
             later = self.stamps[start : start + _STAMP_BYTES]
             if later[:BALLOT_BYTES] <= write[:BALLOT_BYTES]:
@@ -114,7 +117,7 @@ class Lineage(NamedTuple):
         return None if len(self.stamps) == _STAMP_BYTES * _STAMPS_MAX else False
 
     def has_done(self, operation_id: str, *, wall_ms: int) -> bool:
-        """Whether an operation was done under this id, and its time is not over."""
+        """Whether this operation id was applied and has not expired."""
         wanted, operations = _hash(operation_id), self.operations
         place = operations.find(wanted)
         while place >= 0:
@@ -126,11 +129,14 @@ class Lineage(NamedTuple):
         return False
 
     def beginning_anew(self) -> "Lineage":
-        """The history of a state that takes the place of one which was removed."""
+        """Returns the lineage of a state that replaces a removed one: without expiry, events, offsets and rows."""
         return self._replace(until_ms=0, events=NO_EVENTS, places=b"", rows=None)
 
     def noting(self, operation_id: str, *, wall_ms: int, until_ms: int) -> "Lineage":
-        """The history with one more operation, without those whose time is over, and without the oldest ones."""
+        """Returns the lineage with one more operation id. Expired ids are dropped, and the oldest if it is full.
+
+        The id of an event delivery advances the projection's offset instead.
+        """
         if (told := told_in(operation_id)) is not None:
             return self._replace(places=noting(self.places, told, life=self.ballot.counter))
         kept, now_s = self.operations[-_OPERATION_BYTES * (OPERATION_IDS_PER_KEY_MAX - 1) :], wall_ms // 1_000
@@ -142,7 +148,7 @@ class Lineage(NamedTuple):
 
 
 NO_LINEAGE: Final = Lineage()
-"""Of a value that was written without a ballot, or by somebody else than an actor."""
+"""The lineage of a value that was written without a ballot, or not by an actor."""
 
 
 def _hash(operation_id: str) -> bytes:

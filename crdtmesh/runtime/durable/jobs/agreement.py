@@ -36,7 +36,7 @@ ROUNDS_MAX: Final = 128
 
 
 class _Round(NamedTuple):
-    """A request to the voters: for a ballot, or else to confirm the version `written`."""
+    """A request to the voters. It confirms the version `written` or, if that is None, asks for a ballot."""
 
     job: str
     written: Job | None = None
@@ -49,10 +49,10 @@ class _Cancellation(NamedTuple):
 
 
 class JobAgreement:
-    """The rounds of one node.
+    """The agreement rounds that one node runs for jobs.
 
     Args:
-        review_after: has a job reviewed again after so many nanoseconds.
+        review_after: schedules another review of a job after a delay in nanoseconds.
     """
 
     def __init__(
@@ -176,7 +176,7 @@ class JobAgreement:
         return job._replace(node=self._here, run=run, is_claimed=False, is_local=False, is_placed=False)
 
     def answered(self, event: TicketEvent) -> None:
-        """Takes the result of a round; the tickets of others are ignored."""
+        """Handles the result of a round. Tickets of other components are ignored."""
         done = self._rounds.pop(event.ticket, None)
         if done is None:
             return

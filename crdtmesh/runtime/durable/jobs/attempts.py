@@ -70,7 +70,7 @@ class Attempts:
     """Hands jobs to hosts, and turns the end of each attempt into an outcome or a retry.
 
     Args:
-        retry_after: makes a job due after so many nanoseconds, even if the wall clock is set back meanwhile.
+        retry_after: makes a job due after a delay in nanoseconds, even if the wall clock is set back meanwhile.
     """
 
     def __init__(
@@ -151,7 +151,7 @@ class Attempts:
     # --- progress
 
     def report(self, host: HostId, steps: Iterable[tuple[int, float, str]]) -> None:
-        """Takes the progress that a host's handlers have reported: turn number, fraction and text."""
+        """Records the progress that a host's handlers have reported: turn number, fraction and text."""
         for number, fraction, text in steps:
             attempt = self._attempt_at(host, number)
             if attempt is not None and 0 <= fraction <= 1:
@@ -160,7 +160,7 @@ class Attempts:
                 self._kernel.timers.arm_by(TimedTask.JOBS, max(self._kernel.now_ns, attempt.write_ns))
 
     def trace(self, host: HostId, tracebacks: Iterable[tuple[int, str]]) -> None:
-        """Takes the tracebacks of failed turns, just before the failures themselves."""
+        """Records the tracebacks of failed turns. They arrive just before the failures themselves."""
         for number, text in tracebacks:
             if (attempt := self._attempt_at(host, number)) is not None:
                 attempt.traceback = text[-TRACEBACK_CHARS_MAX:]
@@ -225,7 +225,7 @@ class Attempts:
     # --- ends
 
     def collect(self) -> None:
-        """Takes the results and failures of attempts."""
+        """Handles the results and failures of the attempts that have ended."""
         out, self._caller.out = self._caller.out, None
         if out is None:
             return

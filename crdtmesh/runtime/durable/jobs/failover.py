@@ -68,7 +68,7 @@ class Failover:
         return job.node in self.failed
 
     def is_protected(self, job: Job) -> bool:
-        """Whether another node has accepted the job without a majority, and may therefore have decided it alone.
+        """Whether another node has accepted the job without a majority, and so may have decided its outcome alone.
 
         The protection ends when that node has failed and is not a voter, for example after `members remove`.
         """

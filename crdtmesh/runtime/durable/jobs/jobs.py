@@ -89,7 +89,7 @@ class Jobs:
         self._check_ns = 0
         # Kinds that may have both a ready job and a free slot.
         self._woken: dict[Kind, None] = {}
-        # Own jobs whose next step depends on the state of the lease.
+        # This node's jobs whose next step depends on the state of the lease.
         self._on_lease: dict[str, None] = {}
         # Jobs to review: as soon as possible, and at a time. Retries also have the due time that they stored.
         self._backlog: OrderedDict[str, None] = OrderedDict.fromkeys(store.load())
@@ -149,7 +149,7 @@ class Jobs:
     # --- events
 
     def changed(self, key: EntryKey) -> None:
-        """Takes the change of an entry, which may be a job's record or call."""
+        """Handles a changed entry if it is a job's record or call."""
         name = records.job_in(key)
         if not name:
             return
@@ -165,19 +165,19 @@ class Jobs:
         self._arm()
 
     def answered(self, event: TicketEvent) -> None:
-        """Takes the result of a ticket of the replica; the tickets of others are ignored."""
+        """Handles the outcome of a commit ticket. Tickets of other components are ignored."""
         self._agreement.answered(event)
 
     def told(self, host: HostId, steps: Iterable[tuple[int, float, str]]) -> None:
-        """Takes the progress that a host's handlers have reported: turn number, fraction and text."""
+        """Records the progress that a host's handlers have reported: turn number, fraction and text."""
         self._attempts.report(host, steps)
 
     def traced(self, host: HostId, tracebacks: Iterable[tuple[int, str]]) -> None:
-        """Takes the tracebacks of failed jobs by turn number, just before the failures themselves."""
+        """Records the tracebacks of failed jobs by turn number. They arrive just before the failures themselves."""
         self._attempts.trace(host, tracebacks)
 
     def owners_changed(self) -> None:
-        """Hosts or nodes have come or gone, so slots may be free and the successors of failed owners may differ."""
+        """Handles a change of hosts or nodes, which may free slots and change the successors of failed owners."""
         self._failover.update()
         self._review_jobs_of(self._failover.failed)
         self._woken.update(dict.fromkeys(self._ready.kinds))
@@ -258,7 +258,7 @@ class Jobs:
         self._review_after(job.id, CHECK_NS)
 
     def _secure(self, record: Record) -> None:
-        """Claims an own job that is only submitted, and makes a local job available for takeover."""
+        """Claims a submitted job of this node under a ballot, or makes a local job available for takeover."""
         job = record.job
         if job.is_claimed and not job.is_local:
             return
@@ -269,7 +269,7 @@ class Jobs:
             self._store.write(record, job._replace(is_local=False))
 
     def _without_call(self, record: Record) -> None:
-        """Handles an own job whose call is missing. The call may be on a node that is down, so it waits for a day."""
+        """Handles a job of this node whose call is missing. It waits a day, since the call may be on a stopped node."""
         job = record.job
         ended = next((each for each in record.versions if each.is_final and each.generation == job.generation), None)
         if ended is not None:  # an isolated node has finished it, and cleared the call
@@ -320,7 +320,7 @@ class Jobs:
             self._woken[kind] = None
 
     def settle(self) -> None:
-        """Does the work of this loop iteration: takes the ends of attempts, starts rounds, and fills free slots."""
+        """Does the work of this loop iteration: collects ended attempts, starts rounds, and fills free slots."""
         self._attempts.collect()
         if self._kernel.replica.is_read_only:
             self._attempts.interrupt(None)

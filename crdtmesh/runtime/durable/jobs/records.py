@@ -76,7 +76,7 @@ class JobPhase(enum.StrEnum):
     """The phase that clients see."""
 
     WAITING = "waiting"
-    """For its due time, a retry, a host or a free slot."""
+    """The job waits for its due time, a retry, a host or a free slot."""
     RUNNING = "running"
     DONE = "done"
     FAILED = "failed"
@@ -106,7 +106,7 @@ class Job(NamedTuple):
         label: the map key of this version, without `FINAL`.
         generation: how often the job was retried as a dead letter.
         asked_ms: when it was first due. Orders jobs of equal priority.
-        due_ms: it does not start earlier; 0 means that it is due by every clock.
+        due_ms: the earliest start time; 0 means now, regardless of any node's clock.
         attempt: how many attempts have started.
         failures: how many attempts count against the retry policy.
         crashes: how many hosts crashed while it was running, up to `SUSPECT_LOSSES`.
@@ -114,7 +114,7 @@ class Job(NamedTuple):
         is_local: it was accepted without a majority. No other node may take it over or cancel it.
         is_placed: it has been transferred or started, so it stays wherever a slot is free.
         reason: why the last attempt failed, while the job waits for a retry.
-        traceback: of the attempt that ended the job.
+        traceback: the traceback of the attempt that ended the job.
         ending: the proposed or final outcome.
         is_final: the outcome may be reported.
     """

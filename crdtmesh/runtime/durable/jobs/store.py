@@ -65,7 +65,7 @@ class JobStore:
     """All jobs that this node knows.
 
     Attributes:
-        index: of the open jobs.
+        index: the index of the open jobs.
         results_bytes: the size of all stored results.
         marked_running: jobs whose record says that they run at this node.
         accepted_alone: local jobs with a new id that this process has accepted and not yet started.
@@ -238,7 +238,7 @@ class JobStore:
         self.refresh(job.id)
 
     def tidy(self, record: Record) -> None:
-        """Removes what is left beside a final outcome: this node's repeated submission, or a call that arrived late."""
+        """Cleans up after a final outcome: removes this node's repeated submission, or a call that arrived late."""
         job, own = record.job, SUBMITTED + self._here
         submission = next((each for each in record.versions if each.label == own and not each.is_final), None)
         if submission is not None:

@@ -72,7 +72,7 @@ class Submissions:
             self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, str(error))
             return
         asked_ms = max(extra.scheduled_ms, numbers.pop("due_ms", 0), self._kernel.wall_ms)
-        # A job for now must be due by every clock, because this node's clock may be ahead.
+        # A job without a delay is stored with due time 0, so that it is due on every node even if this clock is ahead.
         at_ms = asked_ms if asked_ms > self._kernel.wall_ms + AT_ONCE_MS else 0
         job = Job(name, actor, action, at_ms, self._kernel.placement.node, asked_ms=asked_ms, due_ms=at_ms)
         known = self._store.find(name)

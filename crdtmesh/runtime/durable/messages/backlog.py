@@ -41,7 +41,7 @@ class Backlog:
         self.count = self.size_bytes = 0
         self.taken: dict[bytes, Stored] = {}
         self.hosted_ns = now_ns
-        # Two heaps, which may have removed items: the blocks that were not read, and the messages of the others.
+        # Heaps of the unread blocks, and of the messages in the blocks that were read. Both may hold removed items.
         self._unread: list[tuple[int, EntryKey]] = []
         self._read: set[EntryKey] = set()
         self._next: list[Stored] = []
@@ -59,7 +59,7 @@ class Backlog:
         return min(dots_of(self.elements(stored.block)[stored.element]))
 
     def changed(self, block: EntryKey, elements: Mapping[bytes, Any], added: Iterable[bytes]) -> None:
-        """Takes the present messages of a block, and those that may be new."""
+        """Updates the backlog from a block's current messages. `added` lists the messages that may be new."""
         is_new = block not in self.blocks
         began, count, size_bytes = (began_at(block), 0, 0) if is_new else self.blocks.pop(block)
         self.count += len(elements) - count

@@ -1,4 +1,4 @@
-"""When an ordered listener has to wait, because an earlier message of the same node may not have arrived yet.
+"""Decides when an ordered subscriber must wait, because an earlier message from the same node may be missing.
 
 A message may arrive by a push while the message before it waits for a repair. Two checks detect that:
 

@@ -1,8 +1,8 @@
 """Durable messages: stores a message for each consumer group, and hands the waiting messages to the dispatcher.
 
-Each listening action of an actor is one partition. It has one backlog, or several if the action was renamed while
+Each subscribing action of an actor is one partition. It has one backlog, or several if the action was renamed while
 messages were stored under its former name (`Channels.current_action`). Messages are handed out by position: one at a
-time for an ordered listener, and within the consumers' windows for a shared group (`messaging.consumers`).
+time for an ordered subscriber, and within the consumers' windows for a shared group (`messaging.consumers`).
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -54,7 +54,7 @@ class DurableMessages:
     """All messages that wait for consumer groups, as far as this node knows. Implements `Source` and `Publisher`.
 
     Attributes:
-        limits: of each backlog.
+        limits: enforces the limits of each backlog.
         linked: the peers that this node has links to.
     """
 
@@ -68,7 +68,8 @@ class DurableMessages:
         self.linked: Collection[str] = ()
         self.limits = BacklogLimits(kernel, self.has_host)
         self._order = MessageOrder(kernel, instances.remote_offers, lambda: self.linked)
-        # Backlogs by the group in their keys; that group under its current action; and the backlogs by the latter.
+        # The backlogs by their stored group, each stored group's current group (which differs after an action was
+        # renamed), and the backlogs by current group.
         self._backlogs: dict[Group, Backlog] = {}
         self._current: dict[Group, Group] = {}
         self._merged: dict[Group, list[Backlog]] = {}
@@ -116,7 +117,7 @@ class DurableMessages:
     # --- changes
 
     def changed(self, block: EntryKey, touched: Touched, *, is_loaded: bool = False) -> None:
-        """Takes a change of a block. `is_loaded` is True for the blocks that were on disk at the start."""
+        """Handles a change of a block. `is_loaded` is True for the blocks that were on disk at startup."""
         if (group := group_of(block)) is None:
             return
         backlog = self._backlogs.get(group) or self._open(group)
@@ -157,7 +158,7 @@ class DurableMessages:
             del self._merged[current]
 
     def owners_changed(self) -> None:
-        """Takes a change of the hosts here or elsewhere, or of the former names of actions. Complexity: O(groups)."""
+        """Handles a change of hosts on any node, or of the former names of actions. Complexity: O(groups)."""
         self._ready.update(dict.fromkeys(self._merged))
         self._merged = {}
         for backlog in self._backlogs.values():
@@ -205,7 +206,7 @@ class DurableMessages:
         """See `Source`."""
         group = Group(partition.actor, partition.action)
         backlogs, definition = self._merged[group], self._hosts.definition(group.actor)
-        # Without the definition this node cannot tell, and order is always safe.
+        # Without the definition this node cannot know whether order is required, and ordered delivery is always safe.
         is_ordered = definition is None or group.action in definition.in_order
         room = (1 if is_ordered else TAKEN_MAX) - sum(len(backlog.taken) for backlog in backlogs)
         if room > 0 and (consumers := self._consumers(group)):

@@ -25,7 +25,7 @@ from crdtmesh.runtime.state.history.reading import events_after, place_before, t
 from crdtmesh.runtime.state.history.recording import BaseSnapshot
 from crdtmesh.runtime.state.history.tail import PART, Tail
 
-# How often expired events are looked for: a fraction of the retention time, within bounds.
+# Checks for expired events in each retention period. The interval is clamped to the two bounds below.
 CHECKS_PER_RETENTION: Final = 64
 CHECK_MS_MIN: Final = 1_000
 CHECK_MS_MAX: Final = 3_600_000

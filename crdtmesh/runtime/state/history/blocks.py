@@ -30,18 +30,18 @@ from crdtmesh.runtime.state.history.events import Event, columns_of, event_of
 from crdtmesh.runtime.state.history.tail import PART, Tail
 
 BLOCK: Final = 256
-"""Places of a block."""
+"""The number of events in a full block."""
 
 PARTS: Final = BLOCK // PART
 
-# Entries that one write removes: the others have their turn soon, and the event stays small.
+# Entries that one write removes. The limit keeps the replication event small; later writes remove the rest.
 CLEARED_MAX: Final = 32
 
 EVENTS_MARK: Final = f"{SEPARATOR}events{SEPARATOR}"
-"""Between the key of a state and the name of an entry that keeps its events."""
+"""Separates the key of a state from the name of a companion entry that holds its events."""
 
 PART_MARK: Final = f"{SEPARATOR}part{SEPARATOR}"
-"""In the key of a part that has an entry of its own."""
+"""Marks the key of a part that has an entry of its own."""
 
 # The compressed size up to which parts share an entry. A write has 4 MiB, of which the state's value may take three.
 SHARED_BYTES_MAX: Final = 384 * 1024
@@ -49,24 +49,25 @@ SHARED_BYTES_MAX: Final = 384 * 1024
 OPEN_TYPE: Final = "LWWMap"
 BLOCK_TYPE: Final = "FWWRegister"
 
-# The greatest size of a block when it is unpacked: events are bounded by the state that carries them.
+# The limit on the decompressed size of a block. Events are already bounded by the size of the value that embeds them.
 _UNPACKED_BYTES_MAX: Final = 64 * 1024 * 1024
 
 
-# So begins what zlib writes, and no event: its time would be a tenth of a second after 1970.
+# The first byte of zlib data. No encoded event starts with it, because its timestamp would be 0.12 s after 1970.
 _COMPRESSED: Final = b"x"
 
-# A part is short, and would take a seventh more if it had to say these itself. They are a part of the format.
+# The preset zlib dictionary. Parts are small, and would be a seventh larger without it. It is part of the stored
+# format, so it must not change.
 _WORDS: Final = b'localtype.googleapis.com/spawn.JSONType{"": "","":""}\xcf\x00\x00\x01'
 
 
 def open_key(state: EntryKey, life: int) -> EntryKey:
-    """Where the parts of the open block are."""
+    """Returns the entry that holds the parts of the open block."""
     return EntryKey(state.system, f"{state.key}{EVENTS_MARK}{life:x}", OPEN_TYPE)
 
 
 def block_key(state: EntryKey, life: int, number: int) -> EntryKey:
-    """Where a full block is; the first one has number 0."""
+    """Returns the entry of a full block. Blocks are numbered from 0."""
     return EntryKey(state.system, f"{state.key}{EVENTS_MARK}{life:x}.{number:x}", BLOCK_TYPE)
 
 
@@ -82,12 +83,12 @@ def entries_of_block(replica: Replica, state: EntryKey, life: int, number: int) 
 
 
 def beginnings_key(state: EntryKey, life: int) -> EntryKey:
-    """Where the state is that the events up to a place had led to, when these were cut."""
+    """Returns the entry that holds the base snapshots of a history."""
     return EntryKey(state.system, f"{state.key}{EVENTS_MARK}{life:x}@", OPEN_TYPE)
 
 
 def packed(encoded: bytes) -> bytes:
-    """The events of a block, compressed: the columns one after the other. Empty if the events can't be read."""
+    """Compresses the encoded events of a block, column by column. Returns empty bytes if they are malformed."""
     try:
         return zlib.compress(values.encode(columns_of(encoded)))
     except CodecError:
@@ -95,7 +96,7 @@ def packed(encoded: bytes) -> bytes:
 
 
 def unpacked(kept: object, last: int = BLOCK, most: int = BLOCK) -> list[Event]:
-    """The events of a block, or the first ones of its last ones; no events from data that can't be read."""
+    """Returns up to `most` events of a block, starting `last` events before its end; none if it is malformed."""
     if not isinstance(kept, bytes):
         return []
     try:
@@ -110,7 +111,7 @@ def unpacked(kept: object, last: int = BLOCK, most: int = BLOCK) -> list[Event]:
 
 
 def numbered(entry: EntryView | None) -> dict[int, PlainValue]:
-    """The items of a history's map: the parts of the open block by number, or beginnings by place."""
+    """Returns a map entry with integer keys: the open block's parts, or base snapshots by sequence number."""
     held = None if entry is None else entry.value()
     return {int(name): kept for name, kept in held.items() if name.isdecimal()} if isinstance(held, Mapping) else {}
 
@@ -121,13 +122,13 @@ def open_parts(entry: EntryView | None) -> dict[int, bytes]:
 
 
 def _compressed(part: bytes) -> bytes:
-    """The events of a part, as the open block has them."""
+    """Compresses the encoded events of a part for storage."""
     found = zlib.compressobj(zdict=_WORDS)
     return found.compress(part) + found.flush()
 
 
 def part_of(kept: object) -> bytes:
-    """The events of a part of the open block. Those that earlier builds have written are not compressed."""
+    """Returns the encoded events of a stored part. Parts that earlier versions wrote are not compressed."""
     if not isinstance(kept, bytes):
         return b""
     try:

@@ -1,4 +1,4 @@
-"""Events: the records of turns, as they are kept, and as readers get them."""
+"""History events: the records of an actor's turns, and their encoding."""
 
 import json
 from typing import Final, NamedTuple, cast
@@ -15,10 +15,10 @@ class Event(NamedTuple):
 
     Attributes:
         at_ms: when its turn ended, in Unix milliseconds, by the clock of the node that ran it.
-        caller: the call's origin: an actor, a user, or the node that passed the call on; empty for the node itself.
-        action: that ran.
-        name: the kind of event that the action left; empty where the call itself is kept.
-        type_url, payload: the event, or the argument of the call: the parts of an Any that nobody here reads.
+        caller: the actor, user or forwarding node that made the call; empty for the node itself.
+        action: the action that ran.
+        name: the kind of event that the action emitted; empty if the event records the call or the state.
+        type_url, payload: the emitted event, the call's argument or the state, as the fields of a protobuf Any.
     """
 
     at_ms: int
@@ -44,11 +44,11 @@ class Event(NamedTuple):
         return {str(name): str(value) for name, value in found.items()} if isinstance(found, dict) else {}
 
     def encoded(self, before: "Event | None" = None) -> bytes:
-        """Its fields, one after the other; so may those of several events stand.
+        """Returns the event's fields in a flat encoding. Encoded events can be concatenated.
 
         Args:
-            before: the event that stands before it. Where only time and payload differ the others are left out, and the
-                time is that between the two.
+            before: the preceding event. If only the time and the payload differ from it, the other fields are omitted
+                and the time is stored as a difference.
         """
         if before is None or self[1:5] != before[1:5]:
             return pack_flat(self)
@@ -59,7 +59,7 @@ _FIELDS: Final = len(Event._fields)
 
 
 def decoded(encoded: bytes) -> list[Event]:
-    """The events whose fields stand one after the other; none where others than nodes wrote them."""
+    """Decodes concatenated events. Malformed data yields no events."""
     try:
         fields = unpack_scalars(encoded)
     except CodecError:
@@ -75,10 +75,10 @@ def decoded(encoded: bytes) -> list[Event]:
 
 
 def columns_of(encoded: bytes) -> list[list[Scalar]]:
-    """The events whose fields stand one after the other as a list for each field; of the times their differences.
+    """Decodes concatenated events into one list for each field. Times are stored as differences.
 
     Raises:
-        CodecError: others than nodes wrote them.
+        CodecError: the data is malformed.
     """
     fields = unpack_scalars(encoded)
     times, *told, payloads = [fields[place::_FIELDS] for place in range(_FIELDS)]
@@ -98,7 +98,7 @@ def columns_of(encoded: bytes) -> list[list[Scalar]]:
 
 
 def event_of(fields: list[Scalar]) -> Event | None:
-    """The event of these fields; None for anything else."""
+    """Returns the event with these fields, or None if their number or types are wrong."""
     match fields:
         case [int(at_ms), str(caller), str(action), str(name), str(type_url), bytes(payload)]:
             return Event(at_ms, caller, action, name, type_url, payload)

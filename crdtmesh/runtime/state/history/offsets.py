@@ -1,22 +1,22 @@
-"""Places: up to where a follower has the events of each source. They are part of the state that its turns leave.
+"""Projection offsets: the sequence number of the last event that a projection has applied from each source.
 
-So however a turn ends, its state and its places fit together: an event that is told again is left out, and one
-that comes too early is refused. Kept by a write of their own they would not:
+Offsets are embedded in the projection's state, so the two always match, however a turn ends. A redelivered event is
+skipped, and an event that arrives too early is refused. A separate write would not guarantee that:
 
-    The turn of event 7 writes the state, and its node stops before it notes the place. 7 is told again.
+    The turn of event 7 writes the state, and the node stops before it stores the offset. Event 7 is applied twice.
 
-An event is told under an operation id that says which one it is. Other ids are kept for ten minutes (`operation_ids`).
-Of events the place of the last one is enough, for ever.
+Each delivery has an operation id that identifies its event. Ordinary operation ids are kept for ten minutes
+(`operation_ids`), but one offset deduplicates all earlier events of a source permanently.
 
-A follower may have a million sources. The places that were noted last ride in the value of its state, the others lie
-beside it, an entry for each source. They are moved there as events are (`moving`), and for the same reason in two
-steps: a later write copies the places that a majority has confirmed, and the next one after the copy is confirmed
-leaves them out.
+A projection may have a million sources, so only the most recently updated offsets are embedded, as numbered *notes*.
+The others are in companion entries, one for each source. As with events (`archiving`), only confirmed data is moved,
+here in two steps. A later write copies the offsets that a majority has confirmed. Once that copy is confirmed too, the
+next write drops them from the value.
 
-    LIFE.SOURCE.LIFE   the place; the lives of the follower's places and of the source's history in hexadecimal
+    LIFE.SOURCE.LIFE   the offset; the key has the generations of the offsets and of the source's history, in hex
 
-So a place that lies beside the state is at a majority, and may be missing at the node that goes on with the follower.
-That node asks a majority for it, under its own ballot, before it tells an event of such a source.
+A moved offset is therefore stored at a majority, but may be missing at the node that takes over the projection. That
+node does a quorum read of the offset, under its own ballot, before it delivers an event of that source.
 """
 
 from collections.abc import Iterator, Sequence
@@ -30,36 +30,36 @@ from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.replication.update import Part
 
 INSIDE_MAX: Final = 64
-"""Places in a value: 2 kB. A follower with no more sources never moves one."""
+"""Embedded offsets (2 kB) above which moving starts. A projection with fewer sources never moves an offset."""
 
 MOVED_AT_ONCE: Final = 32
-"""So many go with one write. After as many further ones a copy of which nobody has heard is made again."""
+"""Offsets that one write copies. An unconfirmed copy is repeated after the same number of further notes."""
 
 SOURCE_BYTES: Final = 12
-"""Of the name of a source."""
+"""The size of the hash that identifies a source."""
 
 PLACES_MARK: Final = f"{SEPARATOR}places{SEPARATOR}"
-"""Between the key of a follower's state and the name of a place beside it."""
+"""Separates the key of a projection's state from the name of a moved offset."""
 
 PLACE_TYPE: Final = "MaxRegister"
 
 _ID_PREFIX: Final = "\x1fevent"
 
 _HEAD: Final = Struct(">QQ")
-"""The life of the places, and the number of the last note that was left out; 0 for none."""
+"""The generation of the offsets, and the number of the last note that was dropped from the value (0 for none)."""
 
 _NOTE: Final = Struct(f">{SOURCE_BYTES}sQQQ")
-"""Source, life and place, and the number of the note. Notes stand in the order of their numbers."""
+"""An embedded offset: source, source's generation, offset, and note number. Notes are sorted by number."""
 
 
 class EventDelivery(NamedTuple):
-    """An event, as a follower is told it.
+    """Identifies one delivery of an event to a projection.
 
     Attributes:
-        source: names the source, and the action that follows it.
-        before: the place of the event before it; 0 for the first one that the follower gets.
-        place: its own.
-        ballot: counter of the ballot under which a majority was asked for `before`; 0 where that was not needed.
+        source: identifies the source and the action that receives its events.
+        before: the sequence number of the preceding event; 0 for the first event that the projection gets.
+        place: the event's sequence number.
+        ballot: the counter of the ballot under which `before` was read from a quorum; 0 if no read was needed.
     """
 
     source: bytes
@@ -70,12 +70,12 @@ class EventDelivery(NamedTuple):
 
     @property
     def operation_id(self) -> str:
-        """Names the call that tells it."""
+        """The operation id of the call that delivers the event."""
         return ":".join((_ID_PREFIX, self.source.hex(), *(f"{number:x}" for number in self[1:])))
 
 
 def told_in(operation_id: str) -> EventDelivery | None:
-    """The event that a call tells; None for other calls."""
+    """Parses the operation id of an event delivery. Returns None for other operation ids."""
     if not operation_id.startswith(_ID_PREFIX):
         return None
     try:
@@ -86,15 +86,15 @@ def told_in(operation_id: str) -> EventDelivery | None:
 
 
 def place_in(replica: Replica, state: EntryKey, places: bytes, source: bytes, life: int) -> tuple[int | None, bool]:
-    """Up to which place of a history a follower has the events, and whether that is sure.
+    """Returns a projection's offset in one history, and whether the offset is certain.
 
-    It is not where the place may lie beside the state, and have changed at other nodes. It is None when the follower
-    has events of a later history.
+    It is uncertain if it may have been moved to a companion entry, of which other nodes may have a newer version. The
+    offset is None if the projection has already applied events of a later generation.
 
     Args:
-        state: the entry of the follower's state.
-        places: that stand in its value.
-        source: names source and action.
+        state: the entry of the projection's state.
+        places: the offsets that are embedded in its value.
+        source: identifies the source and the receiving action.
     """
     if at := _find(places, source):
         _, noted, place, _ = _NOTE.unpack_from(places, at)
@@ -107,7 +107,7 @@ def place_in(replica: Replica, state: EntryKey, places: bytes, source: bytes, li
 
 
 def beside(state: EntryKey, places: bytes, source: bytes, life: int) -> EntryKey:
-    """Where the place of a source is that was moved out."""
+    """Returns the companion entry of a source's moved offset."""
     own, _ = _HEAD.unpack_from(places)
     return EntryKey(state.system, f"{state.key}{PLACES_MARK}{own:x}.{source.hex()}.{life:x}", PLACE_TYPE)
 
@@ -132,11 +132,11 @@ def all_offsets(replica: Replica, state: EntryKey, places: bytes) -> dict[tuple[
 
 
 def noting(places: bytes, told: EventDelivery, *, life: int) -> bytes:
-    """The places with one more event.
+    """Returns the embedded offsets after one more event was applied.
 
     Args:
-        places: as they stand in the value; empty for none.
-        life: names them if they begin now: greater than that of places which were removed with an earlier state.
+        places: the embedded offsets; empty if there are none yet.
+        life: the generation to use if there are no offsets yet. It must exceed that of any deleted earlier state.
     """
     at = _find(places, told.source)
     number = _NOTE.unpack_from(places, len(places) - _NOTE.size)[3] + 1 if places else 1
@@ -145,7 +145,7 @@ def noting(places: bytes, told: EventDelivery, *, life: int) -> bytes:
 
 
 def _find(places: bytes, source: bytes) -> int:
-    """Where the note of a source is; 0 for nowhere."""
+    """Returns the byte position of a source's note, or 0 if it has none."""
     at = places.find(source, _HEAD.size)
     while at > 0 and (at - _HEAD.size) % _NOTE.size:
         at = places.find(source, at + 1)
@@ -153,12 +153,12 @@ def _find(places: bytes, source: bytes) -> int:
 
 
 class OffsetProgress:
-    """How far the places of one activation have got, by the numbers of their notes.
+    """One activation's progress in moving offsets to companion entries, measured in note numbers.
 
     Attributes:
-        confirmed: notes up to this one are in a value that a majority has confirmed.
-        kept: notes up to this one are beside the state at a majority.
-        latest: the notes that the latest write of the state shows.
+        confirmed: notes up to this number are in a value that a majority has confirmed.
+        kept: notes up to this number are in companion entries at a majority.
+        latest: what the activation's latest write contains.
     """
 
     __slots__ = ("_copied", "_tried", "confirmed", "kept", "latest")
@@ -168,7 +168,7 @@ class OffsetProgress:
         self.latest = UnconfirmedOffsets(self, 0, 0)
 
     def step(self, state: EntryKey, places: bytes) -> tuple[bytes, Sequence[Part]]:
-        """The places that the next write of a state holds, and that write's changes beside the state."""
+        """Returns the offsets to embed in the next write of a state, and that write's changes to companion entries."""
         (last,) = [number for *_, number in _NOTE.iter_unpack(places[-_NOTE.size :])]
         parts: list[Part] = []
         copied = 0
@@ -182,7 +182,7 @@ class OffsetProgress:
         return places, parts
 
     def _without_kept(self, places: bytes) -> bytes:
-        """The places without those that a majority has beside the state."""
+        """Returns the embedded offsets without the notes that a majority has in companion entries."""
         life, left_out = _HEAD.unpack_from(places)
         at = _HEAD.size
         while at < len(places) and (number := _NOTE.unpack_from(places, at)[3]) <= self.kept:
@@ -190,7 +190,7 @@ class OffsetProgress:
         return _HEAD.pack(life, left_out) + places[at:]
 
     def _oldest(self, places: bytes) -> Iterator[tuple[bytes, int, int, int]]:
-        """The notes that are to be moved next: of those that are confirmed."""
+        """Yields the oldest confirmed notes, which are the next to be moved."""
         for at in range(_HEAD.size, len(places) - INSIDE_MAX // 2 * _NOTE.size, _NOTE.size)[:MOVED_AT_ONCE]:
             note = _NOTE.unpack_from(places, at)
             if note[3] > self.confirmed:
@@ -199,12 +199,12 @@ class OffsetProgress:
 
 
 class UnconfirmedOffsets(NamedTuple):
-    """The notes of places that are known once a majority has confirmed a write.
+    """The progress of the offsets in one write, which takes effect when a majority confirms the write.
 
     Attributes:
-        moving: of the activation that wrote.
-        last: the number of the last note that the write knows of.
-        copied: up to which note it copied places beside the state; 0 if it did not.
+        moving: the progress of the activation that wrote.
+        last: the number of the last note in the write.
+        copied: the number of the last note that the write copied to a companion entry; 0 if it copied none.
     """
 
     moving: OffsetProgress
@@ -212,6 +212,6 @@ class UnconfirmedOffsets(NamedTuple):
     copied: int
 
     def confirm(self) -> None:
-        """A majority has confirmed the write."""
+        """Records that a majority has confirmed the write."""
         self.moving.confirmed = max(self.moving.confirmed, self.last)
         self.moving.kept = max(self.moving.kept, self.copied)

@@ -1,17 +1,16 @@
-"""Reading: finds the events of an actor behind a place, wherever they lie.
+"""Reads an actor's events after a sequence number, from the blocks and from the tail.
 
     place = 0
     while page := events_after(replica, key, place, most=256).events:
         for place, event in page:
             ...
 
-Read this way, events come from the node's own copy. Events up to `settled` are the same on all nodes and for ever.
-Those behind it are in the value of the state alone: they count once a majority has confirmed that value
-(`Engine.confirm`, under the ballot that it shows). A follower that takes them before that may see another event at the
-same place later.
+Events are read from the node's own replica. Events up to `settled` are final, and the same on all nodes. Later events
+exist only in the state's value, and are final once a majority has confirmed that value under its ballot
+(`Engine.confirm`). A reader that uses them earlier may later find a different event at the same sequence number.
 
-A part that another node has moved may arrive behind the value that lacks it. Then the page ends before the gap, and
-`is_behind` says so: the rest can be read after the next change of the state, or of the entries kept beside it.
+A part that another node has archived may arrive after the value that no longer embeds it. The page then ends before the
+gap, with `is_behind` set. Read again after the next change of the state or of its companion entries.
 """
 
 from typing import Final, NamedTuple
@@ -56,15 +55,15 @@ class EventsLost(NamedTuple):
 
 
 class Page(NamedTuple):
-    """Some events of an actor.
+    """Consecutive events of an actor.
 
     Attributes:
-        events: with their places, which follow each other.
-        life: names the history: that of an actor which was deleted and called again is another one, and begins anew.
-        begin: events up to this place were cut, for their age; 0 for none.
-        last: the place of the latest event that the state knows of.
-        settled: events up to this place are the same everywhere, and stay so.
-        is_behind: this node lacks the event that comes next.
+        events: (sequence number, event) pairs.
+        life: the history's generation. It changes if the actor is deleted and recreated.
+        begin: events up to this sequence number have expired and were truncated; 0 for none.
+        last: the sequence number of the latest event in this node's copy of the state.
+        settled: events up to this sequence number are final.
+        is_behind: the next event has not reached this node yet.
     """
 
     events: list[tuple[int, Event]]
@@ -76,21 +75,21 @@ class Page(NamedTuple):
 
 
 def tail_in(replica: Replica, state: EntryKey) -> Tail:
-    """The tail of the history in the value of a state; NO_EVENTS where there is none."""
+    """Returns the history tail that is embedded in a state, or NO_EVENTS if there is none."""
     entry = replica.written(state)
     store: RegisterStore | None = None if entry is None else entry.store
     return NO_EVENTS if store is None else opaque.lineage_in(store).events
 
 
 def events_after(replica: Replica, state: EntryKey, after: int, *, most: int = BLOCK) -> Page:
-    """The events of an actor behind a place.
+    """Returns a page of the events that follow a sequence number.
 
     Args:
         state: the entry of the actor's state.
-        after: the place of the last event that is known; 0 for none.
-        most: at most so many.
+        after: the sequence number of the last event that the reader has; 0 for none.
+        most: the maximum number of events.
 
-    Complexity: O(BLOCK + events), wherever the place is.
+    Complexity: O(BLOCK + events), independent of `after`.
     """
     tail = tail_in(replica, state)
     place = max(after, tail.begin)
@@ -106,7 +105,7 @@ def events_after(replica: Replica, state: EntryKey, after: int, *, most: int = B
 
 
 def beginning_of(replica: Replica, state: EntryKey, page: Page) -> tuple[str, bytes] | None:
-    """The state behind the events that were cut, as the parts of an Any; None where none were, or nobody keeps it."""
+    """Returns the base snapshot at a page's truncation point as (type URL, bytes), or None if there is none."""
     match numbered(replica.read(beginnings_key(state, page.life))).get(page.begin):
         case (str(type_url), bytes(data)):
             return type_url, data
@@ -114,7 +113,7 @@ def beginning_of(replica: Replica, state: EntryKey, page: Page) -> tuple[str, by
 
 
 def entries_of(replica: Replica, state: EntryKey) -> list[EntryKey]:
-    """All that is kept of an actor's events beside its state."""
+    """Returns all existing companion entries of an actor's history."""
     tail = tail_in(replica, state)
     keys = truncated_entries(replica, state, tail.life, tail.begin)
     for number in range(tail.begin // BLOCK, tail.last // BLOCK + 1):
@@ -124,7 +123,7 @@ def entries_of(replica: Replica, state: EntryKey) -> list[EntryKey]:
 
 
 def has_events_before(replica: Replica, state: EntryKey, at_ms: int) -> bool:
-    """Whether something is kept of events before a time, or of those that were cut. Complexity: O(1) blocks."""
+    """Whether events from before a time, or leftovers of truncated events, are stored. Complexity: O(1) blocks."""
     view = replica.peek(state)
     tail = NO_EVENTS if view is None else opaque.lineage_in(view.store).events
     if not tail.last:
@@ -134,9 +133,9 @@ def has_events_before(replica: Replica, state: EntryKey, at_ms: int) -> bool:
 
 
 def place_before(replica: Replica, state: EntryKey, at_ms: int) -> int:
-    """The place of the last event before a time.
+    """Returns the sequence number of the last event before a time, by binary search.
 
-    Complexity: O(log(events)) blocks; O(1) where all events are before it, or none is.
+    Complexity: O(log(events)) blocks; O(1) if all events or no events are before the time.
     """
     tail = tail_in(replica, state)
     first, last = tail.begin, tail.last
@@ -153,7 +152,10 @@ def place_before(replica: Replica, state: EntryKey, at_ms: int) -> int:
 
 
 def _behind(replica: Replica, state: EntryKey, tail: Tail, place: int, most: int) -> list[Event]:
-    """The events behind a place that lie together, at most so many; none where they are missing here."""
+    """Returns the events after `place` from one block or from the tail; none if this node lacks them.
+
+    `most` is the number of events wanted. The open block is read in whole parts, so a few more may be returned.
+    """
     if place >= tail.first - 1:
         return decoded(b"".join(tail.parts))[place - tail.first + 1 :][:most]
     entry = replica.peek(block_key(state, tail.life, place // BLOCK))
@@ -168,6 +170,6 @@ def _behind(replica: Replica, state: EntryKey, tail: Tail, place: int, most: int
         events = decoded(part_of(parts.get(number) if own is None else own.value()))
         if not events:
             break
-        # A part, or a block, from which some were cut before has its last ones.
+        # A part that was truncated before it was archived holds only its last events, so count from its end.
         found += events if found else events[place - (number + 1) * PART + len(events) :]
     return found

@@ -1,7 +1,7 @@
-"""Recording: makes events of turns, for actors that are declared with a history.
+"""Recording: creates the events of a turn, for actors that are declared with a history.
 
-An action may emit its own events (`ctx.emit`). Where it does not, its call is an event if it changed the state: so
-a history says which caller made which change, and when.
+An action may emit its own events (`ctx.emit`). If it emits none and changes the state, the call itself is the event. A
+history therefore shows which caller made each change, and when.
 """
 
 from collections.abc import Sequence
@@ -14,22 +14,22 @@ from crdtmesh.runtime.state.history.tail import Tail
 from crdtmesh.runtime.state.state_lineage import Lineage
 
 EVENTS_MAX: Final = 1_024
-"""Events of one turn: as many as it may have effects."""
+"""The most events that one turn may emit. The limit is the same as for side effects."""
 
 UPDATED: Final = "crdtmesh.update"
-"""In the place of an action: somebody has changed the state of the actor beside it, by `State.Update` say."""
+"""The action name of an event for a change that bypassed the actor's handlers, such as `State.Update`."""
 
 EVENT_BYTES_MAX: Final = 32 * 1024
-"""Of the payload of one event. The latest events are in each write of the state: some 80 of them in the worst case."""
+"""The largest payload of an event. Each write of the state embeds the latest events, about 80 in the worst case."""
 
 UPGRADE_NEEDED: Final = (
     "keeps a history, which older nodes would lose: update those that crdtmesh status names; nothing was changed"
 )
-"""Why such an actor does nothing while a node of an older version is there."""
+"""The error for calls to an actor with a history while the mesh has a node of an older version."""
 
 
 class Emitted(NamedTuple):
-    """An event that an action emits: its kind, and the parts of an Any that nobody here reads."""
+    """An event that an action emits: its kind, and the fields of a protobuf Any."""
 
     name: str
     type_url: str
@@ -37,7 +37,7 @@ class Emitted(NamedTuple):
 
 
 class BaseSnapshot(NamedTuple):
-    """The state that the events up to a place had led to: the parts of an Any."""
+    """The state after the event with sequence number `place`, as the fields of a protobuf Any."""
 
     place: int
     type_url: str
@@ -45,7 +45,7 @@ class BaseSnapshot(NamedTuple):
 
 
 def plain_event(type_url: str, data: bytes) -> Emitted:
-    """The event that is a call, or a state: the parts of an Any, or nothing of one that is too large."""
+    """Returns the event that records a call's argument or a state. A payload that is too large is omitted."""
     return Emitted("", type_url, data) if len(data) <= EVENT_BYTES_MAX else Emitted("", "", b"")
 
 
@@ -58,17 +58,17 @@ def recorded(
     ballot: Ballot,
     wall_ms: int,
 ) -> Lineage:
-    """The history of a state with the events of one more turn.
+    """Returns a state's lineage with the events of one more turn appended.
 
     Args:
-        history: of the state that the turn saw.
-        call: action, and the parts of its argument.
-        emitted: by the action; without any the call is the event.
-        caller: as people read it.
-        ballot: of the activation: it names a history that begins.
+        history: the lineage of the state that the turn saw.
+        call: the action, and the type URL and bytes of its argument.
+        emitted: the events that the action emitted. If there are none, the call is recorded as the event.
+        caller: the caller's display name.
+        ballot: the activation's ballot. Its counter becomes the generation of a new history.
 
     Raises:
-        InvalidOperation: an event is too long. The argument of a call that is, is left out.
+        InvalidOperation: an emitted event is too large. A call's argument that is too large is omitted instead.
     """
     assert ballot is not NO_BALLOT
     action, type_url, payload = call

@@ -68,7 +68,7 @@ class RowLog(NamedTuple):
     Attributes:
         epoch: the counter of the ballot under which the table was started.
         key_field: as in `ViewTable`.
-        revision: of the latest row.
+        revision: the revision of the latest row.
         is_partial: the projection has returned states that are not in the table.
         pending: the rows that have not been moved yet, oldest first.
     """

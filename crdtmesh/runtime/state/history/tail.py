@@ -1,9 +1,9 @@
-"""Tail: the latest events of an actor, which ride in the value of its state.
+"""Tail: an actor's latest events, which are embedded in the value of its state.
 
-So an event counts if the write counts that brought it, and another activation that goes on from the value goes on from
-its events: no two of them ever give one place to different events that both count.
+An event therefore takes effect exactly if its write does, and an activation that adopts a value also adopts its events.
+Two different events with the same sequence number can never both take effect.
 
-Events stand in parts that end at multiples of PART, so that one can be copied out, or left out, as it is.
+Events are grouped in parts that end at multiples of PART, so that a part can be archived or dropped without decoding.
 """
 
 from collections.abc import Sequence
@@ -13,23 +13,26 @@ from typing import Final, NamedTuple
 from crdtmesh.runtime.state.history.events import Event, decoded
 
 PART: Final = 16
-"""Places of one part. Each write of the state carries the events that were not moved out yet, half a part and those
-on its way to a majority: with 4 there would be more writes of further entries, with 64 each write took 2 kB more."""
+"""The number of events in a part.
+
+Each write of the state repeats the unarchived events: on average half a part, plus those awaiting confirmation. Parts
+of 4 would need more writes of companion entries, and parts of 64 added 2 kB to each write.
+"""
 
 _HEAD: Final = Struct(">QQQ")
 _LENGTH: Final = Struct(">I")
 
 
 class Tail(NamedTuple):
-    """The end of an actor's history, as a value holds it.
+    """The end of an actor's history, as it is embedded in a value.
 
     Attributes:
-        life: names the history: one that begins anew, after its actor was deleted, has a greater number.
-        begin: events up to this place were cut; 0 for none.
-        last: the place of the latest event; the first one has place 1.
+        life: the history's generation. It increases if the actor is deleted and recreated.
+        begin: events up to this sequence number were truncated; 0 for none.
+        last: the sequence number of the latest event. The first event has number 1.
         parts: the latest events, encoded.
-        latest: the latest event, if it is known. Most are like the one before them, and say only the fields that are
-            their own: each write of the state carries a third of the bytes along.
+        latest: the latest event, if it is known. The next event omits the fields that it shares with this one, which
+            typically shrinks the tail to a third.
     """
 
     life: int = 0
@@ -40,7 +43,7 @@ class Tail(NamedTuple):
 
     @property
     def first(self) -> int:
-        """The place of the first event in `parts`; the one behind `last` when there is none."""
+        """The sequence number of the first event in `parts`; `last + 1` if there are no parts."""
         aligned = (-(-self.last // PART) - len(self.parts)) * PART
         return max(aligned, self.begin) + 1 if self.parts else self.last + 1
 
@@ -50,7 +53,7 @@ class Tail(NamedTuple):
         return sum(map(len, self.parts))
 
     def followed_by(self, events: Sequence[Event]) -> "Tail":
-        """It with further events."""
+        """Returns the tail with these events appended."""
         life, begin, last, parts, latest = self
         for event in events:
             if last % PART and parts:
@@ -61,28 +64,28 @@ class Tail(NamedTuple):
         return Tail(life, begin, last, parts, latest)
 
     def full_parts(self, up_to: int) -> list[tuple[int, bytes]]:
-        """The parts whose places are all taken, up to a place: their numbers, from 0, and their events."""
+        """Returns the full parts up to a sequence number, as (part number from 0, encoded events)."""
         first = (self.first - 1) // PART
         count = min(up_to, self.last) // PART - first
         return list(enumerate(self.parts[:count], first)) if count > 0 else []
 
     def without(self, up_to: int) -> "Tail":
-        """It without the full parts up to a place."""
+        """Returns the tail without the full parts up to a sequence number."""
         count = len(self.full_parts(up_to))
         return self._replace(parts=self.parts[count:]) if count else self
 
     def beginning_at(self, place: int) -> "Tail":
-        """It without the events up to a place, which are cut."""
+        """Returns the tail truncated up to and including a sequence number."""
         tail = self.without(place)
         behind = place - tail.first + 1
         parts = tail.parts
-        if behind > 0 and parts:  # the place is within the first part
+        if behind > 0 and parts:  # the truncation point is within the first part
             events = decoded(parts[0])[behind:]
             parts = (*Tail().followed_by(events).parts, *parts[1:]) if events else parts[1:]
         return Tail(tail.life, place, tail.last, parts)
 
     def encoded(self) -> bytes:
-        """As it stands in the value."""
+        """Returns the stored form."""
         kept = _HEAD.pack(self.life, self.begin, self.last)
         for part in self.parts:
             kept += _LENGTH.pack(len(part)) + part
@@ -90,11 +93,11 @@ class Tail(NamedTuple):
 
 
 NO_EVENTS: Final = Tail()
-"""Of an actor without a history, or whose history has not begun."""
+"""The tail of an actor that has no history, or no events yet."""
 
 
 def tail_of(kept: object) -> Tail:
-    """The tail of these bytes; NO_EVENTS for anything else."""
+    """Parses the stored form of a tail. Returns NO_EVENTS if it is malformed."""
     if not isinstance(kept, bytes) or len(kept) < _HEAD.size:
         return NO_EVENTS
     life, begin, last = _HEAD.unpack_from(kept)
