@@ -15,6 +15,9 @@ from typing import Any, Final
 from google.protobuf.message import DecodeError as ProtobufError
 from pycrdt import Doc, Map, Text, XmlElement, XmlFragment, XmlText
 
+from crdtmesh.common.cron_times import CronInvalid, parse_cron
+from crdtmesh.common.database_urls import DatabaseUrl
+from crdtmesh.common.retry_policy import parse_policies
 from crdtmesh.controller import render
 from crdtmesh.controller.fields import Rejected
 from crdtmesh.crdts import registry
@@ -422,7 +425,35 @@ def _resources(data: bytes) -> None:
         render.as_yaml(render.render(render.read_documents(data), node_image="crdtmesh").objects)
 
 
+def _cron(data):
+    with suppress(CronInvalid):
+        parse_cron(data.decode("utf-8", "replace")).after(1_774_746_000_000)  # the night of a clock change
+
+
+def _retry_policies(data):
+    with suppress(ValueError):
+        parse_policies(data.decode("utf-8", "replace"))
+
+
+def _database_url(data):
+    with suppress(ValueError):
+        DatabaseUrl.parse(data.decode("utf-8", "replace")).text()
+
+
 TARGETS: Final = (
+    Target(
+        "database_url",
+        ("crdtmesh.common.database_urls",),
+        lambda: [b"postgresql://mesh:p%40ss@[::1]:5432/mesh?sslmode=require", b"mariadb://db/mesh?connect_timeout=5"],
+        _database_url,
+    ),
+    Target(
+        "cron",
+        ("crdtmesh.common.cron_",),
+        lambda: [b"CRON_TZ=Europe/Berlin 0 30 2 ? * SAT-SUN", b"*/5 22-2 1,L * 5#2", b"@every 1h30m", b"@daily"],
+        _cron,
+    ),
+    Target("retry_policies", ("crdtmesh.common.retry_policy",), lambda: [b'{"a":[5,1000,9000]}'], _retry_policies),
     Target("kubernetes_resources", ("crdtmesh.controller.",), lambda: [_RESOURCES], _resources),
     Target("gossip_packet", ("gossip.",), _gossip_packets, _gossip_packet),
     Target("gossip_stream", ("gossip.",), _gossip_streams, _gossip_stream),
