@@ -128,7 +128,7 @@ class Exchange:
                     fresh.append((shard, event))
                 elif recent.is_forged(system.table, frame.message, number, event):
                     run = describe_run(shard, event.first, event.last)
-                    detail = f"event {run} came from {source} with another content than before"
+                    detail = f"event {run} came from {source} with different content than before"
                     self._kernel.alarm("event_forged", detail)
         # Create the entries first, so that an event over a limit is rejected before it is logged or forwarded.
         for shard, event in fresh:
@@ -148,7 +148,7 @@ class Exchange:
         self._systems.require_slot(system.name)  # first, because `expand` caches the vectors
         expanded = self._repairer.expand(source, system.name, vectors)
         if expanded is None:
-            self._kernel.reject(source, "stale_vectors", "they build on vectors that are not remembered here")
+            self._kernel.reject(source, "stale_vectors", "the changes are based on vectors that are not cached here")
             return
         self._systems.keep(system)
         named = [number for number, _ in expanded]
@@ -161,7 +161,7 @@ class Exchange:
         self._kernel.witness(repair.clock, source)
         shard = system.shard(repair.shard)
         if not repair.base.issubset(shard.applied):
-            self._kernel.reject(source, "stale_repair", "it builds on events that are not applied here")
+            self._kernel.reject(source, "stale_repair", "the repair is based on events that are not applied here")
             return
         self._systems.keep(system)
         for state in repair.entries:

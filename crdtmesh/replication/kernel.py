@@ -231,9 +231,7 @@ class Kernel:
             StorageFailed, ReplicaIdLost: nothing was changed.
         """
         if self.read_only_reason is not None:
-            raise StorageFailed(
-                f"a disk that takes commits expected, it failed: {self.read_only_reason}; restart the node"
-            )
+            raise StorageFailed(f"this node cannot write to its disk: {self.read_only_reason}; restart the node")
         if self.is_identity_lost:
             raise ReplicaIdLost("the replica id is used by another process; retry when this node has taken a new one")
 

@@ -222,7 +222,7 @@ def open_message(message: bytes) -> Frame:
             raise CodecError(f"message of {len(message)} bytes, at most {MESSAGE_BYTES_MAX} expected")
         return Frame(kind, message[1] + 1, message[3:start].decode(), message[start:], message)
     except (IndexError, ValueError) as error:
-        raise CodecError(f"message begins with {shown(message[:8])}") from error
+        raise CodecError(f"invalid message header: {shown(message[:8])}") from error
 
 
 def decode(body: Body, table: ReplicaTable, read: Callable[[Reader], T]) -> T:
@@ -318,11 +318,11 @@ def _read_event(reader: Reader, names: NameReader, following: Dot) -> Event:
         part = _read_part(reader, names)
         dot = _last_of_one_replica(part.delta.context)
         if dot is None:
-            raise CodecError("expected an event with a context of one replica, got another one")
+            raise CodecError("expected an event whose context has exactly one replica")
         return Event(dot, dot, (part,))
     if keys == _NEXT_DOT:
         if following & N_MAX == 0:
-            raise CodecError("expected the run of an event, got none and no event before it")
+            raise CodecError("an event omits its dot range, but no event precedes it")
         first = last = following
     else:
         first, last = _read_run(reader)
@@ -332,7 +332,7 @@ def _read_event(reader: Reader, names: NameReader, following: Dot) -> Event:
         covered = covered.union(part.delta.context)
     is_joined = len(parts) == 1 and first in covered and last in covered
     if not is_joined and not covers(covered, first, last):
-        raise CodecError("an event's deltas don't speak for all of its dots")
+        raise CodecError("the deltas of an event do not cover all of its dots")
     return Event(first, last, tuple(parts))
 
 

@@ -151,7 +151,7 @@ class OffloadedMessage(OffloadedWork):
         are added only after a successful first decoding, so that a rejected message leaves none behind.
         """
         if self.result is None and self.error is None:
-            self.error = CodecError("its reading came to no end")
+            self.error = CodecError("decoding the message failed unexpectedly")
         if self.error is not None or (self.is_known and system is self.system):
             return True
         self.system = system

@@ -136,12 +136,12 @@ class Receiver:
     def _take(self, frame: Frame, source: str) -> None:
         shards = self._kernel.systems.shards
         if frame.shards != shards:
-            detail = f"{shards} shards expected, {frame.shards} found; set shards alike on all nodes"
+            detail = f"{shards} shards expected, {frame.shards} found; set shards to the same value on all nodes"
             self._kernel.reject(source, "shard_count", detail)
             return
         take, form = self._takers.get(frame.kind), FORMS.get(frame.kind)
         if take is None:
-            raise CodecError(f"{frame.kind.name} is no message between peers")
+            raise CodecError(f"{frame.kind.name} is not a valid message between peers")
         if Kind.CONFIRM <= frame.kind <= Kind.INHERIT:
             self._quorum.follow()  # responses under different voter lists must not add up to a majority
         if form is None:
@@ -170,5 +170,5 @@ class Receiver:
         shards = self._kernel.systems.shards
         for number in () if form.shards is None else form.shards(message):
             if number >= shards:
-                raise CodecError(f"expected a shard of {shards}, got {number}")
+                raise CodecError(f"expected a shard number below {shards}, got {number}")
         return message

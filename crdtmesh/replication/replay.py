@@ -46,7 +46,7 @@ class Replay:
                 )
             take = self._takers.get(frame.kind)
             if take is None:
-                raise CodecError(f"{frame.kind.name} is no message of the log")
+                raise CodecError(f"{frame.kind.name} is not a valid message in the log")
             system = self._systems.make(frame.system)
             take(wire.decode(frame.body, system.table, FORMS[frame.kind].read), system, len(message))
         except (CrdtError, LimitExceeded, StaleOffer, IndexError) as error:

@@ -426,8 +426,8 @@ class Updates:
         """
         if len(parts) > KEYS_PER_EVENT_MAX:
             raise LimitExceeded(
-                f"at most {KEYS_PER_EVENT_MAX} entries expected in one change, with the calls and messages that it "
-                f"leaves; {len(parts)} found: split it"
+                f"at most {KEYS_PER_EVENT_MAX} entries expected in one change, including its durable calls and "
+                f"messages; {len(parts)} found: split it"
             )
         done = shard.update_all(parts, self._kernel.wall_ms, view=view)
         changed = () if done is None else [part.name for part in done[0].parts]
@@ -471,7 +471,7 @@ class Updates:
 
     def _check(self, shard: Shard, entry: Entry, operations: Sequence[Operation], view: Snapshot | None) -> None:
         if entry.open_snapshot is not view:
-            raise SnapshotInUse(f"{key_text(entry.key.key)} has another snapshot open than the one passed as view")
+            raise SnapshotInUse(f"{key_text(entry.key.key)} has an open snapshot that differs from the update's view")
         if len(operations) > OPERATIONS_PER_UPDATE_MAX:
             raise LimitExceeded(
                 f"at most {OPERATIONS_PER_UPDATE_MAX} operations expected, {len(operations)} found; split the update"

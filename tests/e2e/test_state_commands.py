@@ -133,7 +133,7 @@ async def test_states_of_instances_are_named_by_name_and_template_wherever_peopl
     apart = json.dumps([["one", "PNCounter", "increment", 1], ["two", "PNCounter", "increment", 1]])
     refused = await crdtmesh("state", "batch", apart, *of_carts, endpoint=a.grpc)
     missing = await crdtmesh("state", "explain", "test/nobody", "--parent", "cart", endpoint=a.grpc)
-    assert "'one' (cart) and 'two' (cart) lie in two" in refused.err
+    assert "'one' (cart) and 'two' (cart) are in different shards" in refused.err
     assert "no state under test/nobody (cart)" in missing.err
 
 

@@ -281,7 +281,7 @@ class Repairer:
             elif number in known:
                 whole.append((number, apply_changes(known[number].applied, vector)))
             else:
-                raise CodecError(f"changes of a vector of shard {number} that was never told")
+                raise CodecError(f"got changes for shard {number}, whose vector is not cached")
         remembered = [(number, Remembered(applied, context_digest(applied))) for number, applied in whole]
         self._received.remember(peer, system, remembered, is_fresh=not vectors.base)
         return whole

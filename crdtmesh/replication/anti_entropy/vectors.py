@@ -75,7 +75,7 @@ def apply_changes(base: CausalContext, changes: Changes) -> CausalContext:
                 first = next(items) + 1
                 _add(context, start, first, first + next(items))
     except StopIteration as error:
-        raise CodecError("changes of a vector end early") from error
+        raise CodecError("the changes of a vector are truncated") from error
     return context
 
 

@@ -453,7 +453,7 @@ class RowLoader:
         key, data = record.key, record.data
         try:
             if data is None:
-                raise CodecError("a deleted row")
+                raise CodecError("the row has no data")
             if key == PEERS_KEY:
                 self.peers = PeersRow.of(data)
                 return

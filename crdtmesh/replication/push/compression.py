@@ -187,7 +187,7 @@ class Incoming:
         name = payload[-_NAME_BYTES:]
         reference = self._references.get(name)
         if reference is None:
-            raise UnknownReference(f"push described by {name.hex()}, which did not arrive")
+            raise UnknownReference(f"the reference push {name.hex()} did not arrive")
         kind, shards, system, body, message = reference
         if isinstance(body, bytes):
             body = unpack_message(body)
@@ -203,7 +203,9 @@ class Incoming:
                 items[at] = before + change if type(before) is int and type(change) is int else change
             return Frame(kind, shards, system, items, message[: 3 + message[2]] + pack_scalar(items))
         except (ValueError, IndexError, OverflowError) as error:
-            raise MalformedFragment(f"{len(payload)} bytes of changes that fit no push: {error}") from error
+            raise MalformedFragment(
+                f"{len(payload)} bytes of changes do not fit their reference push: {error}"
+            ) from error
 
 
 def _count(item: Scalar) -> int:

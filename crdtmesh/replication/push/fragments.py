@@ -64,10 +64,10 @@ class Assembler:
         if kind == WHOLE:
             return payload[1:]
         if kind != PART or len(payload) <= _HEADER.size or len(payload) > PAYLOAD_BYTES_MAX:
-            raise MalformedFragment(f"payload of {len(payload)} bytes is neither whole nor a part")
+            raise MalformedFragment(f"payload of {len(payload)} bytes is neither a message nor a fragment")
         _, number, index, count = _HEADER.unpack_from(payload)
         if not index < count <= _PARTS_MAX:
-            raise MalformedFragment(f"part {index} of {count}, at most {_PARTS_MAX} expected")
+            raise MalformedFragment(f"fragment {index} of {count}, at most {_PARTS_MAX} expected")
         parts = self._unfinished.pop((number, count), {})
         parts[index] = payload[_HEADER.size :]
         if len(parts) == count:

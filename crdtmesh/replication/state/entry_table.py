@@ -290,7 +290,7 @@ class EntryTable:
         count = len(self)
         names_in(zip(numbers, rows, strict=True), self._by_type)
         if len(self) != count + len(rows):
-            raise ValueError(f"two of the entries {first} to {last} have one name, or one of them has that of another")
+            raise ValueError(f"one of the entries {first} to {last} has the same name as another entry")
         numbered.extend([None] * (first - len(numbered)))
         if last - first == len(rows) - 1:
             numbered.extend(rows)

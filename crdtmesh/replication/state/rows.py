@@ -76,7 +76,7 @@ def context_of_foreign(data: bytes, table: ReplicaTable) -> CausalContext:
     """
     ids = named_replica_ids(data)
     if not ids or not all(replica_id in table for replica_id in ids):
-        raise CodecError("expected a row with dots of replica ids that were named before")
+        raise CodecError("expected a row that has dots, and only known replica ids")
     name, _, context, _ = read_row(data, table)
     if not all(0 < len(text.encode()) <= NAME_BYTES_MAX for text in name):
         raise CodecError(f"expected a key and a type of 1 to {NAME_BYTES_MAX} bytes")
@@ -90,7 +90,7 @@ def require_below(context: CausalContext, low: CausalContext) -> None:
         CodecError: the check failed. The row must be discarded.
     """
     if not context or not context.issubset(low):
-        raise CodecError("expected a row whose dots lie below the mark of the offer")
+        raise CodecError("expected a row whose dots are within the trim point of the offer")
 
 
 def name_in(data: bytes) -> tuple[str, str]:

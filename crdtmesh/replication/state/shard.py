@@ -385,7 +385,7 @@ class Shard:
             owned.update(state.context)
         unowned = offered.known.difference(offered.low).difference(self.known).difference(owned)
         if unowned:
-            raise StaleOffer(f"{len(unowned)} dots come without their entries")
+            raise StaleOffer(f"{len(unowned)} dots were offered without their entries")
         self.entries.require_room(len(states) + len(rows))
         entries = [self.entries.make(state.name, state.data_type) for state in states]
         # All entries can share one context, because a dot of another entry is never live in this entry.
@@ -467,7 +467,7 @@ class Shard:
         Complexity: O(index).
         """
         if not low.issubset(self.applied):  # not an `assert`, because it must also run in optimized builds
-            raise AssertionError("the index is trimmed only where all events are applied")
+            raise AssertionError("only applied events may be trimmed from the index")
         if low.issubset(self.low):
             return
         bare: set[int] = set()

@@ -87,15 +87,15 @@ def require_batch(keys: Sequence[EntryKey], *, shards: int) -> None:
     if not 1 <= len(keys) <= KEYS_PER_UPDATE_MAX:
         raise LimitExceeded(f"1 to {KEYS_PER_UPDATE_MAX} entries in one update expected, {len(keys)} found; split it")
     if len(set(keys)) < len(keys):
-        raise BatchInvalid("each entry once expected in one update, one is named twice; put its operations together")
+        raise BatchInvalid("an entry is named twice in one update; put its operations together")
     first = keys[0]
     for key in keys[1:]:
         if key.system != first.system:
             raise BatchInvalid(f"entries of one system expected, {first.system!r:.64} and {key.system!r:.64} found")
         if shard_number(key.key, shards) != shard_number(first.key, shards):
             raise BatchInvalid(
-                f"keys of one shard expected, {key_text(first.key)} and {key_text(key.key)} lie in two; give them a "
-                "common part in braces, which alone decides, such as {order-7}/lines and {order-7}/total"
+                f"keys of one shard expected, {key_text(first.key)} and {key_text(key.key)} are in different shards; "
+                "give them a common part in braces, such as {order-7}/lines and {order-7}/total"
             )
 
 
@@ -335,7 +335,9 @@ class Systems:
         if system not in self._systems:
             self.require_room(system)
             if len(self._systems) >= SYSTEMS_KNOWN_MAX:
-                raise LimitExceeded(f"at most {SYSTEMS_KNOWN_MAX} names of systems expected; one more was named")
+                raise LimitExceeded(
+                    f"at most {SYSTEMS_KNOWN_MAX} system names expected, and this system would exceed the limit"
+                )
 
     def require_room(self, system: str) -> None:
         """Checks that a system may get its first entry. O(1) while fewer than SYSTEMS_MAX systems are known.
@@ -347,7 +349,7 @@ class Systems:
             return
         if sum(map(self._is_used, self._systems)) >= SYSTEMS_MAX:
             raise LimitExceeded(
-                f"at most {SYSTEMS_MAX} systems with entries expected; one more was named; delete the entries of one"
+                f"at most {SYSTEMS_MAX} systems with entries expected; delete all entries of a system first"
             )
 
     def names_for_digest(self, turn: int) -> list[str]:

@@ -135,8 +135,8 @@ class Auditor:
         """Counts entries whose lost parts were restored from a peer, and returns the warning for the operator."""
         self.restored += len(lost)
         self._restored = (
-            f"{len(lost)} entries of {system!r:.64}, {key_text(lost[0].key)} among them, had lost something here that "
-            f"no update removed; {peer!r} had it, and it is back. See to the memory and the disk of this machine"
+            f"{len(lost)} entries of {system!r:.64}, {key_text(lost[0].key)} among them, had lost data here that "
+            f"no update removed; the data was restored from {peer!r}. Check the memory and the disk of this machine"
         )
         return self._restored
 
@@ -144,7 +144,7 @@ class Auditor:
         """Returns the current warnings for the operator."""
         found = [
             f"{peer!r} and this node differ in shard {number} of {system!r:.64}, though both have applied the same "
-            "updates: what one of them has lost comes back, unless it runs an earlier version; upgrade it then"
+            "updates: the lost data is restored unless the node that lost it runs an earlier version; then upgrade it"
             for peer, system, number in self._unequal
         ]
         return found[:1] + ([self._restored] if self._restored else [])

@@ -123,7 +123,7 @@ def _read_buckets(reader: Reader) -> tuple[int, ...]:
     data = reader.binary()
     buckets = [int.from_bytes(data[at : at + 2], "big") for at in range(0, len(data), 2)]
     if len(data) % 2 or buckets != sorted(set(buckets)) or (buckets and buckets[-1] >= BUCKETS):
-        raise CodecError(f"expected ascending numbers of buckets, got {len(data)} bytes of others")
+        raise CodecError(f"expected ascending bucket numbers, got {len(data)} invalid bytes")
     return tuple(buckets)
 
 
@@ -140,7 +140,7 @@ def _read_offer(reader: Reader) -> Offer:
     offer = OFFER.read(reader)
     known, unapplied, low = offer.known, offer.unapplied, offer.low
     if not unapplied.issubset(known) or not low.issubset(known) or not low.isdisjoint(unapplied):
-        raise CodecError("an offer's contexts are not parts of each other")
+        raise CodecError("the contexts of an offer are inconsistent")
     return offer
 
 

@@ -96,7 +96,7 @@ class Transfer:
         for peer, shard, body in self.auditor.tick(kernel.outbox.peers, kernel.systems, now_ns=kernel.now_ns):
             kernel.tell(peer, wire.Kind.AUDIT, body, shard.system)
         for peer, shard, answer in self.auditor.found():
-            detail = f"{peer} and we applied the same of shard {shard.number} of {shard.system!r:.64} and differ"
+            detail = f"shard {shard.number} of {shard.system!r:.64} differs from {peer} despite equal applied events"
             kernel.alarm("audit_mismatch", detail)
             if answer:
                 kernel.tell(peer, wire.Kind.AUDIT, answer, shard.system)
@@ -130,7 +130,7 @@ class Transfer:
         """Handles an OFFER of a shard."""
         sums = unpack_bucket_hashes(offer.sums)
         if sums is None:
-            raise CodecError(f"expected the sums of {BUCKETS} buckets, got {len(offer.sums)} bytes")
+            raise CodecError(f"expected the hashes of {BUCKETS} buckets, got {len(offer.sums)} bytes")
         self._kernel.systems.keep(system)
         shard = system.shard(offer.shard)
         self._kernel.check_own_dots(shard, offer.known, source)

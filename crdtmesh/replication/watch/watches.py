@@ -272,7 +272,7 @@ class Watches:
         run, _, rest = token.partition(".")
         number, _, seq = rest.partition(".")
         if not (run.isalnum() and number.isdecimal() and seq.isdecimal() and len(rest) <= 40):
-            raise WatchRefused("resume_token is not one of ours; start without it", is_limit=False)
+            raise WatchRefused("resume_token is malformed; start without it", is_limit=False)
         if run != self._run:
             return SnapshotReason.OTHER_NODE
         watch = self._watches.get(int(number))
@@ -339,7 +339,7 @@ class Watches:
         watch.taken(events, size_bytes, now_ns)
         self.held_bytes += watch.held_bytes - before
         if self.held_bytes > self._options.held_bytes_max and not self._evict_parked(self._options.watches_max):
-            self._finish(watch, "limit_reached", "the watches of this node hold too much, its limit; watch less")
+            self._finish(watch, "limit_reached", "the watches of this node exceed their memory limit; watch less")
         return max(reads, 1)
 
     def _event(self, watch: Watch, key: EntryKey, *, is_lagged: bool) -> WatchEvent | None:

@@ -24,6 +24,6 @@ def test_what_stands_in_the_log_alone_is_refused_by_its_name() -> None:
     mesh = connected("ab")
     mesh.deliver("a", SendTo("b", WHOLE + header(Kind.TAKEOVER, mesh.options.shards, "shop")))
     mesh["b"].flush()
-    assert [("undecodable", "TAKEOVER is no message between peers")] == [
+    assert [("undecodable", "TAKEOVER is not a valid message between peers")] == [
         (event.reason, event.detail) for event in mesh["b"].of(Rejected)
     ]

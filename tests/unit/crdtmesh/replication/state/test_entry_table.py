@@ -96,7 +96,7 @@ def test_rows_with_numbers_that_are_taken_or_out_of_bounds_are_left_to_be_looked
 def test_one_name_under_two_numbers_is_refused(keys: tuple[str, str]) -> None:
     table = EntryTable("shop", ReplicaTable())
     assert table.restore_rows((0,), rows_of("a"))
-    with pytest.raises(ValueError, match="one name"):
+    with pytest.raises(ValueError, match="same name"):
         table.restore_rows((1, 2), rows_of(*keys))
 
 

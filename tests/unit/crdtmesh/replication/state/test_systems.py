@@ -142,9 +142,9 @@ def test_systems_with_entries_are_bounded() -> None:
     mesh = Mesh("a")
     for number in range(SYSTEMS_MAX):
         mesh.update("a", EntryKey(f"system-{number}", "k", "ORSet"), add("milk"))
-    with pytest.raises(LimitExceeded, match="delete the entries of one"):
+    with pytest.raises(LimitExceeded, match="delete all entries of a system"):
         mesh.update("a", STOCK, increment())
     mesh.update("a", EntryKey("system-7", "k", "ORSet"), remove("milk"))
     mesh.update("a", STOCK, increment())
-    with pytest.raises(LimitExceeded, match="delete the entries of one"):
+    with pytest.raises(LimitExceeded, match="delete all entries of a system"):
         mesh.update("a", EntryKey("one-more", "k", "ORSet"), add("milk"))
