@@ -45,8 +45,8 @@ ROWS: Final = (
         "knowing of an event is taken for having applied it",
         "repair goes by what was applied",
         replication=(
-            "test_rule_a_what_is_known_is_not_what_was_applied",
-            "test_rule_c_repaired_entry_drops_what_was_superseded_long_ago",
+            "test_event_that_is_known_but_not_applied_is_still_repaired",
+            "test_repair_drops_elements_that_were_superseded_long_ago",
         ),
     ),
     Row(
@@ -127,14 +127,14 @@ ROWS: Final = (
         "a deleted key comes back",
         "a tombstone that expired before all had seen it",
         "no timed tombstones: removals are events",
-        replication=("test_rule_c_repaired_entry_drops_what_was_superseded_long_ago",),
+        replication=("test_repair_drops_elements_that_were_superseded_long_ago",),
     ),
     Row(
         "an expired entry comes back",
         "each node drops it by its own clock",
         "one node removes it, by an event",
         replication=(
-            "test_one_node_removes_an_expired_entry_and_nothing_is_left_of_it_anywhere",
+            "test_one_node_removes_an_expired_entry_from_all_replicas",
             "test_an_update_with_a_later_expiry_survives_a_removal_that_did_not_see_it",
         ),
     ),
@@ -156,13 +156,16 @@ ROWS: Final = (
         "a delta that arrives again",
         "joins are idempotent",
         types=("test_delta_that_arrives_twice_counts_once",),
-        replication=("test_event_that_comes_again_changes_nothing_and_is_not_logged",),
+        replication=("test_duplicate_event_changes_nothing_and_is_not_logged",),
     ),
     Row(
         "an update is done twice by a retry",
         "a client that can't know whether its first try got through",
         "operation ids, kept beside the entry",
-        replication=("test_what_was_done_under_an_id_is_not_done_again", "test_id_comes_with_its_update_by_repair_too"),
+        replication=(
+            "test_update_with_a_repeated_id_is_not_applied_again",
+            "test_id_comes_with_its_update_by_repair_too",
+        ),
     ),
     Row(
         "a change of several keys is seen in part",

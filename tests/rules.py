@@ -47,7 +47,7 @@ ROWS: Final = (
             "does not do it again."
         ),
         "crdtmesh/replication/state/operation_ids.py",
-        "tests/unit/crdtmesh/replication/state/test_operation_ids.py::test_what_was_done_under_an_id_is_not_done_again",
+        "tests/unit/crdtmesh/replication/state/test_operation_ids.py::test_update_with_a_repeated_id_is_not_applied_again",
     ),
     Row(
         "When does an editor hear that its change is saved?",
@@ -201,7 +201,7 @@ ROWS: Final = (
         "Whole shards, each taken over in one step: the others' index has forgotten some of the events that it lacks.",
         "crdtmesh/replication/transfer/sender.py",
         (
-            "tests/unit/crdtmesh/replication/transfer/test_sender.py::test_peer_that_lacks_forgotten_events_gets_the_whole_shard"
+            "tests/unit/crdtmesh/replication/transfer/test_sender.py::test_peer_that_lacks_trimmed_events_gets_a_shard_transfer"
         ),
     ),
     Row(
@@ -215,7 +215,7 @@ ROWS: Final = (
         "Every node hides it by its own clock. One voter asks all others, and removes it by an event.",
         "crdtmesh/replication/quorum/expiry_removal.py",
         (
-            "tests/unit/crdtmesh/replication/state/test_expiry.py::test_one_node_removes_an_expired_entry_and_nothing_is_left_of_it_anywhere"
+            "tests/unit/crdtmesh/replication/state/test_expiry.py::test_one_node_removes_an_expired_entry_from_all_replicas"
         ),
     ),
     Row(
@@ -241,7 +241,7 @@ ROWS: Final = (
         "The node that meets an event under its own id that it never made. It refuses updates until it has a fresh id.",
         "crdtmesh/replication/push/recent_frames.py",
         (
-            "tests/unit/crdtmesh/replication/test_hostile_peers.py::test_event_of_our_own_that_we_never_issued_raises_the_alarm_and_stops_updates"
+            "tests/unit/crdtmesh/replication/test_hostile_peers.py::test_event_with_our_replica_id_that_we_never_issued_raises_an_alarm_and_stops_updates"
         ),
     ),
 )

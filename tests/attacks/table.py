@@ -66,7 +66,7 @@ ROWS: Final = (
         tests=(
             f"{OWN}::test_a_recorded_run_that_is_replayed_changes_no_table",
             f"{SWIM}::test_a_stale_announcement_can_not_bring_the_old_address_back",
-            f"{REPAIR}::test_event_that_comes_again_changes_nothing_and_is_not_logged",
+            f"{REPAIR}::test_duplicate_event_changes_nothing_and_is_not_logged",
         ),
         limit="memberlist's wire has no replay protection: a packet opens until its key is rotated, and can make a "
         "member "
@@ -131,8 +131,8 @@ ROWS: Final = (
         tests=(
             "tests/unit/crdtmesh/crdts/core/test_dots.py::test_full_table_refuses_new_ids_and_keeps_old_ones",
             f"{CODEC}::test_message_with_more_replicas_than_the_table_takes_is_refused",
-            f"{HOSTILE}::test_event_that_claims_dots_it_does_not_speak_for_is_rejected",
-            f"{HOSTILE}::test_event_of_our_own_that_we_never_issued_raises_the_alarm_and_stops_updates",
+            f"{HOSTILE}::test_event_that_claims_dots_outside_its_deltas_is_rejected",
+            f"{HOSTILE}::test_event_with_our_replica_id_that_we_never_issued_raises_an_alarm_and_stops_updates",
         ),
         limit="a node with a certificate is trusted: one that claims what another is about to write has those updates "
         "dropped, until the other has noticed and taken its new id",

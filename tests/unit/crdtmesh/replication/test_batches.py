@@ -71,7 +71,7 @@ def test_batch_whose_push_was_lost_is_repaired_as_a_whole() -> None:
     assert {(None, None), (("eggs", "milk"), 5)} == seen, "never one without the other"
 
 
-def test_part_without_effect_is_left_out_and_none_at_all_is_no_event() -> None:
+def test_parts_without_effect_are_omitted_and_an_empty_batch_creates_no_event() -> None:
     mesh = Mesh("a")
     replica = mesh["a"].replica
     result = replica.apply(Update(LINES, [remove("milk")], [(TOTAL, [increment()])]), wall_ms=0)
@@ -83,7 +83,7 @@ def test_part_without_effect_is_left_out_and_none_at_all_is_no_event() -> None:
     assert ["nothing"] == mesh["a"].committed
 
 
-def test_refused_part_leaves_nothing_of_the_others() -> None:
+def test_rejected_part_leaves_the_other_parts_unapplied() -> None:
     mesh = Mesh("a")
     with pytest.raises(InvalidOperation):
         mesh["a"].replica.apply(Update(LINES, [add("milk")], [(TOTAL, [Operation("increment", ("x",))])]), wall_ms=0)
@@ -94,7 +94,7 @@ def test_refused_part_leaves_nothing_of_the_others() -> None:
     assert ("eggs",) == mesh.value("a", LINES)
 
 
-def test_keys_of_different_shards_are_refused_with_the_way_out() -> None:
+def test_keys_of_different_shards_are_rejected_with_advice() -> None:
     mesh = Mesh("a")
     updates = [(EntryKey("shop", f"order-{number}", "ORSet"), [add("milk")]) for number in range(8)]
     with pytest.raises(BatchInvalid, match=r"part in braces, .* such as \{order-7\}/lines") as refused:
@@ -102,7 +102,7 @@ def test_keys_of_different_shards_are_refused_with_the_way_out() -> None:
     assert "not_applied" == refused.value.outcome
 
 
-def test_entry_that_is_named_twice_and_other_systems_are_refused() -> None:
+def test_batch_with_a_duplicate_entry_or_several_systems_is_rejected() -> None:
     mesh = Mesh("a")
     for other in (LINES, LINES._replace(system="bar")):
         with pytest.raises(BatchInvalid):
@@ -140,7 +140,7 @@ def test_refused_batch_leaves_no_system_behind() -> None:
     assert [] == mesh["a"].replica.systems()
 
 
-def test_batch_goes_not_past_an_open_snapshot() -> None:
+def test_batch_cannot_bypass_an_open_snapshot() -> None:
     mesh = Mesh("a")
     snapshot = mesh["a"].replica.snapshot(TOTAL)
     with pytest.raises(SnapshotInUse):
@@ -173,7 +173,7 @@ def test_batch_waits_for_its_level_with_and_without_effect() -> None:
     assert [LevelTimeout("nothing", 1, 2)] == told(mesh, "a", "nothing"), "what it saw of the total is here alone"
 
 
-def test_repeated_batch_waits_for_voters_although_its_events_are_forgotten() -> None:
+def test_repeated_batch_waits_for_voters_although_its_events_were_trimmed() -> None:
     mesh = voting("abc", options=ReplicationOptions(shards=1))
     for other in "bc":
         mesh.disconnect("a", other)

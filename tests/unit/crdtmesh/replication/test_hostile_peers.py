@@ -56,7 +56,7 @@ def test_hostile_payload_is_rejected_and_leaves_no_trace(payload: bytes, reason:
     assert [] == mesh["b"].unsynced
 
 
-def test_event_that_claims_dots_it_does_not_speak_for_is_rejected() -> None:
+def test_event_that_claims_dots_outside_its_deltas_is_rejected() -> None:
     mesh = connected("ab")
     table = ReplicaTable()
     dot = table.intern(bytes(range(16))) << 44 | 1
@@ -85,7 +85,7 @@ def doubled(mesh: Mesh) -> Mesh:
     return twin
 
 
-def test_event_of_our_own_that_we_never_issued_raises_the_alarm_and_stops_updates() -> None:
+def test_event_with_our_replica_id_that_we_never_issued_raises_an_alarm_and_stops_updates() -> None:
     mesh = connected("ab")
     twin = doubled(mesh)
     twin.update("a", STOCK, increment(5))
@@ -138,5 +138,5 @@ def test_clock_far_ahead_is_reported_once_and_does_not_drag_ours() -> None:
     assert set() == mesh["b"].replica.drifting, "this clock got there, though nothing more was written"
 
 
-def test_no_message_is_larger_than_what_is_accepted() -> None:
+def test_payload_limit_is_below_the_message_limit() -> None:
     assert PAYLOAD_BYTES_MAX < MESSAGE_BYTES_MAX

@@ -13,7 +13,7 @@ def due(mesh: Mesh) -> list[set[FlushStep]]:
     return [node.replica._kernel.due for node in mesh.nodes.values()]
 
 
-def test_update_that_nobody_waits_for_at_a_level_is_the_work_of_the_outlet_alone() -> None:
+def test_local_update_schedules_only_the_event_writer() -> None:
     mesh = voting("abc")
     assert [set()] * 3 == due(mesh)
     mesh.update("a", STOCK, increment(), ticket="t")
@@ -22,7 +22,7 @@ def test_update_that_nobody_waits_for_at_a_level_is_the_work_of_the_outlet_alone
     assert [set()] * 3 == due(mesh)
 
 
-def test_who_waits_for_a_token_is_looked_after_until_it_is_reached() -> None:
+def test_token_wait_stays_scheduled_until_the_token_is_reached() -> None:
     mesh = voting("ab")
     mesh.update("a", LIST, add("milk"))
     mesh["a"].sync()
@@ -39,7 +39,7 @@ def test_who_waits_for_a_token_is_looked_after_until_it_is_reached() -> None:
     assert set() == mesh["b"].replica._kernel.due
 
 
-def test_change_of_a_voter_list_concerns_all_who_go_by_it_here_and_at_peers() -> None:
+def test_voter_list_change_schedules_its_dependents_locally_and_at_peers() -> None:
     mesh = voting("ab")
     mesh.update("a", voters_key("_mesh"), add("c"))
     assert {*BY_VOTER_LISTS, FlushStep.EVENT_WRITER} == mesh["a"].replica._kernel.due

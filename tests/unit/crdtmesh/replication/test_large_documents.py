@@ -55,7 +55,7 @@ def test_a_document_larger_than_a_repair_reaches_a_node_that_lacks_all_of_it() -
     assert value == mesh.value("b", KEY)
 
 
-def test_a_picture_just_below_8_mib_reaches_the_others_at_once_and_when_it_was_missed() -> None:
+def test_picture_just_below_8_mib_reaches_peers_by_push_and_by_repair() -> None:
     mesh = Mesh("abc")
     mesh.connect("a", "b")
     mesh.drain()

@@ -42,7 +42,7 @@ def test_text_that_names_no_level_is_refused(text: str, suffix: str) -> None:
     ("text", "voters", "expected"),
     [("local", 5, 1), ("to(4)", 3, 4), ("majority", 5, 3), ("majority", 0, 1), ("all", 5, 5), ("all", 0, 1)],
 )
-def test_level_asks_for_so_many_voters(text: str, voters: int, expected: int) -> None:
+def test_each_level_requires_the_right_number_of_voters(text: str, voters: int, expected: int) -> None:
     assert expected == needed(parse_level(text), voters)
 
 
@@ -68,7 +68,7 @@ def test_extra_and_minimum_are_capped_by_the_voters() -> None:
     assert 5 == quorum(9, min_cap=4)
 
 
-def test_expected_nodes_are_a_floor_that_few_voters_do_not_lower() -> None:
+def test_majority_of_expected_nodes_is_a_lower_bound_with_few_voters() -> None:
     assert 2 == quorum(1, expected_nodes=3)
     assert 3 == quorum(5, expected_nodes=3)
 

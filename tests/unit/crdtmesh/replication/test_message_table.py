@@ -10,17 +10,17 @@ from crdtmesh.replication.receiver import FORMS
 from tests.unit.crdtmesh.replication.mesh import Mesh, connected
 
 
-def test_every_kind_is_read_and_taken() -> None:
+def test_every_message_kind_has_a_decoder_and_a_handler() -> None:
     replica = Mesh("a")["a"].replica
     assert set(Kind) - {Kind.PUSH_RESET} == set(FORMS), "PUSH_RESET has no body"
     assert set(Kind) - {Kind.TAKEOVER} == set(replica._receiver._takers), "TAKEOVER stands in the log alone"
 
 
-def test_rows_of_the_log_are_read_as_between_peers() -> None:
+def test_log_rows_use_the_same_decoders_as_peer_messages() -> None:
     assert replay.FORMS.items() <= FORMS.items()
 
 
-def test_what_stands_in_the_log_alone_is_refused_by_its_name() -> None:
+def test_log_only_message_from_a_peer_is_rejected_by_name() -> None:
     mesh = connected("ab")
     mesh.deliver("a", SendTo("b", WHOLE + header(Kind.TAKEOVER, mesh.options.shards, "shop")))
     mesh["b"].flush()

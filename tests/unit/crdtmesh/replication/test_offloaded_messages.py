@@ -53,7 +53,7 @@ def read(mesh: Mesh, *messages: OffloadedMessage) -> None:
         given += come(mesh)
 
 
-def test_other_messages_of_a_peer_are_taken_while_a_long_one_is_read() -> None:
+def test_other_messages_of_a_peer_are_handled_while_a_large_message_is_decoded() -> None:
     mesh = Mesh("ab", options=APART)
     mesh.connect_all()
     mesh.drain()
@@ -72,7 +72,7 @@ def test_other_messages_of_a_peer_are_taken_while_a_long_one_is_read() -> None:
     assert mesh.agree()
 
 
-def test_push_that_came_as_a_change_of_an_earlier_one_is_taken_at_once() -> None:
+def test_compressed_push_is_handled_on_the_loop() -> None:
     mesh = Mesh("ab", options=ReplicationOptions(offload_bytes_min=1))
     mesh.connect_all()
     mesh.drain()
@@ -84,7 +84,7 @@ def test_push_that_came_as_a_change_of_an_earlier_one_is_taken_at_once() -> None
     assert 3 == mesh.value("b", STOCK)
 
 
-def test_long_messages_of_one_entry_are_applied_one_after_the_other() -> None:
+def test_large_messages_for_one_entry_are_applied_in_order() -> None:
     mesh = Mesh("ab", options=APART)
     mesh.connect_all()
     mesh.drain()
@@ -99,7 +99,7 @@ def test_long_messages_of_one_entry_are_applied_one_after_the_other() -> None:
     assert [{"l": tuple(range(length))} for length in (6_000, 7_000, 8_000)] == seen
 
 
-def test_long_message_that_meets_a_damaged_row_is_not_taken_for_those_after_it() -> None:
+def test_large_message_that_hits_a_corrupt_row_does_not_affect_later_messages() -> None:
     mesh = Mesh("ab", options=ReplicationOptions(offload_bytes_min=OFFLOAD_BYTES_MIN, checkpoint_log_rows=1))
     mesh.connect_all()
     mesh.update("a", DOCUMENT, Operation("set", (["by"], "a")))
@@ -120,7 +120,7 @@ def test_long_message_that_meets_a_damaged_row_is_not_taken_for_those_after_it()
     assert ("milk",) == mesh.value("b", LIST)
 
 
-def test_what_is_being_read_is_not_sent_once_more() -> None:
+def test_events_that_are_being_decoded_are_not_sent_again() -> None:
     mesh = Mesh("ab", options=APART)
     mesh.connect_all()
     mesh.drain()
@@ -134,7 +134,7 @@ def test_what_is_being_read_is_not_sent_once_more() -> None:
     assert mesh.agree()
 
 
-def test_shard_is_repaired_though_long_messages_of_it_come_without_a_pause() -> None:
+def test_shard_is_repaired_although_large_messages_arrive_continuously() -> None:
     mesh = Mesh("ab", options=APART)
     mesh.connect_all()
     mesh.drain()
@@ -161,7 +161,7 @@ def test_shard_is_repaired_though_long_messages_of_it_come_without_a_pause() -> 
 
 
 @pytest.mark.parametrize("is_repaired", [False, True])
-def test_long_message_is_joined_with_a_long_entry_beside_the_loop(
+def test_large_message_is_joined_with_a_large_entry_in_a_thread(
     monkeypatch: pytest.MonkeyPatch, *, is_repaired: bool
 ) -> None:
     mesh = Mesh("ab", options=APART)
@@ -188,7 +188,7 @@ def test_long_message_is_joined_with_a_long_entry_beside_the_loop(
     assert mesh.agree()
 
 
-def test_long_entry_is_encoded_for_a_peer_beside_the_loop_as_it_was(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_large_entry_is_encoded_for_a_peer_in_a_thread_from_a_snapshot(monkeypatch: pytest.MonkeyPatch) -> None:
     mesh = Mesh("ab", options=APART)
     mesh.update("a", DOCUMENT, *LONG)
     with monkeypatch.context() as patch:
@@ -212,7 +212,7 @@ def test_long_entry_is_encoded_for_a_peer_beside_the_loop_as_it_was(monkeypatch:
 
 
 @pytest.mark.parametrize("is_cold", [True, False])
-def test_long_entries_of_a_whole_shard_are_written_and_read_beside_the_loop(
+def test_large_entries_of_a_shard_transfer_are_encoded_and_decoded_in_a_thread(
     monkeypatch: pytest.MonkeyPatch, *, is_cold: bool
 ) -> None:
     mesh = Mesh("ab", options=APART)
@@ -253,7 +253,7 @@ def test_long_entries_of_a_whole_shard_are_written_and_read_beside_the_loop(
     assert mesh.value("a", key) == mesh.value("b", key) is not None
 
 
-def test_short_push_that_empties_a_long_entry_is_joined_beside_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_small_push_that_empties_a_large_entry_is_joined_in_a_thread(monkeypatch: pytest.MonkeyPatch) -> None:
     mesh = Mesh("ab", options=APART)
     mesh.connect_all()
     mesh.update("a", LIST, *(add(number) for number in range(2_000)))
@@ -272,7 +272,7 @@ def test_short_push_that_empties_a_long_entry_is_joined_beside_the_loop(monkeypa
     assert mesh.agree()
 
 
-def test_pushes_that_would_wait_in_too_great_a_number_are_joined_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_pushes_are_joined_on_the_loop_if_too_many_are_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
     mesh = Mesh("ab", options=APART)
     mesh.connect_all()
     keys = [LIST._replace(key=f"list {number}") for number in range(3)]
@@ -290,7 +290,7 @@ def test_pushes_that_would_wait_in_too_great_a_number_are_joined_at_once(monkeyp
     assert mesh.agree()
 
 
-def test_long_message_is_joined_with_what_its_entry_is_when_it_is_applied() -> None:
+def test_large_message_is_joined_with_the_current_state_of_its_entry() -> None:
     mesh = Mesh("ab", options=APART)
     mesh.connect_all()
     mesh.update("a", LIST, add("milk"))
@@ -312,7 +312,7 @@ def test_long_message_is_joined_with_what_its_entry_is_when_it_is_applied() -> N
     mesh.settle()
 
 
-def test_long_message_that_cant_be_read_is_rejected_and_leaves_no_replica_id() -> None:
+def test_undecodable_large_message_is_rejected_and_leaves_no_replica_id() -> None:
     mesh = Mesh("ab", options=APART)
     mesh.connect_all()
     mesh.drain()

@@ -63,7 +63,7 @@ ELEMENTS = tuple(add(f"element {number}") for number in range(300))
         ),
     ],
 )
-def test_update_that_was_worked_out_apart_is_the_same_event(update: Update, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_offloaded_update_produces_the_same_event(update: Update, monkeypatch: pytest.MonkeyPatch) -> None:
     usual, apart = Mesh("ab"), Mesh("ab")
     key = update.key
     for mesh in (usual, apart):
@@ -87,7 +87,7 @@ def test_update_that_was_worked_out_apart_is_the_same_event(update: Update, monk
 
 
 @pytest.mark.parametrize("peer_came", ["never", "before", "meanwhile"])
-def test_long_result_of_a_turn_goes_by_what_the_turn_saw(peer_came: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_large_result_of_a_turn_is_computed_on_its_snapshot(peer_came: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """The turn has not seen what a peer has added, so it does not remove that."""
     usual, apart = Mesh("ab"), Mesh("ab")
     shown: list[Any] = []
@@ -119,7 +119,7 @@ def test_long_result_of_a_turn_goes_by_what_the_turn_saw(peer_came: str, monkeyp
     assert usual.digests("a") == apart.digests("a") == apart.digests("b")
 
 
-def test_short_operation_takes_long_where_it_takes_much_away() -> None:
+def test_small_operation_is_offloaded_if_it_removes_much() -> None:
     mesh = Mesh("a", options=APART)
     mesh.update("a", DOCUMENT, *LONG)
     mesh.update("a", LIST, *(add(f"{number:04}" * 10) for number in range(1_500)))
@@ -142,7 +142,7 @@ def test_short_operation_takes_long_where_it_takes_much_away() -> None:
     assert not takes_long(STOCK, "reset")
 
 
-def test_long_update_that_does_nothing_is_not_tried_again_on_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_large_update_without_effect_is_not_repeated_on_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
     mesh, first = Mesh("a"), EntryKey("shop", "first", "FWWRegister")
     mesh.update("a", first, Operation("set", ("mine",)))
     update = begun(mesh, Update(first, (Operation("set", (tuple(range(6_000)),)),)))
@@ -155,7 +155,7 @@ def test_long_update_that_does_nothing_is_not_tried_again_on_the_loop(monkeypatc
     assert "mine" == mesh.value("a", first)
 
 
-def test_long_entry_is_measured_by_a_row_that_was_written_apart() -> None:
+def test_large_entry_is_measured_by_a_row_encoded_in_a_thread() -> None:
     mesh = Mesh("a", options=APART)
     mesh.update("a", LIST, *(add(f"{number:04}" * 30) for number in range(1_700)))
     update, replica = Update(LIST, ELEMENTS), mesh["a"].replica
@@ -169,7 +169,7 @@ def test_long_entry_is_measured_by_a_row_that_was_written_apart() -> None:
     assert len(row.data) + size_of(ELEMENTS) == found.size_bytes
 
 
-def test_update_that_was_overtaken_is_carried_out_on_what_is_there() -> None:
+def test_offloaded_update_is_recomputed_if_its_entry_changed() -> None:
     mesh = Mesh("a")
     update = begun(mesh, Update(DOCUMENT, (*LONG, Operation("set", (["by"], "long")))))
     mesh.update("a", DOCUMENT, Operation("set", (["by"], "short")))
@@ -178,7 +178,7 @@ def test_update_that_was_overtaken_is_carried_out_on_what_is_there() -> None:
     assert {"by": "long", "l": tuple(range(6_000))} == mesh.value("a", DOCUMENT)
 
 
-def test_long_update_that_is_refused_says_why_and_changes_nothing() -> None:
+def test_rejected_large_update_reports_why_and_changes_nothing() -> None:
     mesh = Mesh("a")
     update = begun(mesh, Update(DOCUMENT, (*LONG, Operation("move", (["none"], 0, 1)))))
     with pytest.raises(InvalidOperation, match="no list"):
@@ -187,7 +187,7 @@ def test_long_update_that_is_refused_says_why_and_changes_nothing() -> None:
     assert mesh.value("a", DOCUMENT) is None
 
 
-def test_long_updates_that_were_never_made_leave_no_systems_in_the_way_of_others() -> None:
+def test_abandoned_large_updates_do_not_use_up_the_system_limit() -> None:
     replica = Mesh("a")["a"].replica
     replica._updates._untouched_max = 8  # in place of UNTOUCHED_MAX
     for number in range(9):
@@ -196,7 +196,7 @@ def test_long_updates_that_were_never_made_leave_no_systems_in_the_way_of_others
     assert ["typo 8"] == replica.systems()
 
 
-def test_clock_goes_on_after_a_long_update_though_the_time_was_set_back() -> None:
+def test_clock_advances_after_a_large_update_although_the_time_was_set_back() -> None:
     mesh = Mesh("a")
     mesh.update("a", LIST, add("milk"))
     mesh["a"].sync()
@@ -211,7 +211,7 @@ def test_clock_goes_on_after_a_long_update_though_the_time_was_set_back() -> Non
 
 
 @pytest.mark.usefixtures("no_collector")
-def test_work_on_an_update_leaves_memory_with_the_update() -> None:
+def test_offloaded_work_is_freed_together_with_its_update() -> None:
     mesh = Mesh("a")
     update = begun(mesh, Update(DOCUMENT, LONG))
     work = weakref.ref(update.worked_out)

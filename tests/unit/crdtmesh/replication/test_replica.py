@@ -46,7 +46,7 @@ def test_each_shard_numbers_its_events_by_itself() -> None:
         assert list(range(1, len(numbers) + 1)) == numbers
 
 
-def test_no_effect_is_no_event_and_takes_no_dot() -> None:
+def test_update_without_effect_creates_no_event_and_takes_no_dot() -> None:
     mesh = Mesh("a")
     result = mesh.update("a", LIST, remove("milk"))
     assert (None, ()) == (result.event, result.touched)
@@ -57,7 +57,7 @@ def test_no_effect_is_no_event_and_takes_no_dot() -> None:
     assert 1 == result.event.first
 
 
-def test_no_effect_still_waits_for_what_it_could_have_seen() -> None:
+def test_update_without_effect_waits_for_the_state_that_it_saw() -> None:
     mesh = Mesh("a")
     mesh.update("a", LIST, add("milk"), ticket="add")
     mesh.update("a", LIST, remove("eggs"), ticket="nothing")
@@ -67,7 +67,7 @@ def test_no_effect_still_waits_for_what_it_could_have_seen() -> None:
     assert ["add", "nothing"] == mesh["a"].committed
 
 
-def test_update_tells_what_changed() -> None:
+def test_update_reports_what_changed() -> None:
     mesh = Mesh("a")
     mesh.update("a", LIST, add("milk"))
     mesh["a"].flush()
@@ -85,7 +85,7 @@ def test_update_tells_what_changed() -> None:
         (EntryKey("s" * 256, "list", "ORSet"), LimitExceeded),
     ],
 )
-def test_impossible_key_is_refused(key: EntryKey, error: type[Exception]) -> None:
+def test_invalid_key_is_rejected(key: EntryKey, error: type[Exception]) -> None:
     mesh = Mesh("a")
     with pytest.raises(error):
         mesh.update("a", key, add("milk"))
@@ -103,7 +103,7 @@ def test_refused_operation_leaves_nothing_of_its_update() -> None:
     assert 1 == result.event.first
 
 
-def test_the_size_of_what_was_refused_is_not_told() -> None:
+def test_rejected_large_update_raises_no_size_alarm() -> None:
     mesh = Mesh("a")
     text = EntryKey("shop", "text", "Text")
     with pytest.raises(InvalidOperation, match="insert 245760 at most at once"):
@@ -266,7 +266,7 @@ def test_read_only_replica_serves_reads_and_refuses_updates() -> None:
 # --- snapshots
 
 
-def test_entries_of_turns_that_left_nothing_are_forgotten() -> None:
+def test_entries_of_turns_that_wrote_nothing_are_dropped() -> None:
     mesh = Mesh("a")
     replica = mesh["a"].replica
     keys = [EntryKey("shop", f"{number}", "ORSet") for number in range(3 * UNTOUCHED_MAX)]
@@ -283,7 +283,7 @@ def test_entries_of_turns_that_left_nothing_are_forgotten() -> None:
     assert [("eggs",), ("milk",), None] == [mesh.value("a", key) for key in keys[:3]]
 
 
-def test_entry_that_was_made_again_for_a_turn_and_forgotten_has_one_row() -> None:
+def test_entry_recreated_for_a_turn_and_dropped_again_has_one_row() -> None:
     mesh = Mesh("a", options=ReplicationOptions(checkpoint_log_rows=2))
 
     def write(count: int) -> None:
@@ -354,7 +354,7 @@ def test_second_turn_on_one_snapshot_builds_on_the_first() -> None:
     assert [15, 15] == mesh.values(STOCK)
 
 
-def test_update_past_an_open_snapshot_is_refused() -> None:
+def test_update_that_bypasses_an_open_snapshot_is_rejected() -> None:
     mesh = Mesh("a")
     snapshot = mesh["a"].replica.snapshot(STOCK)
     with pytest.raises(SnapshotInUse):
@@ -402,7 +402,7 @@ def test_log_is_applied_twice_without_harm() -> None:
     assert before == mesh["a"].replica.digest("shop")
 
 
-def test_checkpoint_cuts_the_log_and_loses_nothing() -> None:
+def test_checkpoint_truncates_the_log_and_loses_nothing() -> None:
     options = ReplicationOptions(checkpoint_log_rows=10, checkpoint_slice_entries=3)
     mesh = Mesh("ab", options=options)
     mesh.connect_all()
@@ -426,7 +426,7 @@ def test_checkpoint_cuts_the_log_and_loses_nothing() -> None:
     assert before == mesh.digests("c")
 
 
-def test_checkpoint_writes_no_rows_of_shards_that_rested() -> None:
+def test_checkpoint_writes_no_rows_for_idle_shards() -> None:
     mesh = Mesh("a", options=ReplicationOptions(checkpoint_log_rows=1))
     rows = []
     for key in (STOCK, LIST, LIST):
@@ -457,7 +457,7 @@ def test_crash_in_the_middle_of_a_checkpoint_loses_nothing() -> None:
             assert before == mesh["a"].replica.digest("shop"), number
 
 
-def test_stamps_go_on_above_those_of_the_run_before_although_the_clock_was_set_back() -> None:
+def test_stamps_exceed_those_of_the_previous_run_although_the_clock_was_set_back() -> None:
     mesh = Mesh("ab")
     mesh.connect_all()
     mesh.now_ns = 3600 * 10**9
@@ -493,6 +493,6 @@ def test_replica_id_of_an_earlier_run_is_refused() -> None:
         StateRows((b"Z\x04shop",), (b"\x01\xc4\x00",)),
     ],
 )
-def test_record_of_nobody_stops_the_load(record: LogRecord | StateRows) -> None:
+def test_unknown_record_stops_the_load(record: LogRecord | StateRows) -> None:
     with pytest.raises(CorruptRecord):
         Mesh("a")["a"].replica.load([record])

@@ -30,18 +30,18 @@ def measured(*trips_ms: int, peer: str = "b", grace: Grace | None = None) -> Gra
     return grace
 
 
-def test_grace_is_the_shortest_pause_between_rounds_while_nothing_is_measured() -> None:
+def test_grace_period_is_the_shortest_round_interval_until_a_round_trip_is_measured() -> None:
     assert Grace(OPTIONS).ns == LONGEST
 
 
 @pytest.mark.parametrize(
     ("trips_ms", "grace_ms"), [((100,), 300), ((1,), 50), ((700,), 750), ((100,) * 50, 100), ((100, 100), 250)]
 )
-def test_grace_is_a_round_trip_as_it_may_take_within_bounds(trips_ms: tuple[int, ...], grace_ms: int) -> None:
+def test_grace_period_follows_the_round_trip_time_within_bounds(trips_ms: tuple[int, ...], grace_ms: int) -> None:
     assert grace_ms == pytest.approx(measured(*trips_ms).ns / MS, abs=1)
 
 
-def test_grace_is_that_of_the_slowest_peer_and_ends_with_its_link() -> None:
+def test_grace_period_follows_the_slowest_peer_until_its_link_goes_down() -> None:
     grace = measured(100)
     measured(200, peer="c", grace=grace)
     assert 600 * MS == grace.ns
@@ -49,7 +49,7 @@ def test_grace_is_that_of_the_slowest_peer_and_ends_with_its_link() -> None:
     assert 300 * MS == grace.ns
 
 
-def test_only_the_first_answer_to_a_question_is_a_measurement() -> None:
+def test_only_the_first_response_to_a_request_is_measured() -> None:
     grace = measured(100)
     grace.answered("b", 5 * SECOND_NS)
     grace.answered("x", 5 * SECOND_NS)
@@ -59,7 +59,7 @@ def test_only_the_first_answer_to_a_question_is_a_measurement() -> None:
 # --- what has settled
 
 
-def test_event_settles_a_grace_after_it_was_seen_first() -> None:
+def test_event_counts_as_old_one_grace_period_after_it_was_first_sampled() -> None:
     mesh = Mesh("a")
     history = AppliedHistory(measured(20))  # a grace of 60 ms
     mesh.update("a", STOCK, increment())
@@ -74,7 +74,7 @@ def test_event_settles_a_grace_after_it_was_seen_first() -> None:
     assert shard.applied == history.older_than_grace(shard, 160 * MS)
 
 
-def test_shard_that_never_rests_settles_and_few_copies_are_kept() -> None:
+def test_busy_shard_has_old_events_and_keeps_few_samples() -> None:
     mesh = Mesh("a")
     history = AppliedHistory(measured(20))
     for at_ms in range(500):
@@ -125,7 +125,7 @@ def sent_by_repair(mesh: Mesh) -> list[str]:
             return seen
 
 
-def test_what_is_on_its_way_is_not_repaired() -> None:
+def test_push_in_flight_is_not_repaired() -> None:
     mesh = mesh_of_three()
     for turn in range(20):
         # Each round meets updates that two of three have, and one of three.
@@ -156,7 +156,7 @@ def test_lost_push_is_repaired_by_the_second_round_after_it() -> None:
     assert rounds <= 2
 
 
-def test_what_a_peer_has_is_asked_for_when_it_still_is_missing_a_grace_later() -> None:
+def test_event_of_a_peer_is_requested_if_still_missing_after_the_grace_period() -> None:
     mesh = mesh_of_three()
     mesh.disconnect("a", "b")
     mesh.disconnect("a", "c")
@@ -175,7 +175,7 @@ def test_what_a_peer_has_is_asked_for_when_it_still_is_missing_a_grace_later() -
     assert mesh.value("b", LIST) == mesh.value("c", LIST)
 
 
-def test_peer_whose_link_is_gone_is_not_asked_for_what_it_had() -> None:
+def test_missing_events_are_not_requested_from_a_disconnected_peer() -> None:
     mesh = mesh_of_three()
     mesh.update("c", LIST, add("lost"))
     all_but(mesh, "c", "b")

@@ -27,7 +27,7 @@ def grown_apart(names: str) -> Mesh:
     return mesh
 
 
-def test_entry_that_grew_beyond_its_limit_on_both_sides_of_a_split_is_equal_everywhere() -> None:
+def test_entry_that_outgrew_its_limit_during_a_partition_converges() -> None:
     mesh = grown_apart("abc")
     mesh.update("a", EntryKey("shop", "small", "ORSet"), add("milk"))
     mesh.connect_all()
@@ -38,7 +38,7 @@ def test_entry_that_grew_beyond_its_limit_on_both_sides_of_a_split_is_equal_ever
     assert [] == [kind for name in "abc" for kind in mesh.alarms(name) if kind != "entry_large"]
 
 
-def test_node_starts_again_with_an_entry_beyond_its_limit() -> None:
+def test_node_restarts_with_an_oversized_entry() -> None:
     mesh = grown_apart("abc")
     mesh.connect_all()
     mesh.settle()
@@ -46,7 +46,7 @@ def test_node_starts_again_with_an_entry_beyond_its_limit() -> None:
     assert mesh.value("a", LIST) == mesh.value("b", LIST)
 
 
-def test_entry_beyond_its_limit_takes_nothing_more_but_removals() -> None:
+def test_oversized_entry_accepts_only_removals() -> None:
     mesh = grown_apart("ab")
     mesh.connect_all()
     mesh.settle()
@@ -58,7 +58,7 @@ def test_entry_beyond_its_limit_takes_nothing_more_but_removals() -> None:
     assert [None, None] == mesh.values(LIST)
 
 
-def test_entry_of_removals_that_leave_something_is_bounded_too() -> None:
+def test_entry_size_limit_also_applies_to_removals_that_leave_state() -> None:
     mesh = Mesh("a")
     key = EntryKey("shop", "gone", "RWSet")
     for number in range(ENTRY_BYTES_MAX // ELEMENT_BYTES):
@@ -67,7 +67,7 @@ def test_entry_of_removals_that_leave_something_is_bounded_too() -> None:
         mesh.update("a", key, remove("one more".ljust(ELEMENT_BYTES)))
 
 
-def test_batches_that_one_entry_ties_together_are_repaired_whatever_their_sum() -> None:
+def test_batches_linked_by_one_entry_are_repaired_whatever_their_total_size() -> None:
     mesh = Mesh("ab")
     mesh.connect_all()
     mesh.update("a", TOTAL, increment())
@@ -93,7 +93,7 @@ def test_batches_that_one_entry_ties_together_are_repaired_whatever_their_sum() 
     assert [] == mesh.alarms("a")
 
 
-def test_large_value_is_set_again_and_again_and_reaches_peers_by_push_by_repair_and_with_its_shard() -> None:
+def test_rewritten_large_value_reaches_peers_by_push_repair_and_shard_transfer() -> None:
     mesh = Mesh("abc")
     key = EntryKey("shop", "plan", "LWWRegister")
     mesh.connect("a", "b")

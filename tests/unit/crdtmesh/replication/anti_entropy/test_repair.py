@@ -56,7 +56,7 @@ def test_pushed_event_is_not_forwarded() -> None:
     assert [] == pushes(mesh, "b")
 
 
-def test_receiver_tells_which_elements_changed() -> None:
+def test_receiver_reports_which_elements_changed() -> None:
     mesh = connected("ab")
     mesh.update("a", LIST, add("milk"))
     mesh.drain()
@@ -66,7 +66,7 @@ def test_receiver_tells_which_elements_changed() -> None:
     assert [b"\xa4milk"] == list(changed.touched)
 
 
-def test_event_that_comes_again_changes_nothing_and_is_not_logged() -> None:
+def test_duplicate_event_changes_nothing_and_is_not_logged() -> None:
     mesh = connected("ab")
     mesh.update("a", STOCK, increment())
     (message,) = pushes(mesh, "a")
@@ -92,7 +92,7 @@ def test_many_events_share_frames_below_the_limit() -> None:
     assert mesh.value("a", LIST) == mesh.value("b", LIST)
 
 
-def test_event_above_the_payload_limit_travels_in_parts() -> None:
+def test_event_above_the_payload_limit_is_fragmented() -> None:
     mesh = connected("ab")
     mesh.update("a", LIST, *(add(f"{number}" + "x" * 200_000) for number in range(5)))
     sent = pushes(mesh, "a")
@@ -187,7 +187,7 @@ def test_repair_sends_the_differing_entries_and_no_others() -> None:
     assert sum(sizes) < 800
 
 
-def test_repair_that_another_peer_has_made_already_is_not_joined_again(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_duplicate_repair_from_another_peer_is_not_joined_again(monkeypatch: pytest.MonkeyPatch) -> None:
     mesh = connected("ab")
     mesh.update("a", LIST, add("bread"))
     mesh.drain()
@@ -226,7 +226,7 @@ def test_large_repair_comes_in_chunks_that_are_acknowledged() -> None:
     assert largest <= PAYLOAD_BYTES_MAX
 
 
-def test_chunk_is_legal_on_its_own_when_the_rest_is_lost() -> None:
+def test_chunk_is_valid_on_its_own_when_the_rest_is_lost() -> None:
     """Rule B: a part of the keys must not bring the context of all."""
     mesh = Mesh("ab")
     for number in range(60):
@@ -244,7 +244,7 @@ def test_chunk_is_legal_on_its_own_when_the_rest_is_lost() -> None:
     assert 60 == len(list(mesh["b"].replica.entries("shop")))
 
 
-def test_rule_a_what_is_known_is_not_what_was_applied() -> None:
+def test_event_that_is_known_but_not_applied_is_still_repaired() -> None:
     """The minimal example of the protocol: x1, replaced by x2, replaced by x3; the second delta is lost.
 
     B's context is complete without it, its store holds x3 and x1. Only E tells that something is missing.
@@ -289,7 +289,7 @@ def test_repair_does_not_claim_what_its_sender_knows_but_never_applied() -> None
     assert 3 == len(shard.applied)
 
 
-def test_rule_c_repaired_entry_drops_what_was_superseded_long_ago() -> None:
+def test_repair_drops_elements_that_were_superseded_long_ago() -> None:
     """The superseded dot is one that both have applied; only `base` speaks for it."""
     mesh = connected("ab")
     mesh.update("a", LIST, add("milk"))
@@ -333,7 +333,7 @@ def test_repair_that_builds_on_an_earlier_run_of_the_receiver_is_refused() -> No
     assert [2, 2] == mesh.values(STOCK)
 
 
-def test_restarted_node_without_its_disk_is_brought_up_again() -> None:
+def test_node_restarted_without_its_disk_is_repaired() -> None:
     mesh = connected("abc")
     for name in "abc":
         mesh.update(name, LIST, add(name))
@@ -348,7 +348,7 @@ def test_restarted_node_without_its_disk_is_brought_up_again() -> None:
     assert [("a", "c")] * 3 == mesh.values(LIST)
 
 
-def test_busy_replica_answers_no_further_vectors() -> None:
+def test_replica_at_its_session_limit_ignores_further_vectors() -> None:
     mesh = Mesh("abcde", options=ReplicationOptions(repair_sessions_max=2))
     for number in range(60):
         mesh.update("a", EntryKey("shop", f"k{number}", "ORSet"), add("x" * 60_000))
@@ -422,7 +422,7 @@ def test_event_of_several_keys_survives_a_restart_as_one() -> None:
 # --- catching up
 
 
-def test_a_replica_that_comes_later_has_caught_up_only_behind_what_the_others_had() -> None:
+def test_late_joiner_is_caught_up_only_after_it_has_the_events_of_its_peers() -> None:
     mesh = Mesh("ab")
     mesh.update("a", STOCK, increment(3))
     mesh["a"].sync()
@@ -438,7 +438,7 @@ def test_a_replica_that_comes_later_has_caught_up_only_behind_what_the_others_ha
     assert 3 == mesh.value("b", STOCK)
 
 
-def test_catching_up_is_told_once() -> None:
+def test_catching_up_is_reported_once() -> None:
     mesh = connected("ab")
     for _ in range(3):
         mesh.update("a", STOCK, increment())

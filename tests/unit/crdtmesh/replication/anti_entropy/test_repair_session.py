@@ -63,7 +63,7 @@ def test_removed_elements_are_named_by_their_dots() -> None:
     assert 1_998 == len(list(mesh.value("b", LIST)))
 
 
-def test_both_sides_have_news_for_each_other() -> None:
+def test_repair_works_in_both_directions_when_both_sides_have_new_events() -> None:
     mesh = apart(*MANY)
     mesh.update("a", LIST, add("of a"), remove("element 3"))
     mesh.update("b", LIST, add("of b"), remove("element 4"))

@@ -54,7 +54,7 @@ def told_to_a(mesh: Mesh) -> CausalContext:
     return mesh["a"].replica._repairer._received.of("b", "shop")[shard.number].applied
 
 
-def test_second_vector_is_told_by_its_changes() -> None:
+def test_second_vector_is_sent_as_changes() -> None:
     mesh = meshed()
     first = asked(mesh)
     assert len(first.payload) > 16 * len(NAMES)
@@ -67,7 +67,7 @@ def test_second_vector_is_told_by_its_changes() -> None:
 
 
 @pytest.mark.parametrize("forgetful", ["a", "b"])
-def test_whole_vector_is_told_when_one_side_has_forgotten(forgetful: str) -> None:
+def test_full_vector_is_sent_when_one_side_has_dropped_its_cache(forgetful: str) -> None:
     mesh = meshed()
     mesh.deliver("b", asked(mesh))
     repairer = mesh[forgetful].replica._repairer
@@ -78,7 +78,7 @@ def test_whole_vector_is_told_when_one_side_has_forgotten(forgetful: str) -> Non
     assert len(asked(mesh).payload) < 45
 
 
-def test_whole_vector_is_told_after_one_was_lost() -> None:
+def test_full_vector_is_sent_after_a_vector_was_lost() -> None:
     mesh = meshed()
     mesh.deliver("b", asked(mesh))
     asked(mesh)
@@ -88,7 +88,7 @@ def test_whole_vector_is_told_after_one_was_lost() -> None:
     assert len(asked(mesh).payload) < 45
 
 
-def test_whole_vector_is_told_over_a_new_link() -> None:
+def test_full_vector_is_sent_over_a_new_link() -> None:
     mesh = meshed()
     mesh.deliver("b", asked(mesh))
     mesh.disconnect("a", "b")
@@ -97,7 +97,7 @@ def test_whole_vector_is_told_over_a_new_link() -> None:
     assert len(asked(mesh).payload) > 16 * len(NAMES)
 
 
-def test_changes_that_come_twice_or_late_say_nothing() -> None:
+def test_duplicate_or_late_changes_are_ignored() -> None:
     mesh = meshed()
     mesh.deliver("b", asked(mesh))
     first = asked(mesh)
@@ -113,7 +113,7 @@ def test_changes_that_come_twice_or_late_say_nothing() -> None:
     assert ["stale_vectors"] * 3 == mesh.rejections("a")
 
 
-def test_changes_of_what_is_not_remembered_are_refused_and_whole_ones_follow() -> None:
+def test_changes_to_an_uncached_vector_are_rejected_and_a_full_vector_follows() -> None:
     mesh = meshed()
     mesh.deliver("b", asked(mesh))
     changes = asked(mesh)
@@ -124,7 +124,7 @@ def test_changes_of_what_is_not_remembered_are_refused_and_whole_ones_follow() -
     assert len(asked(mesh).payload) > 16 * len(NAMES)
 
 
-def test_gap_that_is_filled_is_among_the_changes() -> None:
+def test_changes_include_a_filled_gap() -> None:
     table = ReplicaTable()
     replica = table.intern(b"r" * 16)
     base, now = CausalContext(table), CausalContext(table)
@@ -139,14 +139,14 @@ def test_gap_that_is_filled_is_among_the_changes() -> None:
 @pytest.mark.parametrize(
     "column", [(1, -1), (0,), (-1, -1), (0, 1, 5), (0, 1, -2, 3), (0, 1, 1 << 44, 0), (0, -(1 << 44))]
 )
-def test_what_is_no_change_of_a_vector_is_refused(column: tuple[int, ...]) -> None:
+def test_malformed_vector_changes_are_rejected(column: tuple[int, ...]) -> None:
     table = ReplicaTable()
     base = CausalContext(table, [table.intern(b"r" * 16) << 44 | 1])
     with pytest.raises(CodecError):
         apply_changes(base, Changes(CausalContext(table), column))
 
 
-def test_memory_is_bounded_and_forgets_the_peer_of_longest_silence() -> None:
+def test_vector_cache_is_bounded_and_evicts_the_least_recently_used_peer() -> None:
     table = ReplicaTable()
     vector = CausalContext(table, [table.intern(b"r" * 16) << 44 | n for n in (1, 3, 5, 7)])
     memory = VectorMemory(bounds_max=20)

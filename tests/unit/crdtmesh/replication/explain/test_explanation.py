@@ -12,7 +12,7 @@ def explain(mesh: Mesh, node: str, key: EntryKey = LIST) -> Explanation:
     return mesh[node].replica.explain(key)
 
 
-def test_dots_and_last_writers_are_by_replica_id_and_removals_count_as_touching() -> None:
+def test_explanation_lists_dots_and_last_events_per_replica_id_including_removals() -> None:
     mesh = Mesh("ab")
     mesh.connect_all()
     mesh.update("a", LIST, add("milk"), add("eggs"))
@@ -29,7 +29,7 @@ def test_dots_and_last_writers_are_by_replica_id_and_removals_count_as_touching(
     assert shard_number(LIST.key, 16) == found.shard
 
 
-def test_nodes_that_hold_the_same_have_one_fingerprint_and_others_do_not() -> None:
+def test_fingerprints_are_equal_only_for_equal_states() -> None:
     mesh = Mesh("ab")
     mesh.connect_all()
     mesh.update("a", LIST, add("milk"))
@@ -40,7 +40,7 @@ def test_nodes_that_hold_the_same_have_one_fingerprint_and_others_do_not() -> No
     assert same != explain(mesh, "a").fingerprint
 
 
-def test_a_deleted_entry_has_no_state_and_its_writers_are_still_told() -> None:
+def test_deleted_entry_has_no_state_but_still_lists_its_writers() -> None:
     mesh = Mesh("a")
     mesh.update("a", LIST, add("milk"), remove("milk"))
     found = explain(mesh, "a")
@@ -48,7 +48,7 @@ def test_a_deleted_entry_has_no_state_and_its_writers_are_still_told() -> None:
     assert [2] == [writer.last for writer in found.writers]
 
 
-def test_a_key_that_nobody_wrote_has_its_shard_alone() -> None:
+def test_explanation_of_an_unwritten_key_has_only_its_shard() -> None:
     mesh = Mesh("a")
     found = explain(mesh, "a", STOCK)
     assert (False, 0, ()) == (found.found, found.version, found.writers)
@@ -66,7 +66,7 @@ def test_explaining_changes_nothing() -> None:
     assert [] == mesh["a"].replica.take_outgoing()
 
 
-def test_what_is_told_of_scattered_dots_is_bounded() -> None:
+def test_explanation_of_scattered_dots_is_bounded() -> None:
     mesh = Mesh("a")
     other = EntryKey("shop", "{list}2", "ORSet")
     for number in range(3 * INTERVALS_MAX):

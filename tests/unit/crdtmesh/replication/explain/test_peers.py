@@ -33,7 +33,7 @@ def pair() -> Mesh:
     return mesh
 
 
-def test_a_peer_tells_exactly_what_it_would_tell_its_own_operator() -> None:
+def test_remote_explanation_equals_the_local_explanation_of_that_peer() -> None:
     mesh = pair()
     mesh.update("a", LIST, add("milk"), add("eggs"))
     mesh.update("b", LIST, add("bread"))
@@ -46,7 +46,7 @@ def test_a_peer_tells_exactly_what_it_would_tell_its_own_operator() -> None:
     assert before[1:] == [mesh["b"].replica.digest("shop")]
 
 
-def test_a_key_that_the_peer_does_not_have_is_told_as_such() -> None:
+def test_key_that_the_peer_lacks_is_reported_as_not_found() -> None:
     mesh = pair()
     ask(mesh, STOCK)
     mesh.drain()
@@ -56,7 +56,7 @@ def test_a_key_that_the_peer_does_not_have_is_told_as_such() -> None:
     assert [] == mesh["b"].replica.systems()
 
 
-def test_a_value_too_large_to_be_told_is_left_out_and_its_fingerprint_is_not() -> None:
+def test_oversized_value_is_omitted_but_its_fingerprint_is_sent() -> None:
     mesh = pair()
     for number in range(4):
         mesh.update("b", LIST, add("x" * 900_000 + str(number)))
@@ -69,7 +69,7 @@ def test_a_value_too_large_to_be_told_is_left_out_and_its_fingerprint_is_not() -
     assert (None, mesh["b"].replica.explain(LIST).fingerprint) == (found.value, found.fingerprint)
 
 
-def test_a_peer_without_a_link_or_one_that_is_lost_or_silent_is_answered_with_nothing() -> None:
+def test_request_to_an_unreachable_or_silent_peer_ends_without_an_explanation() -> None:
     mesh = pair()
     ask(mesh, peer="c")
     assert [None] == answers(mesh)
@@ -85,7 +85,7 @@ def test_a_peer_without_a_link_or_one_that_is_lost_or_silent_is_answered_with_no
     assert [None, None, None] == answers(mesh)
 
 
-def test_an_answer_that_nobody_asked_for_is_ignored() -> None:
+def test_unsolicited_response_is_ignored() -> None:
     mesh = pair()
     mesh.update("b", LIST, add("milk"))
     mesh.drain()
@@ -97,14 +97,14 @@ def test_an_answer_that_nobody_asked_for_is_ignored() -> None:
     assert 1 == len(answers(mesh))
 
 
-def test_questions_on_their_way_are_bounded() -> None:
+def test_requests_in_flight_are_bounded() -> None:
     mesh = pair()
     for _ in range(ASKED_MAX + 1):
         ask(mesh)
     assert [None] == answers(mesh)
 
 
-def test_any_bytes_in_place_of_an_answer_are_refused_or_read() -> None:
+def test_arbitrary_response_bytes_are_either_decoded_or_rejected() -> None:
     mesh = pair()
     mesh.update("b", LIST, add("milk"))
     mesh.drain()
@@ -125,7 +125,7 @@ def test_any_bytes_in_place_of_an_answer_are_refused_or_read() -> None:
     assert mesh["a"].of(Rejected)
 
 
-def test_long_entry_is_explained_beside_the_loop_as_it_was() -> None:
+def test_large_entry_is_explained_in_a_thread_from_a_snapshot() -> None:
     mesh = Mesh("ab", options=ReplicationOptions(offload_bytes_min=OFFLOAD_BYTES_MIN))
     mesh.update("b", LIST, *(add(f"{number:05} and a text") for number in range(2_000)))
     mesh["b"].sync()

@@ -39,11 +39,11 @@ def test_groups_are_numbered_from_one_without_gaps() -> None:
     assert [1, 2, 3] == seqs
 
 
-def test_later_number_covers_the_earlier_groups() -> None:
+def test_later_sequence_number_releases_the_earlier_groups() -> None:
     assert ["a", "b"] == released(barrier_with("a", "b", "c"), 2)
 
 
-def test_number_that_comes_again_or_too_early_releases_nothing() -> None:
+def test_repeated_or_premature_sequence_number_releases_nothing() -> None:
     barrier = barrier_with("a", "b")
     assert ["a"] == released(barrier, 1)
     assert [] == released(barrier, 1)
@@ -52,14 +52,14 @@ def test_number_that_comes_again_or_too_early_releases_nothing() -> None:
     assert barrier.is_clear
 
 
-def test_newcomer_waits_for_the_last_pending_group() -> None:
+def test_new_ticket_waits_for_the_last_pending_group() -> None:
     barrier = barrier_with("a", "b")
     assert barrier.wait("read")
     assert ["a"] == released(barrier, 1)
     assert ["b", "read"] == released(barrier, 2)
 
 
-def test_announced_record_is_waited_for_before_it_is_there() -> None:
+def test_ticket_waits_for_an_announced_record_before_it_is_added() -> None:
     barrier = CommitBarrier()
     barrier.expect()
     assert barrier.wait("update")
@@ -76,7 +76,7 @@ def test_abandoned_groups_give_back_their_tickets() -> None:
     assert barrier.is_clear
 
 
-def test_newcomer_waits_for_a_record_that_is_only_expected_when_an_earlier_group_is_done() -> None:
+def test_new_ticket_waits_for_an_announced_record_after_an_earlier_group_commits() -> None:
     barrier = barrier_with("a", "b")
     barrier.expect()
     assert ["a"] == released(barrier, 1)
@@ -87,7 +87,7 @@ def test_newcomer_waits_for_a_record_that_is_only_expected_when_an_earlier_group
     assert ["update"] == released(barrier, 3)
 
 
-def test_a_record_that_may_be_written_later_is_written_as_soon_as_something_waits() -> None:
+def test_deferred_record_is_written_as_soon_as_something_waits_for_it() -> None:
     barrier = CommitBarrier()
     barrier.defer(LogRecord(b""))
     assert not barrier.is_clear

@@ -24,7 +24,7 @@ def mesh() -> Mesh:
 
 
 @pytest.mark.parametrize("key", [BRIEF, NEVER])
-def test_an_update_that_need_not_wait_is_acknowledged_and_sent_before_anything_is_written(
+def test_update_with_relaxed_durability_is_acknowledged_and_sent_before_it_is_written(
     mesh: Mesh, key: EntryKey
 ) -> None:
     mesh.update("a", key, add("milk"), ticket="t")
@@ -38,7 +38,7 @@ def test_an_update_that_need_not_wait_is_acknowledged_and_sent_before_anything_i
     assert [] == mesh["b"].unsynced
 
 
-def test_it_is_written_when_its_interval_is_over_on_every_node_that_has_it(mesh: Mesh) -> None:
+def test_interval_update_is_written_on_every_node_when_the_interval_ends(mesh: Mesh) -> None:
     mesh.update("a", BRIEF, add("milk"))
     mesh["a"].flush()
     for message in mesh.take_sent("a"):
@@ -51,7 +51,7 @@ def test_it_is_written_when_its_interval_is_over_on_every_node_that_has_it(mesh:
         assert ("milk",) == mesh.value(name, BRIEF)
 
 
-def test_without_an_interval_it_is_written_with_whatever_is_written_next(mesh: Mesh) -> None:
+def test_update_with_durability_none_is_written_with_the_next_commit(mesh: Mesh) -> None:
     mesh.update("a", NEVER, add("milk"))
     mesh["a"].flush()
     mesh.advance(0.5)
@@ -63,7 +63,7 @@ def test_without_an_interval_it_is_written_with_whatever_is_written_next(mesh: M
     assert (("milk",), ("eggs",)) == (mesh.value("a", NEVER), mesh.value("a", LIST))
 
 
-def test_without_an_interval_it_is_written_when_much_of_it_waits(mesh: Mesh) -> None:
+def test_updates_with_durability_none_are_written_when_their_backlog_is_large(mesh: Mesh) -> None:
     assert 5 * 240_000 > POSTPONED_BYTES_MAX
     for number in range(5):
         mesh.update("a", NEVER, add("x" * 240_000 + str(number)))
@@ -71,7 +71,7 @@ def test_without_an_interval_it_is_written_when_much_of_it_waits(mesh: Mesh) -> 
     assert 1 == len(mesh["a"].unsynced)
 
 
-def test_a_crash_before_it_is_written_loses_it_unless_another_node_has_it(mesh: Mesh) -> None:
+def test_unwritten_update_is_lost_in_a_crash_unless_a_peer_has_it(mesh: Mesh) -> None:
     mesh.update("a", BRIEF, add("milk"))
     mesh["a"].flush()
     for message in mesh.take_sent("a"):
@@ -83,7 +83,7 @@ def test_a_crash_before_it_is_written_loses_it_unless_another_node_has_it(mesh: 
     assert [("milk",)] * 2 == mesh.values(BRIEF)
 
 
-def test_what_waits_for_the_disk_still_does_beside_it(mesh: Mesh) -> None:
+def test_sync_update_still_waits_for_the_disk_next_to_relaxed_updates(mesh: Mesh) -> None:
     mesh.update("a", LIST, add("eggs"), ticket="sync")
     mesh["a"].flush()
     mesh.update("a", BRIEF, add("milk"), ticket="brief")
@@ -94,7 +94,7 @@ def test_what_waits_for_the_disk_still_does_beside_it(mesh: Mesh) -> None:
     assert ["sync", "brief"] == mesh["a"].committed
 
 
-def test_one_entry_that_waits_has_all_of_a_batch_wait(mesh: Mesh) -> None:
+def test_one_sync_entry_makes_its_whole_batch_wait_for_the_disk(mesh: Mesh) -> None:
     other = EntryKey("shop", "{brief}/other", "ORSet")
     batch = [(EntryKey("shop", "brief", "ORSet"), [add("milk")]), (other, [add("eggs")])]
     mesh["a"].replica.apply(Update(*batch[0], batch[1:]), ticket="t", wall_ms=mesh.wall_ms)
@@ -103,7 +103,7 @@ def test_one_entry_that_waits_has_all_of_a_batch_wait(mesh: Mesh) -> None:
     assert 1 == len(mesh["a"].unsynced)
 
 
-def test_the_end_of_a_run_writes_what_was_left_to_be_written(mesh: Mesh) -> None:
+def test_shutdown_writes_the_postponed_records(mesh: Mesh) -> None:
     mesh.update("a", NEVER, add("milk"))
     mesh["a"].flush()
     mesh["a"].replica.settle()
@@ -114,7 +114,7 @@ def test_the_end_of_a_run_writes_what_was_left_to_be_written(mesh: Mesh) -> None
     assert ("milk",) == mesh.value("a", NEVER)
 
 
-def test_a_checkpoint_keeps_what_was_written_late(mesh: Mesh) -> None:
+def test_checkpoint_keeps_postponed_updates(mesh: Mesh) -> None:
     mesh = Mesh("a", options=ReplicationOptions(durability_rules=(("*", 100),), checkpoint_log_rows=3))
     for number in range(20):
         mesh.update("a", LIST, add(number))
@@ -126,7 +126,7 @@ def test_a_checkpoint_keeps_what_was_written_late(mesh: Mesh) -> None:
     assert tuple(range(20)) == mesh.value("a", LIST)
 
 
-def test_a_failed_disk_is_told_of_also_when_nobody_waited(mesh: Mesh) -> None:
+def test_disk_failure_is_reported_even_if_nothing_waited_for_the_commit(mesh: Mesh) -> None:
     mesh.update("a", BRIEF, add("milk"))
     mesh.advance(0.1)
     mesh["a"].flush()
@@ -136,7 +136,7 @@ def test_a_failed_disk_is_told_of_also_when_nobody_waited(mesh: Mesh) -> None:
     assert ["t"] == mesh["a"].failed
 
 
-def test_a_failed_disk_is_not_asked_again_for_what_was_to_be_written_later(mesh: Mesh) -> None:
+def test_postponed_records_are_not_written_after_a_disk_failure(mesh: Mesh) -> None:
     mesh.update("a", LIST, add("eggs"))
     mesh["a"].flush()
     mesh.update("a", BRIEF, add("milk"))
@@ -148,7 +148,7 @@ def test_a_failed_disk_is_not_asked_again_for_what_was_to_be_written_later(mesh:
     assert wanted_ns is None or wanted_ns > mesh.now_ns
 
 
-def test_pushes_of_a_peer_share_a_commit_which_nobody_waits_for(mesh: Mesh) -> None:
+def test_pushes_from_a_peer_share_a_commit_if_nothing_waits_for_them(mesh: Mesh) -> None:
     for element in ("eggs", "milk"):
         mesh.update("a", LIST, add(element))
         mesh["a"].sync()
@@ -162,7 +162,7 @@ def test_pushes_of_a_peer_share_a_commit_which_nobody_waits_for(mesh: Mesh) -> N
     assert 2 == len(group.records)
 
 
-def test_what_a_peer_has_pushed_is_on_disk_before_it_is_shown(mesh: Mesh) -> None:
+def test_pushed_update_is_on_disk_before_it_is_revealed(mesh: Mesh) -> None:
     mesh.update("a", LIST, add("eggs"))
     mesh["a"].sync()
     for message in mesh.take_sent("a"):

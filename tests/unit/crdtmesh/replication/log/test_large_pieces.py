@@ -56,7 +56,7 @@ def pieces(mesh: Mesh) -> list[bytes]:
     return [key for key in mesh["a"].disk.state if key[:1] == b"p"]
 
 
-def test_letter_in_a_large_document_costs_a_checkpoint_little() -> None:
+def test_small_edit_of_a_large_document_keeps_the_checkpoint_small() -> None:
     mesh = Mesh("a", options=OPTIONS)
     for client in range(1, 11):
         mesh.update("a", KEY, picture(client))
@@ -74,7 +74,7 @@ def test_letter_in_a_large_document_costs_a_checkpoint_little() -> None:
     assert 20 == len(pieces(mesh))  # each picture is two
 
 
-def test_document_whose_pieces_are_all_large_is_there_after_a_start() -> None:
+def test_document_with_only_large_pieces_survives_a_restart() -> None:
     mesh = Mesh("a", options=OPTIONS)
     mesh.update("a", KEY, picture(1))
     mesh["a"].sync()
@@ -86,7 +86,7 @@ def test_document_whose_pieces_are_all_large_is_there_after_a_start() -> None:
     assert value == mesh.value("a", KEY)
 
 
-def test_rows_of_pieces_go_with_what_they_held() -> None:
+def test_piece_rows_are_deleted_with_their_pieces() -> None:
     mesh = Mesh("a", options=OPTIONS)
     mesh.update("a", KEY, picture(1))
     mesh["a"].sync()
@@ -106,7 +106,7 @@ def test_rows_of_pieces_go_with_what_they_held() -> None:
     assert value == mesh.value("a", KEY)
 
 
-def test_document_that_an_earlier_version_wrote_as_one_row_is_read_and_cut_up_later() -> None:
+def test_single_row_document_of_an_earlier_version_is_read_and_later_split() -> None:
     mesh = Mesh("a", options=OPTIONS)
     mesh.update("a", KEY, picture(1), word(2))
     mesh["a"].sync()
@@ -126,7 +126,7 @@ def test_document_that_an_earlier_version_wrote_as_one_row_is_read_and_cut_up_la
     assert len(mesh["a"].disk.state[number]) < 1_000
 
 
-def test_piece_without_its_entry_is_damage() -> None:
+def test_piece_without_its_entry_is_reported_as_corruption() -> None:
     mesh = Mesh("a", options=OPTIONS)
     mesh.update("a", KEY, picture(1))
     mesh["a"].sync()

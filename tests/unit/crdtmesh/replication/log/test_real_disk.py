@@ -40,7 +40,7 @@ def test_state_and_log_come_back_from_sqlite(tmp_path: Path) -> None:
     assert replica.digest("shop") == loaded.digest("shop")
 
 
-def test_more_entries_than_are_read_at_once_come_back_with_gaps_between_them(tmp_path: Path) -> None:
+def test_entries_with_gaps_in_their_numbers_are_loaded_across_several_reads(tmp_path: Path) -> None:
     options = SqliteOptions(directory=tmp_path, node="a", cluster="shops")
     store = SqliteStore(options, lambda seq, error: None)
     store.open()
@@ -65,7 +65,7 @@ def test_more_entries_than_are_read_at_once_come_back_with_gaps_between_them(tmp
     assert mesh["a"].replica.digest("shop") == loaded.digest("shop")
 
 
-def test_row_of_another_shard_between_those_of_one_comes_back_in_its_own() -> None:
+def test_misplaced_row_of_another_shard_is_loaded_into_its_own_shard() -> None:
     mesh = Mesh("a", options=ReplicationOptions(shards=2, checkpoint_log_rows=1))
     for number in range(40):
         mesh.update("a", EntryKey("shop", f"list-{number}", "ORSet"), add("milk"))

@@ -46,7 +46,7 @@ def is_whole(message: SendTo) -> bool:
     return message.payload.startswith(WHOLE)
 
 
-def test_later_updates_of_a_kind_take_a_few_bytes() -> None:
+def test_similar_later_updates_compress_to_a_few_bytes() -> None:
     mesh = connected()
     for count in range(3, 300):
         (message,) = push(mesh)
@@ -55,7 +55,7 @@ def test_later_updates_of_a_kind_take_a_few_bytes() -> None:
         assert [count, count] == mesh.values(STOCK)
 
 
-def test_what_is_logged_is_the_whole_push() -> None:
+def test_log_stores_the_decompressed_push() -> None:
     mesh = connected()
     for _ in range(3):
         deliver(mesh, push(mesh))
@@ -66,7 +66,7 @@ def test_what_is_logged_is_the_whole_push() -> None:
     assert [5, 5] == mesh.values(STOCK)
 
 
-def test_any_compressed_push_may_be_lost_alone() -> None:
+def test_losing_a_compressed_push_does_not_affect_the_others() -> None:
     mesh = connected()
     lost, last = push(mesh), push(mesh)
     assert not is_whole(lost[0])
@@ -75,7 +75,7 @@ def test_any_compressed_push_may_be_lost_alone() -> None:
     assert 3 == len(mesh.shard("b", STOCK).applied)
 
 
-def test_push_whose_model_was_lost_is_not_guessed_but_repaired() -> None:
+def test_push_whose_reference_was_lost_is_repaired_and_not_guessed() -> None:
     mesh = connected()
     deliver(mesh, push(mesh, LIST, add("milk")))
     push(mesh, PRICE, Operation("set", (1,)))
@@ -96,7 +96,7 @@ def test_push_whose_model_was_lost_is_not_guessed_but_repaired() -> None:
     assert mesh.shard("a", PRICE).applied.bounds == mesh.shard("b", PRICE).applied.bounds
 
 
-def test_peer_that_lacks_the_model_gets_it_first() -> None:
+def test_peer_that_lacks_the_reference_gets_it_first() -> None:
     mesh = connected("abc")
     mesh.disconnect("a", "c")
     deliver(mesh, push(mesh))
@@ -109,7 +109,7 @@ def test_peer_that_lacks_the_model_gets_it_first() -> None:
     assert [4, 4, 4] == mesh.values(STOCK)
 
 
-def test_link_that_refused_a_push_gets_the_model_again() -> None:
+def test_reference_is_resent_after_a_link_refused_a_push() -> None:
     mesh = connected()
     push(mesh)
     mesh["a"].replica.refused("b", now_ns=mesh.now_ns)
@@ -119,13 +119,13 @@ def test_link_that_refused_a_push_gets_the_model_again() -> None:
     assert [4, 4] == mesh.values(STOCK)
 
 
-def test_peer_that_did_not_say_that_it_reads_them_gets_whole_pushes() -> None:
+def test_peer_that_did_not_announce_compression_gets_uncompressed_pushes() -> None:
     mesh = Mesh("ab")
     mesh["a"].replica.peer_up("b", now_ns=0)
     assert all(is_whole(message) for _ in range(5) for message in push(mesh))
 
 
-def test_restarted_peer_gets_models_of_its_own() -> None:
+def test_restarted_peer_gets_the_references_again() -> None:
     mesh = connected()
     mesh.restart("b")
     mesh.connect("a", "b")
@@ -136,7 +136,7 @@ def test_restarted_peer_gets_models_of_its_own() -> None:
     assert [] == mesh.rejections("b")
 
 
-def test_both_sides_forget_the_same_models() -> None:
+def test_both_sides_evict_the_same_references() -> None:
     """Updates of more shapes than are kept, some of them now and then: none ever lacks its model."""
     mesh = connected()
     for turn in range(4 * REFERENCES_MAX):
@@ -149,7 +149,7 @@ def test_both_sides_forget_the_same_models() -> None:
     assert mesh.value("a", LIST) == mesh.value("b", LIST)
 
 
-def test_large_push_goes_whole_and_is_no_model() -> None:
+def test_large_push_is_neither_compressed_nor_used_as_a_reference() -> None:
     mesh = connected()
     for _ in range(2):
         (message,) = push(mesh, LIST, add("x" * COMPRESSED_BYTES_MAX))
@@ -175,7 +175,7 @@ def through(*messages: bytes) -> list[bytes | None]:
     return restored
 
 
-def test_a_peer_that_gets_other_pushes_than_the_next_lacks_no_model() -> None:
+def test_peers_that_get_different_pushes_each_have_their_references() -> None:
     compressor = Compressor()
     peers = {"b": Incoming(), "c": Incoming()}
     for peer in peers:
@@ -196,18 +196,18 @@ def test_a_peer_that_gets_other_pushes_than_the_next_lacks_no_model() -> None:
     send(whole(1), "b", "c")
 
 
-def test_values_that_python_holds_equal_stay_apart() -> None:
+def test_values_that_compare_equal_in_python_stay_distinct() -> None:
     messages = [whole(value, value) for value in (1, True, 1.0, 0, False, 0.0, "", b"", None)]
     assert messages == through(*messages)
 
 
-def test_integers_far_apart_are_restored_or_go_whole() -> None:
+def test_distant_integers_are_restored_or_sent_uncompressed() -> None:
     messages = [whole(value) for value in (0, (1 << 64) - 1, -(1 << 63), 5, -(1 << 63))]
     assert messages == through(*messages)
 
 
 @pytest.mark.parametrize("changes", [b"\x92\xcd\xff\xff\x01", b"\x91\x01", b"\x92\xff\x01", b"\x92\xa1x\x01"])
-def test_changes_that_fit_no_push_are_refused(changes: bytes) -> None:
+def test_changes_that_do_not_fit_the_reference_are_rejected(changes: bytes) -> None:
     incoming = Incoming()
     model = whole()
     incoming.receive(WHOLE + model)

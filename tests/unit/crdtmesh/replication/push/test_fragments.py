@@ -14,7 +14,7 @@ def test_small_message_is_one_payload() -> None:
 
 
 @pytest.mark.parametrize("length", [PAYLOAD_BYTES_MAX - 1, PAYLOAD_BYTES_MAX, MESSAGE_BYTES_MAX])
-def test_no_payload_is_above_the_limit_and_the_message_comes_back(length: int) -> None:
+def test_fragments_respect_the_payload_limit_and_reassemble_to_the_message(length: int) -> None:
     payloads = split(bytes(length), 1)
     assert max(map(len, payloads)) <= PAYLOAD_BYTES_MAX
     assembler = Assembler()
@@ -23,7 +23,7 @@ def test_no_payload_is_above_the_limit_and_the_message_comes_back(length: int) -
     assert bytes(length) == message
 
 
-def test_parts_may_come_in_any_order_and_twice() -> None:
+def test_fragments_may_be_reordered_and_duplicated() -> None:
     payloads = split(LARGE, 1)
     assembler = Assembler()
     received = [assembler.receive(payload) for payload in [*reversed(payloads[1:]), payloads[1], payloads[0]]]
@@ -31,14 +31,14 @@ def test_parts_may_come_in_any_order_and_twice() -> None:
     assert [None] * (len(received) - 1) == received[:-1]
 
 
-def test_push_and_repair_may_come_at_the_same_time() -> None:
+def test_fragments_of_a_push_and_a_repair_may_interleave() -> None:
     assembler = Assembler()
     other = LARGE[::-1]
     pairs = zip(split(LARGE, 1), split(other, 2), strict=True)
     assert [LARGE, other] == [assembler.receive(payload) for pair in pairs for payload in pair][-2:]
 
 
-def test_unfinished_message_gives_way_to_later_ones() -> None:
+def test_incomplete_message_is_evicted_by_later_messages() -> None:
     assembler = Assembler()
     (*first, last), *others = (split(LARGE, number) for number in (1, 2, 3))
     for payload in (*first, others[0][0]):
@@ -60,7 +60,7 @@ def test_unfinished_message_gives_way_to_later_ones() -> None:
         b"\x01\0\0\0\1\0\0\0\2" + bytes(PAYLOAD_BYTES_MAX),
     ],
 )
-def test_hostile_part_is_refused_and_changes_nothing(payload: bytes) -> None:
+def test_malformed_fragment_is_rejected_and_changes_nothing(payload: bytes) -> None:
     assembler = Assembler()
     first, *rest = split(LARGE, 1)
     assembler.receive(first)

@@ -39,7 +39,7 @@ def pushed(mesh: Mesh) -> list[Event]:
     return [event for _, events in push.sections for event in events]
 
 
-def test_increments_of_a_group_travel_as_one() -> None:
+def test_increments_in_one_commit_group_are_coalesced() -> None:
     mesh = connected()
     for _ in range(64):
         mesh.update("a", STOCK, increment())
@@ -49,7 +49,7 @@ def test_increments_of_a_group_travel_as_one() -> None:
     assert 64 == len(mesh.shard("b", STOCK).applied)
 
 
-def test_updates_of_several_keys_in_turn_are_joined_key_by_key() -> None:
+def test_interleaved_updates_of_several_keys_are_coalesced_per_key() -> None:
     mesh = connected()
     for number in range(10):
         mesh.update("a", LIST, add(number))
@@ -65,7 +65,7 @@ def test_updates_of_several_keys_in_turn_are_joined_key_by_key() -> None:
     assert mesh.value("a", LIST) == mesh.value("b", LIST)
 
 
-def test_joined_event_that_is_lost_is_not_counted_as_applied() -> None:
+def test_lost_coalesced_event_is_not_counted_as_applied() -> None:
     """Its dots lie between those of another key: what came of the run is that key's alone."""
     mesh = connected()
     for _ in range(3):
@@ -95,7 +95,7 @@ def _moved(event: Event, shard: Shard) -> tuple[KeyDelta, ...]:
     return moved.parts
 
 
-def test_joined_events_survive_a_restart() -> None:
+def test_coalesced_events_survive_a_restart() -> None:
     mesh = connected()
     for number in range(20):
         mesh.update("a", LIST, add(number % 7))
@@ -106,7 +106,7 @@ def test_joined_events_survive_a_restart() -> None:
     assert before == (mesh.digests("a"), len(mesh.shard("a", LIST).applied))
 
 
-def test_updates_before_and_after_a_new_replica_id_are_two() -> None:
+def test_updates_are_not_coalesced_across_a_change_of_replica_id() -> None:
     """Joined they were a row of the log that no restart could read."""
     mesh = connected()
     mesh.update("a", STOCK, increment())
@@ -118,7 +118,7 @@ def test_updates_before_and_after_a_new_replica_id_are_two() -> None:
     assert 2 == mesh.value("a", STOCK)
 
 
-def test_nothing_is_joined_across_an_event_of_several_keys() -> None:
+def test_updates_are_not_coalesced_across_a_multi_key_event() -> None:
     shard = Shard("shop", HybridClock(bytes(16)))
     name, other = EntryName("one", "ORSet"), EntryName("two", "ORSet")
     data_type = registry.get("ORSet")
@@ -137,7 +137,7 @@ def test_nothing_is_joined_across_an_event_of_several_keys() -> None:
     assert [(1, 2), (3, 4), (5, 7), (6, 6)] == [(each.first & 0xFF, each.last & 0xFF) for each in joined]
 
 
-def test_updates_too_large_for_a_frame_together_travel_one_by_one() -> None:
+def test_updates_are_not_coalesced_if_the_result_exceeds_a_frame() -> None:
     mesh = connected()
     for number in range(4):
         mesh.update("a", LIST, add(f"{number}" + "x" * 20_000))
@@ -149,7 +149,7 @@ def test_updates_too_large_for_a_frame_together_travel_one_by_one() -> None:
     assert mesh.value("a", LIST) == mesh.value("b", LIST)
 
 
-def test_key_of_two_types_is_joined_type_by_type() -> None:
+def test_two_types_under_one_key_are_coalesced_separately() -> None:
     mesh = connected()
     for number in range(3):
         mesh.update("a", EntryKey("shop", "milk", "PNCounter"), increment())
@@ -190,7 +190,7 @@ def gathering() -> Mesh:
     return mesh
 
 
-def test_push_after_a_pause_leaves_at_once_and_those_that_follow_soon_leave_together() -> None:
+def test_first_push_after_a_pause_is_immediate_and_later_pushes_are_batched() -> None:
     mesh = gathering()
     mesh.update("a", STOCK, increment())
     mesh.drain()
@@ -208,7 +208,7 @@ def test_push_after_a_pause_leaves_at_once_and_those_that_follow_soon_leave_toge
     assert [3, 3] == mesh.values(STOCK)
 
 
-def test_turn_that_comes_anyway_takes_along_what_has_waited_long_enough() -> None:
+def test_any_tick_sends_the_batched_pushes_that_are_due() -> None:
     mesh = gathering()
     for _ in range(2):
         mesh.update("a", STOCK, increment())
@@ -219,7 +219,7 @@ def test_turn_that_comes_anyway_takes_along_what_has_waited_long_enough() -> Non
     assert [2, 2] == mesh.values(STOCK)
 
 
-def test_who_waits_for_voters_does_not_wait_for_further_pushes() -> None:
+def test_quorum_write_does_not_wait_for_push_batching() -> None:
     mesh = gathering()
     mesh.update("a", STOCK, increment())
     mesh.drain()
@@ -229,7 +229,7 @@ def test_who_waits_for_voters_does_not_wait_for_further_pushes() -> None:
     assert [2, 2] == mesh.values(STOCK)
 
 
-def test_node_that_is_about_to_stop_holds_no_push_back() -> None:
+def test_stopping_node_does_not_batch_pushes() -> None:
     mesh = gathering()
     mesh.update("a", STOCK, increment())
     mesh.drain()
@@ -239,7 +239,7 @@ def test_node_that_is_about_to_stop_holds_no_push_back() -> None:
     assert [2, 2] == mesh.values(STOCK)
 
 
-def test_much_that_waits_leaves_at_once() -> None:
+def test_large_batch_is_sent_immediately() -> None:
     mesh = gathering()
     mesh.update("a", STOCK, increment())
     mesh.drain()

@@ -50,7 +50,7 @@ def passed(mesh: Mesh) -> Counter[tuple[str, str]]:
 
 
 @given(st.sets(st.text(max_size=3), min_size=1, max_size=40))
-def test_neighbours_are_a_tree(names: set[str]) -> None:
+def test_neighbours_form_a_tree(names: set[str]) -> None:
     links = {name: tree_neighbours(name, names - {name}) for name in names}
     assert all(name in links[other] for name, others in links.items() for other in others)
     assert 2 * (len(names) - 1) == sum(map(len, links.values()))
@@ -67,7 +67,7 @@ def test_an_update_crosses_each_link_of_the_tree_once() -> None:
     assert [1] * 7 == mesh.values(STOCK)
 
 
-def test_after_the_first_update_the_next_ones_travel_together() -> None:
+def test_updates_after_the_first_are_batched() -> None:
     mesh = quiet("ab", TREE)
     mesh.update("a", STOCK, increment())
     assert 1 == passed(mesh).total()
@@ -81,7 +81,7 @@ def test_after_the_first_update_the_next_ones_travel_together() -> None:
     assert [51, 51] == mesh.values(STOCK)
 
 
-def test_much_does_not_wait() -> None:
+def test_large_batch_is_forwarded_immediately() -> None:
     mesh = quiet("ab", TREE)
     for number in range(5):
         mesh.update("a", LIST, add(f"{number}" + "x" * 100_000))
@@ -89,7 +89,7 @@ def test_much_does_not_wait() -> None:
     assert mesh.value("a", LIST) == mesh.value("b", LIST)
 
 
-def test_what_a_repair_brought_first_is_passed_on_all_the_same() -> None:
+def test_event_that_first_arrived_by_repair_is_still_forwarded() -> None:
     mesh = chain("a", "b", "c")
     mesh.update("a", STOCK, increment())
     mesh["a"].sync()
@@ -108,7 +108,7 @@ def test_what_a_repair_brought_first_is_passed_on_all_the_same() -> None:
     assert [1, 1, 1] == mesh.values(STOCK)
 
 
-def test_what_a_dead_neighbour_had_not_passed_on_comes_by_repair() -> None:
+def test_events_that_a_dead_neighbour_did_not_forward_are_repaired() -> None:
     mesh = quiet("abc", TREE)
     mesh.update("b", STOCK, increment())
     mesh["b"].sync()
@@ -122,7 +122,7 @@ def test_what_a_dead_neighbour_had_not_passed_on_comes_by_repair() -> None:
     assert [None, 1, 1] == mesh.values(STOCK)
 
 
-def test_updates_that_come_back_joined_are_no_forgery() -> None:
+def test_updates_that_return_coalesced_raise_no_forgery_alarm() -> None:
     """Around a ring, since one of two neighbours did not get them from where they come."""
     mesh = chain("a", "b", "c", "d")
     mesh.connect("d", "a")
@@ -146,7 +146,7 @@ def test_updates_that_come_back_joined_are_no_forgery() -> None:
     assert not any(mesh.alarms(name) for name in "abcd")
 
 
-def test_many_updates_that_come_twice_are_compared_in_one_go(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_duplicate_updates_are_compared_in_a_single_pass(monkeypatch: pytest.MonkeyPatch) -> None:
     mesh = quiet("abc", LINKS)
     for number in range(100):
         mesh.update("a", EntryKey("shop", f"{number}", "PNCounter"), increment())
@@ -163,7 +163,7 @@ def test_many_updates_that_come_twice_are_compared_in_one_go(monkeypatch: pytest
     assert reads <= 10
 
 
-def test_after_many_replica_ids_no_update_is_taken_for_an_old_one() -> None:
+def test_new_update_is_not_mistaken_for_a_duplicate_after_many_replica_ids() -> None:
     mesh = quiet("ab", TREE)
     for _ in range(1100):
         mesh["a"].replica.renew_replica_id(mesh.rng.randbytes(16))
@@ -176,7 +176,7 @@ def test_after_many_replica_ids_no_update_is_taken_for_an_old_one() -> None:
     assert [1, 1] == mesh.values(OTHER)
 
 
-def test_updates_of_many_systems_are_looked_through_once(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_updates_of_many_systems_are_scanned_once(monkeypatch: pytest.MonkeyPatch) -> None:
     mesh = quiet("ab", TREE)
     for number in range(100):
         mesh.update("a", EntryKey(f"{number}", "stock", "PNCounter"), increment())
@@ -193,7 +193,7 @@ def test_updates_of_many_systems_are_looked_through_once(monkeypatch: pytest.Mon
     assert looked_at <= 1000
 
 
-def test_a_level_does_not_wait_for_the_next_push() -> None:
+def test_quorum_write_does_not_wait_for_the_push_interval() -> None:
     mesh = quiet("abcde", TREE)
     mesh.enlist(*"abcde")
     mesh.update("e", STOCK, increment())
@@ -204,7 +204,7 @@ def test_a_level_does_not_wait_for_the_next_push() -> None:
     assert [2] * 5 == mesh.values(STOCK)
 
 
-def test_levels_are_no_sign_of_a_loss() -> None:
+def test_quorum_operations_do_not_reset_the_backoff_of_rounds() -> None:
     mesh = quiet("abc", TREE)
     mesh.enlist(*"abc")
     for _ in range(40):
@@ -215,7 +215,7 @@ def test_levels_are_no_sign_of_a_loss() -> None:
     assert all(mesh[name].replica._repairer._rounds > 20 for name in "abc")
 
 
-def test_a_node_that_stops_holds_nothing_back() -> None:
+def test_stopping_node_forwards_its_batch_immediately() -> None:
     mesh = quiet("abc", TREE)
     for _ in range(2):
         mesh.update("b", STOCK, increment())
@@ -226,7 +226,7 @@ def test_a_node_that_stops_holds_nothing_back() -> None:
     assert 2 == mesh.value("a", STOCK)
 
 
-def test_what_the_disk_refused_is_not_passed_on() -> None:
+def test_events_of_a_failed_commit_are_not_forwarded() -> None:
     """Nor is it waited for: seed 10 stood still, since the time to pass it on was over."""
     mesh = quiet("ab", TREE)
     replica = mesh["a"].replica
@@ -242,7 +242,7 @@ def test_what_the_disk_refused_is_not_passed_on() -> None:
     assert due_ns is None or due_ns > mesh.now_ns
 
 
-def test_rounds_grow_rare_while_nothing_is_amiss() -> None:
+def test_rounds_back_off_while_no_events_are_missing() -> None:
     mesh = quiet("ab", TREE)
     digests = 0
     for _ in range(64):

@@ -7,7 +7,7 @@ def runs(index: DotIndex, first: int = 1, last: int = 100, replica: int = 0) -> 
     return list(index.runs(replica, first, last))
 
 
-def test_neighbours_of_one_entry_are_one_run() -> None:
+def test_consecutive_dots_of_one_entry_form_one_range() -> None:
     index = DotIndex()
     for n in range(1, 6):
         index.add(0, n, n, 7)
@@ -15,14 +15,14 @@ def test_neighbours_of_one_entry_are_one_run() -> None:
     assert 1 == len(index)
 
 
-def test_each_change_of_entry_begins_a_run() -> None:
+def test_dot_of_another_entry_starts_a_new_range() -> None:
     index = DotIndex()
     for n, number in enumerate([7, 7, 8, 7], start=1):
         index.add(0, n, n, number)
     assert [(1, 2, 7), (3, 3, 8), (4, 4, 7)] == runs(index)
 
 
-def test_result_is_cut_to_the_range() -> None:
+def test_result_is_clipped_to_the_requested_range() -> None:
     index = DotIndex()
     index.add(0, 1, 10, 7)
     index.add(0, 20, 30, 8)
@@ -48,7 +48,7 @@ def test_dot_keeps_its_first_entry() -> None:
     assert [(1, 2, 9), (3, 4, 7), (5, 7, 9), (8, 8, 7), (9, 10, 9)] == runs(index)
 
 
-def test_replicas_are_apart() -> None:
+def test_replicas_are_indexed_separately() -> None:
     index = DotIndex()
     index.add(0, 1, 1, 7)
     index.add(1, 1, 1, 8)

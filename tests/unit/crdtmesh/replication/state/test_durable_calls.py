@@ -12,7 +12,7 @@ from tests.unit.crdtmesh.replication.mesh import STOCK, Mesh, increment
 CALL = beside(STOCK, "call")
 
 
-def test_a_state_and_the_calls_that_its_turn_left_are_one_event() -> None:
+def test_state_and_outbox_calls_of_a_turn_are_one_event() -> None:
     mesh = Mesh("a")
     replica = mesh["a"].replica
     update = Update(STOCK, [increment()], beside=[(CALL, [Operation("set", ("ring",))])])
@@ -23,7 +23,7 @@ def test_a_state_and_the_calls_that_its_turn_left_are_one_event() -> None:
     assert [STOCK] == [view.key for view in replica.entries(STOCK.system)]
 
 
-def test_calls_that_no_message_can_carry_refuse_the_whole_event() -> None:
+def test_oversized_outbox_calls_reject_the_whole_event() -> None:
     mesh = Mesh("a")
     replica = mesh["a"].replica
     left = [(beside(STOCK, name), [Operation("set", (bytes(ENTRY_BYTES_MAX // 2),))]) for name in ("one", "two")]

@@ -20,7 +20,7 @@ def make(table: EntryTable, key: str) -> Entry:
     return table.make(EntryName(key, "ORSet"), registry.get("ORSet"))
 
 
-def test_name_that_is_made_again_before_the_disk_is_settled_gets_its_number_again() -> None:
+def test_entry_recreated_before_settle_gets_its_old_number() -> None:
     table = EntryTable("shop", ReplicaTable())
     milk, eggs = make(table, "milk"), make(table, "eggs")
     table.drop(milk)
@@ -31,7 +31,7 @@ def test_name_that_is_made_again_before_the_disk_is_settled_gets_its_number_agai
     assert (-1, 1) == (milk.number, eggs.number)
 
 
-def test_number_of_a_dropped_entry_is_given_to_others_once_the_disk_is_settled() -> None:
+def test_number_of_a_dropped_entry_is_reused_only_after_settle() -> None:
     table = EntryTable("shop", ReplicaTable())
     table.drop(make(table, "milk"))
     table.settle()
@@ -39,7 +39,7 @@ def test_number_of_a_dropped_entry_is_given_to_others_once_the_disk_is_settled()
     assert [0, 1] == [make(table, key).number for key in ("bread", "milk")]
 
 
-def test_entry_that_is_made_again_and_taken_back_is_dropped_as_before() -> None:
+def test_recreated_entry_that_is_taken_back_counts_as_dropped_again() -> None:
     table = EntryTable("shop", ReplicaTable())
     table.drop(make(table, "milk"))
     table.take_back(make(table, "milk"))
@@ -48,14 +48,14 @@ def test_entry_that_is_made_again_and_taken_back_is_dropped_as_before() -> None:
     assert 1 == make(table, "bread").number
 
 
-def test_entry_that_is_dropped_made_again_and_dropped_again_is_one_number() -> None:
+def test_entry_that_is_dropped_twice_reserves_only_one_number() -> None:
     table = EntryTable("shop", ReplicaTable())
     table.drop(make(table, "milk"))
     table.drop(make(table, "milk"))
     assert ([0], []) == (table.dropped, table.returned)
 
 
-def test_voter_lists_are_found_among_other_entries_until_nothing_is_left_of_them() -> None:
+def test_voter_lists_are_found_among_other_entries_until_they_are_empty() -> None:
     mesh = Mesh("a")
     mesh.update("a", EntryKey("_mesh", "actors/x", "ORSet"), add("milk"))
     for system in ("homes", "shops"):
@@ -73,7 +73,7 @@ def rows_of(*keys: str) -> list[bytes]:
     return [write_row(EntryName(key, "ORSet"), data_type, data_type.bottom(), ReplicaTable()) for key in keys]
 
 
-def test_rows_that_are_put_back_together_keep_their_numbers_and_leave_those_between_free() -> None:
+def test_bulk_restored_rows_keep_their_numbers_and_leave_gaps_free() -> None:
     table = EntryTable("shop", ReplicaTable())
     assert table.restore_rows((0, 1), rows_of("a", "b"))
     assert table.restore_rows((4, 7), rows_of("c", "d"))
@@ -83,7 +83,7 @@ def test_rows_that_are_put_back_together_keep_their_numbers_and_leave_those_betw
 
 
 @pytest.mark.parametrize("numbers", [(0, 2), (5, 10_000_000)])
-def test_rows_with_numbers_that_are_taken_or_out_of_bounds_are_left_to_be_looked_at_one_by_one(
+def test_bulk_restore_declines_numbers_that_are_taken_or_out_of_bounds(
     numbers: tuple[int, int],
 ) -> None:
     table = EntryTable("shop", ReplicaTable())
@@ -105,7 +105,7 @@ def everyone(mesh: Mesh) -> frozenset[str]:
     return VoterLists(replica._kernel).everyone()
 
 
-def test_names_are_listed_in_order_from_any_of_them_on_while_entries_come_and_go() -> None:
+def test_names_are_listed_in_order_from_any_position_while_entries_change() -> None:
     table = EntryTable("shop", ReplicaTable())
 
     def keys(prefix: str = "", after: tuple[str, str] = ("", "")) -> list[str]:

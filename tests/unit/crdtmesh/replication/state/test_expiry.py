@@ -41,7 +41,7 @@ def connected(*names: str, options: ReplicationOptions | None = None) -> Mesh:
     return mesh
 
 
-def test_an_entry_is_shown_until_it_expires_on_every_node_and_then_gone() -> None:
+def test_entry_is_visible_on_every_node_until_it_expires() -> None:
     mesh = connected("a", "b", "c")
     put(mesh, "a", "milk", 10)
     mesh.drain()
@@ -52,7 +52,7 @@ def test_an_entry_is_shown_until_it_expires_on_every_node_and_then_gone() -> Non
     assert [] == list(mesh["b"].replica.entries("shop"))
 
 
-def test_one_node_removes_an_expired_entry_and_nothing_is_left_of_it_anywhere() -> None:
+def test_one_node_removes_an_expired_entry_from_all_replicas() -> None:
     mesh = connected("a", "b", "c")
     put(mesh, "a", "milk", 10)
     mesh.drain()
@@ -63,7 +63,7 @@ def test_one_node_removes_an_expired_entry_and_nothing_is_left_of_it_anywhere() 
         assert all(entry.is_bottom for entry in entries)
 
 
-def test_readers_are_told_when_an_entry_expires() -> None:
+def test_readers_are_notified_when_an_entry_expires() -> None:
     mesh = connected("a")
     put(mesh, "a", "milk", 1)
     mesh["a"].flush()
@@ -73,7 +73,7 @@ def test_readers_are_told_when_an_entry_expires() -> None:
     assert [LIST] == [event.key for event in mesh["a"].of(Changed)[before:]]
 
 
-def test_a_tick_is_wanted_when_an_entry_expires() -> None:
+def test_tick_is_scheduled_for_the_expiry_time() -> None:
     mesh = Mesh("a")
     assert mesh["a"].replica.next_deadline_ns() is None
     put(mesh, "a", "milk", 10)
@@ -81,7 +81,7 @@ def test_a_tick_is_wanted_when_an_entry_expires() -> None:
     assert mesh.now_ns + 10_000_000_000 == mesh["a"].replica.next_deadline_ns()
 
 
-def test_another_node_takes_over_when_the_first_does_nothing() -> None:
+def test_second_node_removes_the_entry_if_the_first_does_not() -> None:
     mesh = connected("a", "b", "c")
     put(mesh, "a", "milk", 10)
     mesh.drain()
@@ -113,7 +113,7 @@ def rejoined(mesh: Mesh) -> None:
         pass_by(mesh, 2)
 
 
-def test_a_life_that_was_prolonged_in_a_cut_goes_on_everywhere() -> None:
+def test_ttl_extended_during_a_partition_holds_on_all_nodes() -> None:
     mesh = connected("a", "b", "c")
     put(mesh, "a", "milk", 10)
     mesh.drain()
@@ -130,7 +130,7 @@ def test_a_life_that_was_prolonged_in_a_cut_goes_on_everywhere() -> None:
     assert {0} == set(removed(mesh).values())
 
 
-def test_an_absent_voter_holds_a_removal_back_until_it_is_there_again() -> None:
+def test_unreachable_voter_delays_a_removal_until_it_returns() -> None:
     mesh = connected("a", "b", "c")
     expired_in_a_cut(mesh)
     assert {0} == set(removed(mesh).values())
@@ -140,7 +140,7 @@ def test_an_absent_voter_holds_a_removal_back_until_it_is_there_again() -> None:
     assert [0, 0, 0] == [node.replica.counters()["expiry.waiting"] for node in mesh.nodes.values()]
 
 
-def test_an_absent_voter_is_waited_for_so_long_as_the_options_say() -> None:
+def test_removal_waits_for_an_unreachable_voter_up_to_the_configured_limit() -> None:
     mesh = connected("a", "b", "c", options=ReplicationOptions(expiry_wait_ms_max=60_000))
     expired_in_a_cut(mesh)
     assert 0 == removed(mesh)["b"] + removed(mesh)["c"]
@@ -152,7 +152,7 @@ def test_an_absent_voter_is_waited_for_so_long_as_the_options_say() -> None:
 
 
 @pytest.mark.parametrize("ahead_s", [60, 3_600, 30 * 86_400])
-def test_one_clock_that_is_ahead_takes_nothing_away(ahead_s: int) -> None:
+def test_one_fast_clock_does_not_cause_a_removal(ahead_s: int) -> None:
     mesh = connected("a", "b", "c")
     first = next(name for name in "abc" if mesh[name].replica._quorum.voters.rank(LIST) == 0)
     mesh[first].ahead_ms = ahead_s * 1_000
@@ -166,7 +166,7 @@ def test_one_clock_that_is_ahead_takes_nothing_away(ahead_s: int) -> None:
     assert all(entry.is_bottom for name in "abc" for entry in mesh.shard(name, LIST).entries)
 
 
-def test_clock_that_is_far_behind_holds_a_removal_back_for_so_long_as_the_options_say() -> None:
+def test_slow_clock_delays_a_removal_up_to_the_configured_limit() -> None:
     mesh = connected("a", "b", "c", options=ReplicationOptions(expiry_wait_ms_max=60_000))
     mesh["c"].ahead_ms = -mesh.wall_ms
     put(mesh, "a", "milk", 10)
@@ -178,7 +178,7 @@ def test_clock_that_is_far_behind_holds_a_removal_back_for_so_long_as_the_option
     assert 1 <= sum(removed(mesh).values())
 
 
-def test_nobody_is_waited_for_while_memory_is_short() -> None:
+def test_removal_does_not_wait_for_voters_under_memory_pressure() -> None:
     mesh = connected("a", "b", "c")
     expired_in_a_cut(mesh)
     mesh["b"].replica.relieve()
@@ -186,7 +186,7 @@ def test_nobody_is_waited_for_while_memory_is_short() -> None:
     assert 1 == removed(mesh)["b"]
 
 
-def test_waiting_for_an_absent_voter_costs_nothing_between_looks() -> None:
+def test_waiting_for_an_unreachable_voter_costs_nothing_between_checks() -> None:
     mesh = connected("a", "b", "c")
     expired_in_a_cut(mesh)
     mesh.advance(0.1)
@@ -195,7 +195,7 @@ def test_waiting_for_an_absent_voter_costs_nothing_between_looks() -> None:
     assert mesh.wall_ms < mesh["b"].replica._polls.due_ms < NEVER_DUE_MS
 
 
-def test_a_poll_that_is_under_way_needs_no_look_before_its_answer() -> None:
+def test_poll_in_flight_needs_no_tick_before_its_response() -> None:
     mesh = connected("a", "b")
     put(mesh, "a", "milk", 10)
     mesh.drain()
@@ -204,7 +204,7 @@ def test_a_poll_that_is_under_way_needs_no_look_before_its_answer() -> None:
     assert [NEVER_DUE_MS] * 2 == [node.replica._polls.due_ms for node in mesh.nodes.values()]
 
 
-def test_who_has_met_others_is_not_alone_after_a_restart_before_it_knows_that_they_vote() -> None:
+def test_restarted_node_that_had_peers_does_not_remove_entries_alone() -> None:
     mesh = Mesh(("a", "b"))
     mesh.connect("a", "b")
     mesh.enlist("a")
@@ -224,7 +224,7 @@ def test_who_has_met_others_is_not_alone_after_a_restart_before_it_knows_that_th
     assert [("milk",)] * 2 == mesh.values(LIST)
 
 
-def test_who_has_lost_its_disk_hears_of_all_members_before_it_removes_anything() -> None:
+def test_node_that_lost_its_disk_learns_all_members_before_removing_entries() -> None:
     mesh = Mesh("abc")
     mesh.connect_all()
     mesh.enlist("a", "b")
@@ -248,7 +248,7 @@ def test_who_has_lost_its_disk_hears_of_all_members_before_it_removes_anything()
     assert [("milk",)] * 3 == mesh.values(key)
 
 
-def test_who_knows_of_no_voters_removes_nothing_as_it_may_be_about_to_join_some() -> None:
+def test_node_without_a_voter_list_does_not_remove_expired_entries() -> None:
     mesh = Mesh(("a",))
     put(mesh, "a", "milk", 1)
     pass_by(mesh, 1 + GRACE_S)
@@ -282,7 +282,7 @@ def test_an_update_with_a_later_expiry_survives_a_removal_that_did_not_see_it() 
     assert None not in expiries
 
 
-def test_an_expiry_that_is_not_raised_is_still_written_anew_so_that_the_entry_does_not_outlive_it() -> None:
+def test_unchanged_expiry_is_rewritten_so_that_the_entry_cannot_outlive_it() -> None:
     mesh = connected("a", "b")
     put(mesh, "a", "milk", 10)
     mesh.drain()
@@ -321,7 +321,7 @@ def test_an_entry_that_expired_but_was_raised_elsewhere_is_shown_again() -> None
     assert ("milk",) == mesh.value("a", LIST)
 
 
-def test_an_update_of_an_expired_entry_begins_anew() -> None:
+def test_update_of_an_expired_entry_starts_from_an_empty_state() -> None:
     mesh = connected("a")
     mesh["a"].replica.apply(Update(STOCK, [increment(5)], ttl_ms=1_000), wall_ms=mesh.wall_ms)
     mesh.advance(1)
@@ -330,7 +330,7 @@ def test_an_update_of_an_expired_entry_begins_anew() -> None:
     assert mesh["a"].replica.expires_ms(STOCK) is None
 
 
-def test_a_turn_on_an_expired_entry_sees_nothing_of_it() -> None:
+def test_turn_on_an_expired_entry_sees_no_state() -> None:
     mesh = connected("a")
     put(mesh, "a", "milk", 1)
     mesh.advance(1)
@@ -339,7 +339,7 @@ def test_a_turn_on_an_expired_entry_sees_nothing_of_it() -> None:
     view.close()
 
 
-def test_an_expiry_that_comes_during_a_turn_leaves_the_turn_its_view() -> None:
+def test_expiry_during_a_turn_does_not_change_its_snapshot() -> None:
     mesh = connected("a")
     put(mesh, "a", "milk", 1)
     view = mesh["a"].replica.snapshot(LIST)
@@ -361,7 +361,7 @@ def test_expiry_survives_a_restart() -> None:
     assert mesh.value("a", LIST) is None
 
 
-def test_what_expired_while_a_node_was_down_is_not_shown_after_its_start() -> None:
+def test_entry_that_expired_while_a_node_was_down_is_hidden_after_its_restart() -> None:
     mesh = connected("a")
     put(mesh, "a", "milk", 10)
     mesh["a"].sync()
@@ -382,7 +382,7 @@ def test_each_update_of_a_key_with_a_rule_renews_its_expiry() -> None:
     assert mesh.wall_ms + 5_000 == mesh["a"].replica.expires_ms(LIST)
 
 
-def test_rules_leave_the_mesh_s_own_entries_and_types_without_removal_alone() -> None:
+def test_ttl_rules_skip_mesh_entries_and_types_that_cannot_be_removed() -> None:
     mesh = connected("a", options=ReplicationOptions(ttl_rules=(("*", 1_000),)))
     rights = EntryKey("shop", "rights", "BoundedCounter")
     mesh.update("a", rights, increment(5))
@@ -422,7 +422,7 @@ def test_a_ttl_for_rights_that_cannot_be_removed_is_refused() -> None:
     assert mesh.value("a", rights) is None
 
 
-def test_an_entry_with_the_longest_key_expires_as_others_do() -> None:
+def test_entry_with_the_longest_allowed_key_expires() -> None:
     mesh = connected("a", "b", "c")
     key = EntryKey("shop", "k" * KEY_BYTES_MAX, "ORSet")
     mesh.disconnect("a", "c")
@@ -450,14 +450,14 @@ def test_the_queue_does_not_grow_with_updates() -> None:
     assert 1 == len(mesh["a"].replica._expiry)
 
 
-def test_a_cell_is_no_entry_of_the_user_s() -> None:
+def test_expiry_entry_is_hidden_from_users() -> None:
     mesh = connected("a")
     put(mesh, "a", "milk", 10)
     assert [LIST] == [view.key for view in mesh["a"].replica.entries("shop")]
     assert mesh["a"].replica.shard_of(LIST) == mesh["a"].replica.shard_of(cell_of(LIST))
 
 
-def test_a_removal_of_an_expired_entry_leaves_what_other_types_have_under_its_key() -> None:
+def test_removing_an_expired_entry_keeps_other_types_under_its_key() -> None:
     mesh = connected("a")
     other = EntryKey("shop", "list", "PNCounter")
     mesh.update("a", other, Operation("increment", (2,)))
@@ -468,7 +468,7 @@ def test_a_removal_of_an_expired_entry_leaves_what_other_types_have_under_its_ke
     assert 2 == mesh.value("a", other)
 
 
-def test_a_ttl_of_nothing_ends_the_expiry() -> None:
+def test_ttl_of_zero_clears_the_expiry() -> None:
     mesh = connected("a", "b")
     put(mesh, "a", "milk", 10)
     mesh["a"].replica.apply(Update(LIST, (), ttl_ms=NO_EXPIRY_MS), wall_ms=mesh.wall_ms)
@@ -478,7 +478,7 @@ def test_a_ttl_of_nothing_ends_the_expiry() -> None:
     assert [("milk",)] * 2 == mesh.values(LIST)
 
 
-def test_ending_an_expiry_that_is_none_is_no_event() -> None:
+def test_clearing_an_absent_expiry_creates_no_event() -> None:
     mesh = connected("a")
     result = mesh["a"].replica.apply(Update(LIST, (), ttl_ms=NO_EXPIRY_MS), wall_ms=mesh.wall_ms)
     assert result.event is None

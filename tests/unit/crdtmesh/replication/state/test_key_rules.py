@@ -25,26 +25,24 @@ def key(name: str, system: str = "shop") -> EntryKey:
         ("*", "line\nbreak", True),
     ],
 )
-def test_a_star_is_any_text_a_question_mark_one_character_and_all_else_itself(
-    pattern: str, name: str, fits: bool
-) -> None:
+def test_star_and_question_mark_are_the_only_wildcards(pattern: str, name: str, fits: bool) -> None:
     assert (1 if fits else None) == KeyRules([(pattern, 1)]).of(key(name))
 
 
-def test_the_first_pattern_that_fits_wins() -> None:
+def test_first_matching_pattern_wins() -> None:
     rules = KeyRules([("a*", 1), ("*", 2)])
     assert [1, 2, 1] == [rules.of(key(name)) for name in ("ab", "ba", "ab")]
 
 
-def test_what_is_kept_beside_an_entry_follows_the_entry() -> None:
+def test_companion_entry_uses_the_rule_of_its_entry() -> None:
     assert 1 == KeyRules([("carts", 1)]).of(key("carts\0operations"))
 
 
-def test_the_mesh_s_own_entries_have_no_rule() -> None:
+def test_no_rule_applies_to_mesh_entries() -> None:
     assert KeyRules([("*", 1)]).of(key("voters/shop", "_mesh")) is None
 
 
 @pytest.mark.parametrize("pattern", ["", "x" * (PATTERN_CHARS_MAX + 1)])
-def test_a_pattern_without_or_with_too_much_text_is_refused(pattern: str) -> None:
+def test_empty_or_overlong_pattern_is_rejected(pattern: str) -> None:
     with pytest.raises(ValueError, match="characters expected"):
         KeyRules([(pattern, 1)])

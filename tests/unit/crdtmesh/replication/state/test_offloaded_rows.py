@@ -40,7 +40,7 @@ def written(mesh: Mesh) -> list[StateRecord]:
     return [StateRecord(key, data) for key, data in mesh["a"].disk.state.items() if key.startswith(ENTRY_KIND)]
 
 
-def test_checkpoint_writes_the_row_of_a_long_entry_when_it_is_there() -> None:
+def test_checkpoint_writes_a_large_row_once_the_thread_has_encoded_it() -> None:
     mesh = watched(options=APART)
     [asked] = wanted(mesh)
     assert [] == written(mesh)
@@ -54,7 +54,7 @@ def test_checkpoint_writes_the_row_of_a_long_entry_when_it_is_there() -> None:
     assert 600 == len(mesh.value("a", LONG))
 
 
-def test_entry_that_changed_while_its_row_was_written_is_whole_after_a_restart() -> None:
+def test_entry_that_changed_while_its_row_was_encoded_is_complete_after_a_restart() -> None:
     mesh = watched(options=APART)
     [asked] = wanted(mesh)
     asked.work()
@@ -66,7 +66,7 @@ def test_entry_that_changed_while_its_row_was_written_is_whole_after_a_restart()
     assert 601 == len(mesh.value("a", LONG))
 
 
-def test_fingerprint_of_a_long_entry_is_made_of_its_row() -> None:
+def test_large_entry_is_hashed_from_its_offloaded_row() -> None:
     mesh, usual = watched(options=ReplicationOptions(offload_bytes_min=OFFLOAD_BYTES_MIN)), watched()
     prints = mesh.shard("a", LONG).fingerprints
     assert not prints.hash_pending(9)
@@ -80,7 +80,7 @@ def test_fingerprint_of_a_long_entry_is_made_of_its_row() -> None:
     assert others.sums == prints.sums
 
 
-def test_fingerprint_of_an_entry_that_never_rests_is_made_at_once_in_the_end() -> None:
+def test_constantly_changing_entry_is_eventually_hashed_on_the_loop() -> None:
     mesh = watched(options=ReplicationOptions(offload_bytes_min=OFFLOAD_BYTES_MIN))
     prints = mesh.shard("a", LONG).fingerprints
     tries = 0
@@ -93,7 +93,7 @@ def test_fingerprint_of_an_entry_that_never_rests_is_made_at_once_in_the_end() -
     assert 4 == tries
 
 
-def test_entries_that_never_rest_do_not_keep_their_shard_from_being_summed_up() -> None:
+def test_constantly_changing_entries_do_not_block_the_bucket_hashes() -> None:
     mesh = watched(options=ReplicationOptions(offload_bytes_min=OFFLOAD_BYTES_MIN))
     mesh.update("a", OTHER, *ELEMENTS)
     mesh["a"].sync()
@@ -110,7 +110,7 @@ def test_entries_that_never_rest_do_not_keep_their_shard_from_being_summed_up() 
     assert prints.is_up_to_date
 
 
-def test_entry_that_never_rests_is_hashed_at_once_when_all_others_are() -> None:
+def test_constantly_changing_entry_is_hashed_on_the_loop_after_all_others() -> None:
     mesh = watched(options=ReplicationOptions(offload_bytes_min=OFFLOAD_BYTES_MIN))
     for number in range(40):
         mesh.update("a", OTHER._replace(key=f"{{long}}/{number}"), add("milk"))
@@ -131,7 +131,7 @@ def test_entry_that_never_rests_is_hashed_at_once_when_all_others_are() -> None:
     assert 0 == hashed
 
 
-def test_checkpoint_leaves_the_thread_that_writes_rows_to_others_now_and_then() -> None:
+def test_checkpoint_does_not_monopolize_the_worker_thread() -> None:
     mesh = Mesh("a", options=APART)
     keys = [LONG._replace(key=f"long {number}") for number in range(5)]
     for key in keys:
@@ -151,7 +151,7 @@ def test_checkpoint_leaves_the_thread_that_writes_rows_to_others_now_and_then() 
     assert [600] * 5 == [len(mesh.value("a", key)) for key in keys]
 
 
-def test_row_that_could_not_be_written_apart_is_written_by_the_checkpoint() -> None:
+def test_checkpoint_encodes_a_row_itself_if_the_thread_failed() -> None:
     mesh = watched(options=APART)
     [asked] = wanted(mesh)
     mesh.update("a", LONG, add("later"))
@@ -165,7 +165,7 @@ def test_row_that_could_not_be_written_apart_is_written_by_the_checkpoint() -> N
     assert 601 == len(mesh.value("a", LONG))
 
 
-def test_step_of_sums_takes_fewer_entries_the_larger_they_are() -> None:
+def test_hashing_step_takes_fewer_entries_if_they_are_large() -> None:
     steps = []
     for elements in (ELEMENTS[:1], ELEMENTS[:200]):
         mesh = Mesh("a", options=ReplicationOptions(shards=1))

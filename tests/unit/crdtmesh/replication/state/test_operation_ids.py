@@ -32,7 +32,7 @@ def once(mesh: Mesh, name: str, operation_id: str, *, after_ms: int = 0) -> Upda
     )
 
 
-def test_what_was_done_under_an_id_is_not_done_again() -> None:
+def test_update_with_a_repeated_id_is_not_applied_again() -> None:
     mesh = Mesh("a")
     assert once(mesh, "a", "x").event is not None
     repeated = once(mesh, "a", "x")
@@ -41,7 +41,7 @@ def test_what_was_done_under_an_id_is_not_done_again() -> None:
     assert 2 == mesh.value("a", STOCK)
 
 
-def test_retry_waits_for_what_it_repeats() -> None:
+def test_retry_waits_for_the_commit_of_the_original_update() -> None:
     mesh = Mesh("a")
     once(mesh, "a", "x")
     once(mesh, "a", "x")
@@ -51,7 +51,7 @@ def test_retry_waits_for_what_it_repeats() -> None:
     assert ["x", "x"] == mesh["a"].committed
 
 
-def test_id_is_known_where_the_update_is_and_after_a_restart() -> None:
+def test_id_replicates_with_its_update_and_survives_a_restart() -> None:
     mesh = Mesh("ab")
     mesh.connect_all()
     once(mesh, "a", "x")
@@ -80,7 +80,7 @@ def test_id_is_kept_for_ten_minutes() -> None:
 
 
 @pytest.mark.parametrize("is_restarted", [False, True])
-def test_ids_that_are_over_are_removed_also_when_their_key_is_never_updated_again(is_restarted: bool) -> None:
+def test_expired_ids_are_removed_even_if_their_key_is_never_updated_again(is_restarted: bool) -> None:
     mesh = Mesh("abc")
     mesh.connect_all()
     mesh.enlist(*"abc")
@@ -122,7 +122,7 @@ def test_clock_that_is_ahead_removes_no_id_early() -> None:
         assert once(mesh, "a", f"{minute}").event is None
 
 
-def test_clock_that_was_behind_and_is_right_again_removes_no_id_early() -> None:
+def test_clock_that_was_briefly_behind_removes_no_id_early() -> None:
     mesh = Mesh("a")
     mesh.enlist("a")
     once(mesh, "a", "w")
@@ -134,7 +134,7 @@ def test_clock_that_was_behind_and_is_right_again_removes_no_id_early() -> None:
     assert once(mesh, "a", "x").event is None
 
 
-def test_retry_shows_an_entry_that_is_gone_as_nothing_and_leaves_none() -> None:
+def test_retry_on_a_removed_entry_returns_an_empty_value_and_creates_no_entry() -> None:
     mesh = Mesh("a")
     replica = mesh["a"].replica
     update = [(LIST, [add("milk")])]
@@ -159,7 +159,7 @@ def test_ids_of_a_key_are_bounded() -> None:
     assert once(mesh, "a", "0", after_ms=count).event is not None, "the oldest was pushed out"
 
 
-def test_update_under_an_id_takes_no_longer_for_those_that_are_kept(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cost_of_an_update_does_not_grow_with_the_stored_ids(monkeypatch: pytest.MonkeyPatch) -> None:
     mesh = Mesh("a")
     mesh.update("a", beside(STOCK), *(add((f"{number}", mesh.wall_ms + 1)) for number in range(PRUNE_EVERY + 1)))
 
@@ -171,7 +171,7 @@ def test_update_under_an_id_takes_no_longer_for_those_that_are_kept(monkeypatch:
     assert once(mesh, "a", "x").event is not None
 
 
-def test_id_within_another_one_is_new() -> None:
+def test_id_that_is_a_substring_of_another_id_is_not_a_duplicate() -> None:
     mesh = Mesh("a")
     once(mesh, "a", "order-70")
     once(mesh, "a", "\u00a8order-7")
@@ -179,7 +179,7 @@ def test_id_within_another_one_is_new() -> None:
     assert once(mesh, "a", "order-70").event is None
 
 
-def test_ids_lie_in_the_shard_of_their_key_and_are_hidden_from_lists() -> None:
+def test_ids_are_in_the_shard_of_their_key_and_hidden_from_listings() -> None:
     mesh = Mesh("a")
     for number in range(50):
         key = EntryKey("shop", f"key-{number}", "ORSet")
@@ -196,7 +196,7 @@ def test_id_that_is_too_long_is_refused(operation_id: str) -> None:
     assert mesh.value("a", STOCK) is None
 
 
-def test_ids_that_came_together_from_many_nodes_hold_up_no_update_and_are_bounded_again() -> None:
+def test_ids_merged_from_many_nodes_block_no_update_and_are_pruned() -> None:
     mesh = Mesh("a")
     until_ms = mesh.wall_ms + OPERATION_ID_MS
     for part in range(3):

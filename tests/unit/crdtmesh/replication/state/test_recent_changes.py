@@ -21,7 +21,7 @@ def readings(found: list[EntryChange]) -> list[PlainValue]:
     return [None if each is None else each.value for each in shown]
 
 
-def test_each_change_is_told_with_what_the_entry_read_as_and_who_made_it() -> None:
+def test_each_change_is_reported_with_its_values_and_its_writer() -> None:
     mesh = connected("ab")
     mesh.update("a", LIST, add("milk"))
     mesh.drain()
@@ -39,7 +39,7 @@ def test_each_change_is_told_with_what_the_entry_read_as_and_who_made_it() -> No
         assert 1_000 == found[1].at_ms - found[0].at_ms
 
 
-def test_what_a_repair_brings_is_one_change_by_all_who_wrote_it() -> None:
+def test_repair_is_reported_as_one_change_with_all_its_writers() -> None:
     mesh = connected("abc")
     mesh.update("a", LIST, add("milk"))
     mesh.drain()
@@ -60,7 +60,7 @@ def test_what_a_repair_brings_is_one_change_by_all_who_wrote_it() -> None:
     assert {mesh[name].replica.replica_id for name in "abc"} == writers
 
 
-def test_a_busy_entry_keeps_its_last_changes_and_leaves_room_for_others() -> None:
+def test_busy_entry_keeps_its_last_changes_without_evicting_others() -> None:
     mesh = Mesh("a")
     mesh.update("a", PRICE, Operation("set", (5,)))
     for _ in range(5 * CHANGES_PER_COPY + 7):
@@ -73,7 +73,7 @@ def test_a_busy_entry_keeps_its_last_changes_and_leaves_room_for_others() -> Non
     assert [None, 5] == readings(changes(mesh, "a", PRICE))
 
 
-def test_all_entries_share_one_bounded_room() -> None:
+def test_all_entries_share_one_memory_budget() -> None:
     mesh = Mesh("a")
     recent = mesh["a"].replica.recent
     recent._half_bytes_max = 50_000
@@ -85,7 +85,7 @@ def test_all_entries_share_one_bounded_room() -> None:
     assert list(range(kept[0], 1_000)) == kept
 
 
-def test_of_a_large_entry_that_changes_too_often_only_who_and_when_is_kept() -> None:
+def test_often_changed_large_entry_records_only_writer_and_time() -> None:
     mesh = Mesh("a")
     keys = [EntryKey("shop", f"k{number}", "ORSet") for number in range(40)]
     for key in keys:
@@ -102,7 +102,7 @@ def test_of_a_large_entry_that_changes_too_often_only_who_and_when_is_kept() -> 
     assert all(change.replica_ids for key in keys for change in changes(mesh, "a", key))
 
 
-def test_a_start_notes_nothing_and_the_first_change_after_it_tells_what_was_there() -> None:
+def test_replay_records_nothing_and_the_next_change_shows_the_loaded_value() -> None:
     mesh = Mesh("a")
     mesh.update("a", LIST, add("milk"))
     mesh["a"].sync()
@@ -112,7 +112,7 @@ def test_a_start_notes_nothing_and_the_first_change_after_it_tells_what_was_ther
     assert [("milk",), ("eggs", "milk")] == readings(changes(mesh, "a"))
 
 
-def test_nothing_is_noted_of_what_is_kept_beside_an_entry() -> None:
+def test_changes_of_companion_entries_are_not_recorded() -> None:
     mesh = Mesh("a")
     replica = mesh["a"].replica
     replica.recent.cause = "why"
@@ -121,11 +121,11 @@ def test_nothing_is_noted_of_what_is_kept_beside_an_entry() -> None:
     assert [LIST] == list(replica.recent._younger)
 
 
-def test_an_empty_room_knows_of_nothing() -> None:
+def test_empty_record_returns_no_changes() -> None:
     assert [] == RecentChanges().of(LIST, 0, 10)
 
 
-def test_of_a_long_change_only_who_and_when_is_kept() -> None:
+def test_large_change_records_only_writer_and_time() -> None:
     mesh = Mesh("a")
     mesh.update("a", LIST, *(add(f"{number:04} {'text' * 30}") for number in range(4_000)))
     mesh.update("a", LIST, add("milk"))

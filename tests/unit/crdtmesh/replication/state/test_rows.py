@@ -22,7 +22,7 @@ REGISTER = registry.get("MVRegister")
 
 @pytest.mark.parametrize("key", ["k", "é" * 15, "x" * 31, "x" * 32, "x" * 256, "x" * 70_000, "nul\0in it"])
 @pytest.mark.parametrize("replicas", [0, 1, 20])
-def test_the_name_of_a_row_is_found_without_a_look_at_the_rest(key: str, replicas: int) -> None:
+def test_row_name_is_read_without_decoding_the_rest(key: str, replicas: int) -> None:
     table = ReplicaTable()
     dots = [table.intern(bytes([number]) * 16) << 44 | 1 for number in range(replicas)]
     store = {dot: values.encode("v") for dot in dots}
@@ -32,7 +32,7 @@ def test_the_name_of_a_row_is_found_without_a_look_at_the_rest(key: str, replica
     assert ((key, "MVRegister"), store) == (read_row(row, table).name, read_row(row, table).store)
 
 
-def test_any_beginning_of_a_row_is_refused_or_names_a_part_of_the_key() -> None:
+def test_truncated_row_is_rejected_or_yields_a_prefix_of_its_name() -> None:
     row = write_row(EntryName("stock of milk", "MVRegister"), REGISTER, {}, ReplicaTable())
     for stop in range(len(row)):
         try:
@@ -47,7 +47,7 @@ def test_any_beginning_of_a_row_is_refused_or_names_a_part_of_the_key() -> None:
     "data",
     [b"", b"\x94", b"\x94\x01\xc4\x00\xa1k\xa1t", b"\x94\x02\xa1k\xa1t", b"\x94\x02\xc4\x00\xa1\xff\xa1t"],
 )
-def test_what_does_not_begin_like_an_entry_is_refused(data: bytes) -> None:
+def test_row_with_an_invalid_start_is_rejected(data: bytes) -> None:
     with pytest.raises(CodecError):
         name_in(data)
     row = write_row(EntryName("key", "MVRegister"), REGISTER, {}, ReplicaTable())
@@ -55,7 +55,7 @@ def test_what_does_not_begin_like_an_entry_is_refused(data: bytes) -> None:
         names_in([(0, row), (1, data)], {})
 
 
-def test_a_row_whose_number_of_items_looks_like_the_format_has_the_name_that_it_has() -> None:
+def test_row_name_is_correct_if_the_item_count_equals_the_format_byte() -> None:
     table = ReplicaTable()
     replica = table.intern(b"\xa1x\xaaMVRegister\0\0\0")
     store = {replica << 44 | number: values.encode("v") for number in range(1, 350)}
@@ -66,7 +66,7 @@ def test_a_row_whose_number_of_items_looks_like_the_format_has_the_name_that_it_
     assert {"MVRegister": {b"key": 7}} == found
 
 
-def test_the_names_of_many_rows_are_those_of_each() -> None:
+def test_bulk_name_reading_matches_reading_each_row() -> None:
     table = ReplicaTable()
     numbers = [table.intern(bytes([number]) * 16) for number in range(20)]
     rows: dict[int, bytes] = {}
@@ -104,14 +104,14 @@ def packed(entries: EntryTable) -> list[str]:
     return sorted(name[0] for name, number in entries.names() if isinstance(entries._numbered[number], bytes))
 
 
-def test_entries_stay_packed_until_they_are_looked_at(mesh: Mesh) -> None:
+def test_entries_stay_packed_until_they_are_read(mesh: Mesh) -> None:
     entries = reloaded(mesh)
     assert ["gone", "list", "stock"] == packed(entries)
     assert 5 == mesh.value("a", STOCK)
     assert ["gone", "list"] == packed(entries)
 
 
-def test_lists_digests_and_sums_leave_them_packed(mesh: Mesh) -> None:
+def test_listings_digests_and_bucket_hashes_leave_entries_packed(mesh: Mesh) -> None:
     before = mesh["a"].replica.digest("shop")
     entries = reloaded(mesh)
     assert before == mesh["a"].replica.digest("shop")
@@ -124,7 +124,7 @@ def test_lists_digests_and_sums_leave_them_packed(mesh: Mesh) -> None:
     assert ["gone", "list", "stock"] == packed(entries)
 
 
-def test_a_look_at_entries_leaves_them_packed_and_shows_what_a_read_does(mesh: Mesh) -> None:
+def test_peek_leaves_entries_packed_and_matches_read(mesh: Mesh) -> None:
     state = EntryKey("shop", "cart\x1fann", "LWWRegister")
     texts = [EntryKey("shop", "note", "LWWRegister"), EntryKey("shop", "marks", "MVRegister")]
     mesh.update("a", state, Operation("set", (["type/x", b"data", {"tag": "a", "crdtmesh.stamps": b"7"}],)))
@@ -143,7 +143,7 @@ def test_a_look_at_entries_leaves_them_packed_and_shows_what_a_read_does(mesh: M
     assert ["type/x", b"data", {"tag": "a"}] == looked[state][0]
 
 
-def test_an_update_of_a_packed_entry_goes_on_from_it(mesh: Mesh) -> None:
+def test_update_of_a_packed_entry_builds_on_its_state(mesh: Mesh) -> None:
     reloaded(mesh)
     mesh.update("a", LIST, add("eggs"))
     mesh["a"].sync()
@@ -151,14 +151,14 @@ def test_an_update_of_a_packed_entry_goes_on_from_it(mesh: Mesh) -> None:
     assert ("eggs", "milk") == mesh.value("a", LIST)
 
 
-def test_a_deleted_entry_goes_without_being_decoded_for_the_others(mesh: Mesh) -> None:
+def test_dropping_a_deleted_entry_does_not_decode_the_other_entries(mesh: Mesh) -> None:
     entries = reloaded(mesh)
     mesh.forget_all("a")
     assert ["list", "stock"] == packed(entries)
     assert 2 == len(entries)
 
 
-def test_a_repair_leaves_what_it_sends_packed(mesh: Mesh) -> None:
+def test_repair_leaves_the_sent_entries_packed(mesh: Mesh) -> None:
     entries = reloaded(mesh)
     mesh.nodes["b"] = type(mesh["a"])("b", mesh.new_replica("b"))
     mesh.connect_all()
@@ -174,7 +174,7 @@ def test_operations_are_computed_on_a_packed_entry(mesh: Mesh) -> None:
     assert mesh.value("a", LIST) is None
 
 
-def test_a_row_that_only_begins_like_an_entry_is_told_of_as_damage_of_the_disk() -> None:
+def test_row_that_is_corrupt_after_its_name_is_reported_as_disk_corruption() -> None:
     row = write_row(EntryName("k", "MVRegister"), REGISTER, {}, ReplicaTable())
     entries = EntryTable("shop", ReplicaTable())
     entries.restore_row(0, row[:-1] + b"\xc1")

@@ -26,11 +26,11 @@ from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, increme
         ("a{b{c}d", "b{c"),
     ],
 )
-def test_the_first_braces_that_hold_something_decide(key: str, decides: str) -> None:
+def test_first_non_empty_hash_tag_selects_the_shard(key: str, decides: str) -> None:
     assert decides == co_located(key)
 
 
-def test_the_shard_of_a_key_is_the_same_for_ever() -> None:
+def test_shard_of_a_key_never_changes_between_versions() -> None:
     """Recorded: another answer would part every cluster from its data."""
     assert [1, 13, 3] == [shard_number(key, 16) for key in ("stock", "list", "cart/{alice}")]
     assert shard_number("alice", 16) == shard_number("cart/{alice}", 16)
@@ -111,7 +111,7 @@ def _typos(mesh: Mesh, count: int) -> None:
         mesh.drain()
 
 
-def test_names_of_systems_without_entries_leave_room_for_others() -> None:
+def test_empty_systems_do_not_count_toward_the_system_limit() -> None:
     mesh = Mesh("ab")
     mesh.connect_all()
     _typos(mesh, SYSTEMS_MAX + 10)
@@ -122,7 +122,7 @@ def test_names_of_systems_without_entries_leave_room_for_others() -> None:
     assert [[], []] == [mesh.rejections(name) for name in "ab"]
 
 
-def test_an_entry_of_a_system_beyond_the_bound_is_repaired_although_a_digest_can_not_name_all() -> None:
+def test_system_that_does_not_fit_in_a_digest_is_still_repaired() -> None:
     mesh = Mesh("ab")
     mesh.connect_all()
     _typos(mesh, SYSTEMS_MAX + 10)

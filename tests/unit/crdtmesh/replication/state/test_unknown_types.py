@@ -64,7 +64,7 @@ def settle_unknowing(mesh: Mesh, version: _Registry, *, unknowing: str) -> None:
     version.is_known = True
 
 
-def test_unknown_type_is_passed_on_by_a_node_that_does_not_know_it(version: _Registry) -> None:
+def test_unknown_type_is_forwarded_by_a_node_that_does_not_know_it(version: _Registry) -> None:
     mesh = Mesh("abc")
     mesh.connect("a", "b")
     mesh.connect("b", "c")
@@ -102,7 +102,7 @@ def test_unknown_type_survives_restarts_and_is_opened_by_a_version_that_knows_it
     assert ("eggs", "flour") == mesh.value("b", LATER)
 
 
-def test_audit_finds_no_mismatch_between_who_knows_and_who_does_not(version: _Registry) -> None:
+def test_audit_finds_no_mismatch_if_only_one_node_knows_a_type(version: _Registry) -> None:
     mesh = Mesh("ab", options=ReplicationOptions(shards=1, audit_interval_ns=2 * SECOND_NS))
     mesh.connect_all()
     for number in range(5):
@@ -113,7 +113,7 @@ def test_audit_finds_no_mismatch_between_who_knows_and_who_does_not(version: _Re
     assert [[], []] == [mesh.alarms(name) for name in "ab"]
 
 
-def test_unknown_type_is_handed_over_with_its_shard(version: _Registry) -> None:
+def test_unknown_type_is_included_in_a_shard_transfer(version: _Registry) -> None:
     mesh = Mesh("ab")
     mesh.update("a", LATER, add("milk"), add("eggs"))
     mesh.update("a", LATER, remove("milk"))

@@ -46,7 +46,7 @@ def test_audit_of_equal_replicas_counts_no_mismatch() -> None:
 
 
 @pytest.mark.parametrize("loser", "abc")
-def test_entry_that_one_of_three_has_lost_comes_back(loser: str) -> None:
+def test_entry_that_one_of_three_replicas_has_lost_is_restored(loser: str) -> None:
     mesh = Mesh("abc", options=ONE_SHARD)
     mesh.connect_all()
     for key in KEYS:
@@ -76,7 +76,7 @@ def test_entry_that_one_of_three_has_lost_comes_back(loser: str) -> None:
         ("JsonDocument", [Operation("set", (["order", "lines"], [1, {"of": "milk"}]))]),
     ],
 )
-def test_entry_of_any_type_comes_back_whole(type_name: str, operations: list[Operation]) -> None:
+def test_lost_entry_of_any_type_is_restored_completely(type_name: str, operations: list[Operation]) -> None:
     mesh = Mesh("ab", options=ONE_SHARD)
     mesh.connect_all()
     keys = [EntryKey("shop", f"{type_name}{number}", type_name) for number in range(3)]
@@ -94,7 +94,7 @@ def test_entry_of_any_type_comes_back_whole(type_name: str, operations: list[Ope
     assert mesh.agree()
 
 
-def test_what_came_back_is_there_after_a_restart() -> None:
+def test_restored_entry_survives_a_restart() -> None:
     mesh = Mesh("ab", options=ONE_SHARD)
     mesh.connect_all()
     mesh.update("a", LIST, add("milk"), add("eggs"))
@@ -122,7 +122,7 @@ def test_deleted_entry_stays_deleted_where_a_peer_has_lost_another() -> None:
     assert [(1,), (1,)] == mesh.values(KEYS[4])
 
 
-def test_counter_that_fell_back_counts_once() -> None:
+def test_counter_that_lost_increments_is_restored_without_double_counting() -> None:
     mesh = Mesh("ab", options=ONE_SHARD)
     mesh.connect_all()
     mesh.update("a", STOCK, increment(3))
@@ -139,7 +139,7 @@ def test_counter_that_fell_back_counts_once() -> None:
     assert mesh.agree()
 
 
-def test_one_event_with_two_contents_ends_with_one_of_them_everywhere() -> None:
+def test_event_with_two_contents_converges_to_one_of_them() -> None:
     mesh = Mesh("ab", options=ONE_SHARD)
     mesh.connect_all()
     mesh.update("a", LIST, add("milk"))
@@ -158,7 +158,7 @@ def test_one_event_with_two_contents_ends_with_one_of_them_everywhere() -> None:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_entry_is_lost_and_comes_back_while_others_are_written(seed: int) -> None:
+def test_lost_entry_is_restored_while_other_entries_are_written(seed: int) -> None:
     """Updates arrive late, and removals among them: none is undone."""
     rng = random.Random(seed)
     mesh = Mesh("abc", seed=seed, options=ONE_SHARD)

@@ -41,7 +41,7 @@ def joined(mesh: Mesh) -> None:
     mesh.settle()
 
 
-def test_empty_node_gets_cold_entries_without_decoding_them() -> None:
+def test_empty_node_receives_packed_entries_without_decoding_them() -> None:
     mesh = filled()
     joined(mesh)
     assert 100 == packed(mesh, "b")
@@ -52,7 +52,7 @@ def test_empty_node_gets_cold_entries_without_decoding_them() -> None:
     assert ("shop", 0, 1, "a", 100) == taken[:5]
 
 
-def test_entries_that_were_never_decoded_come_back_from_the_log_and_from_rows() -> None:
+def test_transferred_packed_entries_are_reloaded_from_the_log_and_from_a_checkpoint() -> None:
     mesh = filled(options=ReplicationOptions(shards=1, checkpoint_log_rows=1_000_000, checkpoint_log_bytes=1 << 40))
     joined(mesh)
     before = mesh["b"].replica.digest("shop")
@@ -68,7 +68,7 @@ def test_entries_that_were_never_decoded_come_back_from_the_log_and_from_rows() 
     assert mesh["a"].replica.digest("shop") == mesh["b"].replica.digest("shop")
 
 
-def test_updates_go_on_from_an_entry_that_came_as_a_row() -> None:
+def test_updates_build_on_an_entry_that_arrived_as_a_row() -> None:
     mesh = filled()
     joined(mesh)
     mesh.update("b", KEYS[3], remove("an element"), add("another"))
@@ -79,7 +79,7 @@ def test_updates_go_on_from_an_entry_that_came_as_a_row() -> None:
     assert ("a third", "another") == mesh.value("b", KEYS[3])
 
 
-def test_entry_with_an_event_above_the_mark_comes_as_a_state() -> None:
+def test_entry_with_an_event_above_the_trim_point_is_sent_as_a_state() -> None:
     mesh = filled()
     mesh.update("a", KEYS[3], add("late"))
     mesh["a"].sync()
@@ -88,7 +88,7 @@ def test_entry_with_an_event_above_the_mark_comes_as_a_state() -> None:
     assert ("late", "an element") == mesh.value("b", KEYS[3])
 
 
-def test_row_is_joined_with_what_came_meanwhile() -> None:
+def test_row_is_joined_with_updates_that_arrived_during_the_transfer() -> None:
     mesh = filled()
     mesh.connect("a", "b")
     chunk = until(mesh, wire.Kind.STAGE)
@@ -100,7 +100,7 @@ def test_row_is_joined_with_what_came_meanwhile() -> None:
     assert [2, 2] == mesh.values(STOCK)
 
 
-def test_row_does_not_bring_back_what_was_removed_here_meanwhile() -> None:
+def test_row_does_not_restore_elements_removed_during_the_transfer() -> None:
     """The removal reaches the empty node before the row of what it removed; then the index forgets the removal."""
     mesh = filled()
     mesh.connect("a", "b")
@@ -116,7 +116,7 @@ def test_row_does_not_bring_back_what_was_removed_here_meanwhile() -> None:
     assert 99 == len(list(mesh["b"].replica.entries("shop")))
 
 
-def test_expiry_is_known_as_soon_as_it_came() -> None:
+def test_expiry_is_tracked_as_soon_as_it_is_transferred() -> None:
     mesh = Mesh("ab", options=ONE_SHARD)
     mesh["a"].replica.apply(Update(LIST, [add("milk")], ttl_ms=60_000), wall_ms=mesh.wall_ms)
     mesh["a"].sync()
@@ -137,7 +137,7 @@ def altered(mesh: Mesh, message: SendTo, row: bytes) -> SendTo:
     return message._replace(payload=message.payload[:1] + head + body)
 
 
-def test_chunk_with_a_row_that_is_none_is_refused_and_changes_nothing() -> None:
+def test_chunk_with_a_malformed_row_is_rejected_and_changes_nothing() -> None:
     mesh = filled()
     mesh.connect("a", "b")
     chunk = until(mesh, wire.Kind.STAGE)
@@ -155,7 +155,7 @@ def test_chunk_with_a_row_that_is_none_is_refused_and_changes_nothing() -> None:
 @pytest.mark.parametrize(
     ("key", "dot", "known"), [("", 1, True), ("k" * (NAME_BYTES_MAX + 1), 1, True), ("k", 9, True), ("k", 1, False)]
 )
-def test_row_that_speaks_of_more_than_the_offer_is_refused(key: str, dot: int, known: bool) -> None:
+def test_row_with_dots_outside_the_offer_is_rejected(key: str, dot: int, known: bool) -> None:
     mesh = Mesh("a", options=ONE_SHARD)
     mesh.update("a", STOCK, increment())
     shard = mesh.shard("a", STOCK)
@@ -195,7 +195,7 @@ def test_empty_entry_has_no_canonical_bytes_in_its_row() -> None:
     assert (entry.name, None) == canonical_in(write_row(entry.name, entry.data_type, entry.store, shard.table))
 
 
-def test_broken_handover_of_rows_goes_on_where_it_was() -> None:
+def test_interrupted_transfer_of_rows_resumes() -> None:
     mesh = filled(options=ReplicationOptions(shards=1, repair_chunk_bytes=2_000, repair_chunks_in_flight=1))
     mesh.connect("a", "b")
     for _ in range(3):

@@ -18,7 +18,7 @@ from crdtmesh.replication.transfer.receiver import Staging
 
 
 @pytest.mark.parametrize("is_younger", [False, True])
-def test_chunk_is_kept_for_the_sum_that_it_was_offered_with_unless_it_is_younger(is_younger: bool) -> None:
+def test_chunk_is_reused_for_its_offered_hash_unless_it_changed_after_the_offer(is_younger: bool) -> None:
     shard = Shard("shop", HybridClock(bytes(16)))
     none = CausalContext(shard.table)
     dot = pack_dot(shard.table.intern(bytes(15) + b"\x01"), 1)
@@ -40,7 +40,7 @@ def test_chunk_is_kept_for_the_sum_that_it_was_offered_with_unless_it_is_younger
 
 
 @pytest.mark.parametrize("changed", [None, 1, 2, 3, 4, 5])
-def test_bucket_is_kept_only_with_all_of_its_chunks(changed: int | None) -> None:
+def test_bucket_is_reused_only_with_all_of_its_chunks(changed: int | None) -> None:
     """As earlier releases cut them: each bucket but the first begins in the chunk before its own. The last is cut off.
 
     Buckets 1 to 4 have two chunks each, and share them; 6 and 7 have one for themselves.
@@ -64,7 +64,7 @@ def test_bucket_is_kept_only_with_all_of_its_chunks(changed: int | None) -> None
     assert (*shared, 5, 8, 9) == want.buckets
 
 
-def test_shard_that_ends_before_all_buckets_came_is_refused() -> None:
+def test_transfer_that_ends_with_buckets_missing_is_rejected() -> None:
     shard = Shard("shop", HybridClock(bytes(16)))
     none = CausalContext(shard.table)
     sums = [1, 1, *[0] * (BUCKETS - 2)]

@@ -49,7 +49,7 @@ def until(mesh: Mesh, kind: messages.Kind) -> SendTo:
     pytest.fail(f"no {kind.name} was sent")
 
 
-def test_peer_that_lacks_forgotten_events_gets_the_whole_shard() -> None:
+def test_peer_that_lacks_trimmed_events_gets_a_shard_transfer() -> None:
     mesh = Mesh("ab")
     mesh.update("a", LIST, add("milk"), add("eggs"))
     mesh.update("a", LIST, remove("milk"))
@@ -92,7 +92,7 @@ def test_only_buckets_that_differ_are_sent() -> None:
     assert 500 > sizes
 
 
-def test_entry_that_was_deleted_and_forgotten_is_deleted_at_the_peer() -> None:
+def test_entry_that_was_deleted_and_trimmed_is_deleted_at_the_peer() -> None:
     mesh = Mesh("ab")
     mesh.connect_all()
     mesh.update("a", LIST, add("milk"))
@@ -124,7 +124,7 @@ def test_deleted_key_can_be_used_again_at_once_and_its_old_content_stays_away() 
     assert [("eggs", "flour")] * 3 == mesh.values(LIST)
 
 
-def test_dropped_entry_leaves_its_row_and_later_its_number() -> None:
+def test_dropped_entry_loses_its_row_and_later_frees_its_number() -> None:
     mesh = Mesh("a", options=ReplicationOptions(shards=1, checkpoint_log_rows=1))
     mesh.update("a", LIST, add("milk"))
     mesh.update("a", STOCK, increment())
@@ -146,7 +146,7 @@ def test_dropped_entry_leaves_its_row_and_later_its_number() -> None:
     assert [None, 2, (1,)] == [mesh.value("a", key) for key in (LIST, STOCK, KEYS[0])]
 
 
-def test_version_of_an_entry_that_was_dropped_goes_on() -> None:
+def test_version_of_a_recreated_entry_continues_from_the_dropped_entry() -> None:
     mesh = Mesh("a")
     for number in range(3):
         mesh.update("a", LIST, add(number))
@@ -156,7 +156,7 @@ def test_version_of_an_entry_that_was_dropped_goes_on() -> None:
     assert version < mesh.update("a", LIST, add("milk")).entry.version
 
 
-def test_broken_handover_changes_nothing_and_goes_on_where_it_was() -> None:
+def test_interrupted_transfer_changes_nothing_and_resumes() -> None:
     """Chunks that came before the link broke are not asked for again."""
     options = ReplicationOptions(shards=1, repair_chunk_bytes=2_000, repair_chunks_in_flight=1)
     mesh = Mesh("ab", options=options)
@@ -215,7 +215,7 @@ def test_bucket_shares_no_chunk_with_a_part_of_another(each: int) -> None:
 
 
 @pytest.mark.parametrize("chunks", range(1, 9))
-def test_handover_that_breaks_off_and_goes_on_elsewhere_loses_nothing(chunks: int) -> None:
+def test_transfer_that_resumes_from_another_peer_loses_nothing(chunks: int) -> None:
     options = ReplicationOptions(shards=1, repair_chunk_bytes=2_000, repair_chunks_in_flight=1)
     mesh = Mesh("abc", options=options)
     mesh.connect("a", "b")
@@ -234,7 +234,7 @@ def test_handover_that_breaks_off_and_goes_on_elsewhere_loses_nothing(chunks: in
     assert len(keys) == len(list(mesh["c"].replica.entries("shop")))
 
 
-def test_update_that_arrives_late_does_not_bring_back_what_was_removed() -> None:
+def test_late_update_does_not_restore_removed_elements() -> None:
     """The sender knows the old event and that it was removed; it reaches the receiver after entries were compared."""
     mesh = Mesh("abc", options=ONE_SHARD)
     mesh.connect("a", "c")
@@ -261,7 +261,7 @@ def test_update_that_arrives_late_does_not_bring_back_what_was_removed() -> None
     assert mesh.value("b", LIST) is None
 
 
-def test_update_during_a_handover_arrives_with_it() -> None:
+def test_update_during_a_transfer_is_included_in_it() -> None:
     options = ReplicationOptions(shards=1, repair_chunk_bytes=2_000, repair_chunks_in_flight=1)
     mesh = Mesh("ab", options=options)
     for key in KEYS:
@@ -283,7 +283,7 @@ def test_update_during_a_handover_arrives_with_it() -> None:
     assert mesh.agree()
 
 
-def test_no_single_entry_is_sent_to_a_peer_below_the_mark() -> None:
+def test_single_entries_are_not_sent_to_a_peer_behind_the_trim_point() -> None:
     mesh = Mesh("a")
     mesh.update("a", LIST, add("milk"))
     mesh["a"].sync()
@@ -298,7 +298,7 @@ def test_no_single_entry_is_sent_to_a_peer_below_the_mark() -> None:
 # --- when the index forgets
 
 
-def test_index_forgets_what_all_members_have_told_they_applied() -> None:
+def test_index_trims_events_that_all_members_have_reported_as_applied() -> None:
     mesh = Mesh("abc", options=ReplicationOptions(shards=1, trim_runs_min=1))
     mesh.connect_all()
     for key in KEYS:
@@ -312,7 +312,7 @@ def test_index_forgets_what_all_members_have_told_they_applied() -> None:
     assert 0 == mesh["a"].replica._exchange.trimmer.forced
 
 
-def test_member_that_is_away_keeps_the_index() -> None:
+def test_unreachable_member_prevents_trimming() -> None:
     mesh = Mesh("abc", options=ReplicationOptions(shards=1, trim_runs_min=1))
     mesh.connect_all()
     mesh.drain()
@@ -326,7 +326,7 @@ def test_member_that_is_away_keeps_the_index() -> None:
     assert 200 == len(mesh.shard("a", KEYS[0]).index)
 
 
-def test_voter_keeps_the_index_while_it_is_away_until_it_is_removed() -> None:
+def test_unreachable_voter_prevents_trimming_until_it_is_removed() -> None:
     mesh = Mesh("abc", options=ReplicationOptions(shards=1, trim_runs_min=1))
     mesh.connect_all()
     mesh.enlist("a", "b", "c")
@@ -346,7 +346,7 @@ def test_voter_keeps_the_index_while_it_is_away_until_it_is_removed() -> None:
     assert 0 == len(mesh.shard("a", KEYS[0]).index)
 
 
-def test_a_voter_that_never_had_a_peer_keeps_nothing_of_what_was_removed() -> None:
+def test_voter_that_never_had_a_peer_trims_all_removed_entries() -> None:
     mesh = Mesh("ab", options=ReplicationOptions(shards=1, trim_runs_min=1))
     mesh.update("a", voters_key("_mesh"), add("a"))
     for key in KEYS:
@@ -363,7 +363,7 @@ def test_a_voter_that_never_had_a_peer_keeps_nothing_of_what_was_removed() -> No
     assert [KEYS[0].key] == [entry.key.key for entry in mesh["b"].replica.entries("shop")]
 
 
-def test_index_above_its_limit_forgets_the_oldest_events() -> None:
+def test_index_above_its_size_limit_trims_the_oldest_events() -> None:
     options = ReplicationOptions(shards=1, trim_runs_min=1, index_runs_max=80)
     mesh = Mesh("ab", options=options)
     for key in KEYS:
@@ -379,7 +379,7 @@ def test_index_above_its_limit_forgets_the_oldest_events() -> None:
     assert 200 == len(list(mesh["b"].replica.entries("shop")))
 
 
-def test_index_forgets_events_above_their_age() -> None:
+def test_index_trims_events_above_the_age_limit() -> None:
     options = ReplicationOptions(shards=1, trim_runs_min=1, index_age_ns=100 * SECOND_NS)
     mesh = Mesh("a", options=options)
     mesh.update("a", KEYS[0], add(1))
@@ -391,7 +391,7 @@ def test_index_forgets_events_above_their_age() -> None:
     assert 1 == len(mesh.shard("a", KEYS[0]).index)
 
 
-def test_mark_is_on_disk_with_the_index() -> None:
+def test_trim_point_is_stored_with_the_index() -> None:
     mesh = Mesh("a", options=ReplicationOptions(shards=1, checkpoint_log_rows=1))
     for key in KEYS[:5]:
         mesh.update("a", key, add(1))
@@ -405,7 +405,7 @@ def test_mark_is_on_disk_with_the_index() -> None:
     assert (5, 6, 1) == (len(shard.low), len(shard.known), len(shard.index))
 
 
-def test_offer_that_comes_again_is_ignored() -> None:
+def test_duplicate_offer_is_ignored() -> None:
     mesh = Mesh("ab", options=ONE_SHARD)
     mesh.update("a", KEYS[0], add("x"))
     mesh["a"].sync()
@@ -420,7 +420,7 @@ def test_offer_that_comes_again_is_ignored() -> None:
     assert before == list(stagings.values())
 
 
-def test_a_handover_that_is_being_prepared_wants_the_next_tick_soon() -> None:
+def test_transfer_in_preparation_schedules_the_next_tick_soon() -> None:
     mesh = Mesh("ab")
     for number in range(2_000):
         mesh.update("a", EntryKey("shop", f"{{x}}{number}", "PNCounter"), increment())

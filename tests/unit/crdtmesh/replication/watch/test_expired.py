@@ -12,7 +12,7 @@ def expiring(desk: Desk) -> None:
     desk.node.replica.apply(Update(LIST, [add("milk")], ttl_ms=2_000), wall_ms=desk.mesh.wall_ms)
 
 
-def test_an_entry_whose_time_is_over_is_deleted_as_expired() -> None:
+def test_expired_entry_is_reported_as_deleted_by_expiry() -> None:
     desk, reader = Desk(), Reader()
     expiring(desk)
     watch = desk.open()
@@ -27,7 +27,7 @@ def test_an_entry_whose_time_is_over_is_deleted_as_expired() -> None:
     assert [] == reader.events
 
 
-def test_a_slow_reader_is_told_that_it_expired_when_it_was_removed_since() -> None:
+def test_slow_reader_learns_of_the_expiry_even_after_the_removal() -> None:
     desk, reader = Desk(), Reader()
     expiring(desk)
     watch = desk.open(interval_ms=30_000)
@@ -53,7 +53,7 @@ def test_an_entry_that_somebody_removed_in_time_has_not_expired() -> None:
     assert (WatchKind.DELETED, False) == (event.kind, event.is_expired)
 
 
-def test_an_entry_that_is_new_again_after_it_expired_can_be_deleted_as_any_other() -> None:
+def test_entry_recreated_after_expiry_is_deleted_like_any_other() -> None:
     desk, reader = Desk(), Reader()
     expiring(desk)
     watch = desk.open(interval_ms=5_000)

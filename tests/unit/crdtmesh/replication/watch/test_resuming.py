@@ -22,7 +22,7 @@ def put(key: str, value: object) -> Operation:
     return Operation("put", (key, value))
 
 
-def test_a_reader_that_comes_back_goes_on_where_it_was() -> None:
+def test_reconnecting_reader_resumes_where_it_stopped() -> None:
     desk, reader = Desk(), Reader()
     watch = desk.open()
     desk.read_all(watch, reader)
@@ -35,7 +35,7 @@ def test_a_reader_that_comes_back_goes_on_where_it_was() -> None:
     assert {STOCK: 1} == reader.shown
 
 
-def test_batches_that_were_lost_on_the_way_are_given_again_and_those_that_came_are_not() -> None:
+def test_only_lost_batches_are_redelivered() -> None:
     desk, reader, lost = Desk(), Reader(), Reader()
     watch = desk.open()
     desk.read_all(watch, reader)
@@ -52,7 +52,7 @@ def test_batches_that_were_lost_on_the_way_are_given_again_and_those_that_came_a
     assert [1, 2, 3, 4] == [event.new for event in reader.events]
 
 
-def test_a_batch_that_the_reader_has_though_its_write_had_not_ended_is_not_given_again() -> None:
+def test_received_batch_is_not_redelivered_even_if_its_write_had_not_finished() -> None:
     desk, reader = Desk(), Reader()
     watch = desk.open()
     desk.sync()
@@ -65,7 +65,7 @@ def test_a_batch_that_the_reader_has_though_its_write_had_not_ended_is_not_given
     assert {STOCK: 1} == reader.shown
 
 
-def test_a_reader_that_was_away_for_too_long_gets_a_snapshot_that_says_so() -> None:
+def test_reader_that_was_away_too_long_gets_a_snapshot_with_the_reason() -> None:
     desk, reader = Desk(options=WatchOptions(parked_ns_max=1_000_000_000)), Reader()
     watch = desk.open()
     desk.read_all(watch, reader)
@@ -79,7 +79,7 @@ def test_a_reader_that_was_away_for_too_long_gets_a_snapshot_that_says_so() -> N
     assert {STOCK: 1} == reader.shown
 
 
-def test_a_reader_that_lacks_more_than_is_kept_gets_a_snapshot() -> None:
+def test_reader_that_missed_more_than_is_retained_gets_a_snapshot() -> None:
     desk, reader = Desk(), Reader()
     watch = desk.open()
     desk.read_all(watch, reader)
@@ -93,7 +93,7 @@ def test_a_reader_that_lacks_more_than_is_kept_gets_a_snapshot() -> None:
     assert desk.state() == reader.shown
 
 
-def test_another_node_and_another_selection_begin_with_a_snapshot_that_says_so() -> None:
+def test_token_of_another_node_or_selection_starts_a_snapshot_with_the_reason() -> None:
     desk, reader = Desk(), Reader()
     desk.read_all(desk.open(), reader)
     other, token = Desk(run="run2"), reader.token
@@ -103,7 +103,7 @@ def test_another_node_and_another_selection_begin_with_a_snapshot_that_says_so()
 
 
 @pytest.mark.parametrize("token", ["x", "run1.1", "run1.x.1", "run1.1.-1", "..", "run1.1." + "9" * 60])
-def test_a_token_that_is_none_is_refused(token: str) -> None:
+def test_malformed_token_is_rejected(token: str) -> None:
     desk = Desk()
     with pytest.raises(WatchRefused) as refused:
         desk.open(token=token)

@@ -36,7 +36,7 @@ def put(key: str, value: object) -> Operation:
 # --- the snapshot
 
 
-def test_a_watch_begins_with_what_is_there_and_goes_on_with_what_changes() -> None:
+def test_watch_starts_with_a_snapshot_and_continues_with_changes() -> None:
     desk, reader = Desk(), Reader()
     desk.update(STOCK, increment(5))
     watch = desk.open()
@@ -51,7 +51,7 @@ def test_a_watch_begins_with_what_is_there_and_goes_on_with_what_changes() -> No
     assert (WatchKind.CHANGED, STOCK, 7, 5) == (event.kind, event.key, event.new, event.old)
 
 
-def test_long_entry_is_compared_by_who_tells_of_it() -> None:
+def test_large_entry_is_compared_only_when_its_event_is_resolved() -> None:
     desk, reader = Desk(), Reader()
     desk.update(LIST, *(add(f"element {number}, a text as people write them") for number in range(1_000)))
     watch = desk.open(one(LIST))
@@ -142,7 +142,7 @@ def test_nothing_is_shown_before_it_is_on_disk() -> None:
     assert 1 == len(watch.queue)
 
 
-def test_a_failed_disk_ends_the_watch_without_showing_what_it_lost() -> None:
+def test_disk_failure_ends_the_watch_without_showing_lost_state() -> None:
     desk = Desk()
     watch = desk.open(one(STOCK))
     desk.read_all(watch, Reader())
@@ -158,7 +158,7 @@ def test_a_failed_disk_ends_the_watch_without_showing_what_it_lost() -> None:
 # --- differences
 
 
-def test_sets_show_what_came_and_went() -> None:
+def test_set_events_list_added_and_removed_elements() -> None:
     desk, reader = Desk(), Reader()
     desk.update(LIST, add("milk"), add(1))
     watch = desk.open()
@@ -171,7 +171,7 @@ def test_sets_show_what_came_and_went() -> None:
     assert ("milk",) == difference.removed
 
 
-def test_maps_show_keys_that_came_went_and_changed() -> None:
+def test_map_events_list_added_removed_and_changed_keys() -> None:
     desk, reader = Desk(), Reader()
     desk.update(SETTINGS, put("theme", "dark"), put("size", 1), put("lang", None))
     watch = desk.open()
@@ -189,7 +189,7 @@ def test_maps_show_keys_that_came_went_and_changed() -> None:
     assert (int, float) == (type(size.old), type(size.new))
 
 
-def test_deletion_shows_what_was_there_and_the_key_can_come_back() -> None:
+def test_deletion_shows_the_old_value_and_the_key_can_be_recreated() -> None:
     desk, reader = Desk(), Reader()
     desk.update(LIST, add("milk"))
     watch = desk.open()
@@ -208,7 +208,7 @@ def test_the_types_with_differences_read_as_sequences_and_maps(name: str) -> Non
     assert (dict if name in MAPS else tuple) is type(data_type.value(data_type.bottom()))
 
 
-def test_a_change_of_a_yjs_document_brings_what_is_new_and_the_whole_when_asked() -> None:
+def test_document_change_has_the_new_content_and_the_whole_document_on_request() -> None:
     desk, reader = Desk(), Reader()
     key = EntryKey("shop", "letter", "YDocument")
     first, second = (b"\x01\x01" + bytes([client]) + b"\x00\x04\x01\x01t\x02hi\x00" for client in (1, 2))
@@ -229,7 +229,7 @@ def test_a_change_of_a_yjs_document_brings_what_is_new_and_the_whole_when_asked(
     assert {} == reader.shown
 
 
-def test_a_reader_is_not_told_of_its_own_change_until_another_one_comes() -> None:
+def test_own_change_of_a_reader_is_not_reported_until_another_change_arrives() -> None:
     desk, reader = Desk(), Reader()
     key = EntryKey("shop", "letter", "YDocument")
     first, own, other = (
@@ -250,7 +250,7 @@ def test_a_reader_is_not_told_of_its_own_change_until_another_one_comes() -> Non
 
 
 @pytest.mark.parametrize("is_restarted", [False, True])
-def test_a_document_that_is_written_anew_is_not_shown_again(*, is_restarted: bool) -> None:
+def test_reencoded_document_is_not_reported_again(*, is_restarted: bool) -> None:
     mesh = Mesh("a", options=ReplicationOptions(shards=1, checkpoint_log_rows=1))
     desk, reader = Desk(mesh=mesh), Reader()
     key = EntryKey("shop", "letter", "YDocument")
@@ -280,7 +280,7 @@ def test_a_document_that_is_written_anew_is_not_shown_again(*, is_restarted: boo
     assert [*typed(9).arguments] == [event.new for event in reader.take_events()]
 
 
-def test_a_change_that_puts_other_items_in_place_of_shown_ones_says_so() -> None:
+def test_document_rewrite_that_replaces_shown_items_is_flagged() -> None:
     key = EntryKey("shop", "letter", "YDocument")
     told = set()
     for seed in range(1, 9):
@@ -347,7 +347,7 @@ def test_changes_that_are_too_many_for_one_batch_come_without_a_pause() -> None:
     assert len(reader.shown) == 2 * BATCH_EVENTS_MAX + 1
 
 
-def test_a_slow_reader_gets_one_change_for_many_and_is_told() -> None:
+def test_slow_reader_gets_one_merged_change_that_is_marked_as_lagged() -> None:
     desk, reader = Desk(), Reader()
     watch = desk.open()
     desk.read_all(watch, reader)
@@ -374,7 +374,7 @@ def test_one_slow_reader_holds_up_no_other() -> None:
 # --- bounds
 
 
-def test_readers_beyond_the_cap_are_refused_and_those_that_went_make_room() -> None:
+def test_readers_beyond_the_limit_are_refused_and_disconnected_readers_are_evicted() -> None:
     desk = Desk(options=WatchOptions(watches_max=2))
     first = desk.open()
     desk.open()
@@ -399,7 +399,7 @@ def test_a_selection_of_too_many_entries_is_refused_and_one_that_grows_too_big_e
     assert 0 == desk.watches.held_bytes
 
 
-def test_watches_that_hold_too_much_end_after_those_whose_reader_is_away_were_forgotten() -> None:
+def test_watches_over_the_memory_limit_end_after_disconnected_watches_are_evicted() -> None:
     desk = Desk(options=WatchOptions(held_bytes_max=15_000))
     desk.update(LIST, add("x" * 3_000))
     away = desk.open()
@@ -415,7 +415,7 @@ def test_watches_that_hold_too_much_end_after_those_whose_reader_is_away_were_fo
     assert watch.end is None
 
 
-def test_long_texts_count_for_what_they_take() -> None:
+def test_large_strings_count_with_their_real_size() -> None:
     desk, reader = Desk(options=WatchOptions(held_bytes_max=2_000_000)), Reader()
     desk.update(SETTINGS, put("notes", "x" * 100_000))
     watch = desk.open()
@@ -426,7 +426,7 @@ def test_long_texts_count_for_what_they_take() -> None:
     assert {SETTINGS: {"notes": "y" * 100_000}} == reader.shown
 
 
-def test_an_entry_is_short_however_often_it_was_changed() -> None:
+def test_small_entry_is_not_offloaded_however_often_it_changed() -> None:
     desk, reader = Desk(options=WatchOptions(held_bytes_max=50_000)), Reader()
     for _ in range(2):
         desk.update(STOCK, *[increment()] * 600)
@@ -438,7 +438,7 @@ def test_an_entry_is_short_however_often_it_was_changed() -> None:
     assert {STOCK: 1_200, SETTINGS: {"size": 599}, LIST: ("eggs",)} == reader.shown
 
 
-def test_what_is_held_is_given_back_to_the_last_byte() -> None:
+def test_held_bytes_are_released_completely() -> None:
     desk, reader = Desk(), Reader()
     watch = desk.open()
     for number in range(50):
@@ -458,7 +458,7 @@ def test_an_interval_out_of_bounds_is_refused(interval_ms: int) -> None:
         Desk().open(interval_ms=interval_ms)
 
 
-def test_what_comes_from_peers_is_shown_too() -> None:
+def test_changes_from_peers_are_shown() -> None:
     mesh = Mesh("ab")
     mesh.connect_all()
     desk, reader = Desk(mesh=mesh), Reader()
@@ -470,7 +470,7 @@ def test_what_comes_from_peers_is_shown_too() -> None:
     assert {LIST: ("milk",)} == reader.shown
 
 
-def test_an_early_reader_sees_what_peers_have_on_their_disks_and_waits_for_this_one_else() -> None:
+def test_early_reader_sees_changes_of_peers_at_once_and_waits_for_local_commits() -> None:
     mesh = Mesh("ab")
     mesh.connect_all()
     desk = Desk(mesh=mesh)
@@ -494,13 +494,13 @@ def test_an_early_reader_sees_what_peers_have_on_their_disks_and_waits_for_this_
     assert (1, 1) == (len(early.queue), len(other.queue))
 
 
-def test_what_is_kept_beside_an_entry_is_not_shown() -> None:
+def test_companion_entries_are_not_shown() -> None:
     selection = Selection(system="shop")
     assert selection.has(EntryKey("shop", "list", "ORSet"))
     assert not selection.has(EntryKey("shop", "list\0operations", "ORSet"))
 
 
-def test_a_reader_of_what_is_latest_gets_whole_values_and_the_node_keeps_none() -> None:
+def test_latest_only_reader_gets_whole_values_and_the_node_stores_none() -> None:
     desk = Desk()
     text = EntryKey("shop", "note", "LWWRegister")
     desk.update(LIST, add("a" * 1_000))
