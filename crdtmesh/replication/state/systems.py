@@ -95,7 +95,7 @@ def require_batch(keys: Sequence[EntryKey], *, shards: int) -> None:
         if shard_number(key.key, shards) != shard_number(first.key, shards):
             raise BatchInvalid(
                 f"keys of one shard expected, {key_text(first.key)} and {key_text(key.key)} are in different shards; "
-                "give them a common part in braces, such as {order-7}/lines and {order-7}/total"
+                "give them a common part in braces, which picks the shard, such as {order-7}/lines and {order-7}/total"
             )
 
 
