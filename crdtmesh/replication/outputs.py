@@ -206,7 +206,7 @@ AlarmKind = Literal[
     "event_forged",  # the same dots arrived with two different contents
     "clock_drift",  # a peer's stamp is further ahead than drift_max_ms
     "entry_large",  # an entry passed the soft size limit
-    "entry_refused",  # a peer's entry is above the hard size limit
+    "entry_refused",  # an entry is too large for any message, so a shard transfer failed
     "audit_mismatch",  # two replicas with the same applied set hold different entries; lost parts are restored
     "entry_restored",  # part of an entry was missing although no event removed it, and was restored from a peer
 ]

@@ -163,7 +163,7 @@ def read_stage(reader: Reader) -> Stage:
 
 
 def encode_stage(table: ReplicaTable, stage: Stage) -> bytes:
-    """The body of a STAGE."""
+    """Returns the body of a STAGE."""
     writer = Writer(table)
     for number in (stage.shard, stage.session, stage.chunk, stage.clock, int(stage.grown is not None)):
         writer.integer(number)
