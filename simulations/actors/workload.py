@@ -8,6 +8,7 @@ from typing import Any, Final
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE, ActorDefinition
+from crdtmesh.runtime.durable.cron_progress import actor_of
 from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
 from crdtmesh.runtime.registry.kernel import Need
 from crdtmesh.runtime.state import opaque_state as opaque
@@ -90,10 +91,10 @@ class ActorWork(Workload):
             *,
             done: Callable[[CallFailure | str], None],
         ) -> None:
-            """Writes down ticks of which a majority says that they were taken, and that left a call."""
+            """Records the chime's occurrences whose claim a majority has confirmed, and that got a call."""
 
             def told(answer: CallFailure | str) -> None:
-                if answer == STATE_CHANGED:
+                if answer == STATE_CHANGED and actor_of(key).name == CHIME:
                     self.book.ticks += [(self._scheduler.now_ns, call.at_ms // 1_000) for call in left]
                 done(answer)
 
