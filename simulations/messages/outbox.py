@@ -2,9 +2,9 @@
 
 | actor | state | does | where |
 |---|---|---|---|
-| `kiosk` | none | publishes a number, and requests a durable call of `vault` | the node that the client names |
+| `kiosk` | none | publishes a number, and requests a durable call of `archive` | the node that the client names |
 | `books` | opaque | listens in order, and appends each number to a list | its owner |
-| `vault` | opaque | appends each number to a list | the first node only, so it often has no host |
+| `archive` | opaque | appends each number to a list | the first node only, so it often has no host |
 
 Each acknowledged number must be in both lists exactly once. In `books`, the numbers of one publishing node must be in
 order, also across that node's restarts.
@@ -41,7 +41,7 @@ from simulations.world.workloads import Workload
 TOPIC: Final = "sales"
 KIOSK: Final = ActorAddress(SYSTEM, "kiosk")
 BOOKS: Final = "books"
-VAULT: Final = "vault"
+ARCHIVE: Final = "archive"
 TIMEOUT_MS: Final = 10_000
 
 # `keep=True` would read the real clock, and the host's simulated clock may be an hour ahead.
@@ -82,7 +82,7 @@ class OutboxWork(Workload):
             @action
             def sell(self, ctx: Context[Any], number: int) -> None:
                 ctx.broadcast(TOPIC, number, keep=True)
-                ctx.effect(VAULT, "deposit", number, at=DUE_AT_ONCE)
+                ctx.effect(ARCHIVE, "deposit", number, at=DUE_AT_ONCE)
 
         class Books:
             @listens(TOPIC, in_order=True)
@@ -90,7 +90,7 @@ class OutboxWork(Workload):
                 ctx.state["numbers"] = [*ctx.state.get("numbers", []), number]
                 work._booked.setdefault(number, (node, work._scheduler.now_ns))
 
-        class Vault:
+        class Archive:
             @action
             def deposit(self, ctx: Context[Any], number: int) -> None:
                 ctx.state["numbers"] = [*ctx.state.get("numbers", []), number]
@@ -98,7 +98,7 @@ class OutboxWork(Workload):
         system.actor(KIOSK.name)(Kiosk)
         system.actor(BOOKS, state=dict)(Books)
         if node == self._conditions.mesh.names[0]:
-            system.actor(VAULT, state=dict)(Vault)
+            system.actor(ARCHIVE, state=dict)(Archive)
 
     async def _sell(self, node: SimulatedNode, pending: PendingCalls) -> None:
         sale = Sale(node.name, self._scheduler.now_ns, self._conditions.is_member(node))
@@ -155,7 +155,7 @@ class OutboxWork(Workload):
 
     def _lists(self) -> Iterator[tuple[str, list[int]]]:
         for node in self._conditions.ready()[:1]:  # another check ensures that all nodes hold the same
-            for actor in (BOOKS, VAULT):
+            for actor in (BOOKS, ARCHIVE):
                 view = node.replica.read(EntryKey(SYSTEM, actor, OPAQUE_TYPE))
                 state = opaque.NO_STATE if view is None else opaque.from_plain(opaque.current(view.store))
                 yield actor, payloads.decode(state.type_url, state.data).get("numbers", []) if state.type_url else []

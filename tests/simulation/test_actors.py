@@ -1,11 +1,14 @@
 """Actors with one activation: fixed seeds, and runs without any fault."""
 
+from dataclasses import replace
+
 import pytest
 
 from simulations.actors.plan import with_actors
+from simulations.blackbox.promises import chosen
 from simulations.planted.actors import mesh_is_split
 from simulations.planted.mutations import run_focused
-from simulations.runs.plan import ActorPlan, RunPlan
+from simulations.runs.plan import ActorPlan, BlackBoxPlan, FlowPlan, JobPlan, MessagePlan, RunPlan, TaskPlan
 from simulations.runs.run import RunOptions, execute, simulate
 
 SECONDS = 20.0
@@ -33,6 +36,15 @@ def test_without_any_fault_each_tick_of_a_schedule_runs() -> None:
     result = execute(plan)
     assert [] == result.failures
     assert 19 == result.reports["actor.ticks"]
+
+
+def test_all_workloads_run_together_without_faults() -> None:
+    # Drawn plans combine only some of them, so a clash of actor names or of recorded events could go unnoticed.
+    plan = with_actors(RunPlan(seed=1, nodes=3, faulty_ns=6_000_000_000), ActorPlan(asking=0.5, follows=True))
+    messages = MessagePlan(parts=("listeners", "outbox", "schedules", "subscriptions"))
+    blackbox = BlackBoxPlan(promises=chosen(""), clients=1)
+    plan = replace(plan, tasks=TaskPlan(), flows=FlowPlan(), jobs=JobPlan(), messages=messages, blackbox=blackbox)
+    assert [] == execute(plan).failures
 
 
 def test_call_that_the_voters_refuse_after_an_earlier_one_of_its_activation_is_answered_truly() -> None:
