@@ -1,10 +1,10 @@
-"""Access control of the endpoints: identifies a caller, and decides which methods its role may use.
+"""Role-based access control for the endpoints: identifies a caller, and decides which methods its role may use.
 
-On loopback and Unix sockets every caller is `local`, an operator: it is on this machine already. Elsewhere, and where a
-web page or a proxy sent the request, a token or a certificate names the caller and its role, or a ticket its
-rights; a caller without any is refused.
-Policies limit calls to actors wherever they come in. Each refusal is counted, and logged at a bounded rate: the audit
-log is the event `access.refused`.
+On loopback and Unix sockets every caller is `local` and has an operator's rights, because it is already on this
+machine. Other callers, and requests from a web page or a proxy, need credentials: a token or a certificate names the
+caller and its role, and an access ticket lists its rights. Policies restrict calls to actors at every endpoint.
+
+Each refusal is counted, and logged at a limited rate as the audit event `access.refused`.
 """
 
 from __future__ import annotations
@@ -30,22 +30,22 @@ from crdtmesh.runtime.errors import ErrorCode
 _LOG: Final = logging.getLogger("crdtmesh.access")
 _LOGS_PER_S: Final = 10.0
 
-# Headers that proxies add to requests that they pass on; clients of their own don't send any of these.
+# Headers that proxies add to the requests they forward. Direct clients do not send any of them.
 PROXY_FIELDS: Final = ("x-forwarded-for", "forwarded", "via", "x-real-ip", "x-forwarded-proto", "x-forwarded-host")
 
-# Clients whose rate is remembered; each takes 200 bytes.
+# The number of clients whose request rate is tracked. Each takes 200 bytes.
 BUDGETS_MAX: Final = 4_096
 
 
 @dataclass(frozen=True, slots=True)
 class Principal:
-    """Somebody at an endpoint.
+    """The identity of a caller at an endpoint.
 
     Attributes:
-        role: decides which methods it may use.
-        name: of the token or certificate.
-        token: hash of the token that let it in; empty for none.
-        ticket: the limit of its rights, if a ticket let it in; the name is that of the caller that asked for it.
+        role: decides which methods the caller may use.
+        name: the name in the token or certificate. With a ticket, the name of the caller that requested the ticket.
+        token: the hash of the caller's token; empty if it used none.
+        ticket: the access ticket that limits the caller's rights, if it used one.
     """
 
     role: str
@@ -58,7 +58,7 @@ class Principal:
 
     @property
     def judged_as(self) -> str:
-        """The name that policies judge: with a ticket nobody may do more than the caller that asked for it."""
+        """The name that policies are matched against. A ticket grants no more than its issuer may do."""
         return self.name if self.ticket is not None else str(self)
 
 
@@ -85,11 +85,11 @@ METHODS: Final[Mapping[str, frozenset[str]]] = {
     "crdtmesh.v1.Actors/RetryCalls": _OPERATORS,
     "crdtmesh.v1.Actors/DropCalls": _OPERATORS,
     "crdtmesh.v1.Actors/Schedule": _OPERATORS,
-    # Whether the caller may call the action of the job or call is asked there.
+    # These two methods also check that the caller may call the action of the job or call.
     "crdtmesh.v1.Actors/Job": _CLIENTS,
     "crdtmesh.v1.Actors/CancelCall": _CLIENTS,
     "crdtmesh.v1.Actors/Invoke": _CLIENTS,
-    # Every client of the SDK opens one; its calls are judged one by one.
+    # Every SDK client opens this stream. Each call on it is checked separately.
     "crdtmesh.v1.Actors/InvokeStream": _READERS,
     "crdtmesh.v1.Actors/Watch": _CLIENTS,
     "crdtmesh.v1.Actors/Spawn": _CLIENTS,
@@ -103,9 +103,9 @@ METHODS: Final[Mapping[str, frozenset[str]]] = {
     "crdtmesh.v1.Actors/Delete": _OPERATORS,
     "crdtmesh.v1.Actors/Register": _HOSTS,
     "crdtmesh.v1.ActorHost/Connect": _HOSTS,
-    # A call over a shortcut was let in by gRPC.
+    # Open only issues a key. The call that uses the shortcut is authorized by gRPC as usual.
     "crdtmesh.v1.Shortcuts/Open": _READERS,
-    # Each call that such a stream carries is judged by itself.
+    # Each call on this stream is checked separately.
     "crdtmesh.v1.Multiplex/Unary": _READERS,
     "crdtmesh.v1.Cluster/Members": _READERS,
     "crdtmesh.v1.Cluster/Status": _READERS,
@@ -113,11 +113,11 @@ METHODS: Final[Mapping[str, frozenset[str]]] = {
     "crdtmesh.v1.Cluster/Changes": _READERS,
     "crdtmesh.v1.Cluster/RemoveMember": _OPERATORS,
     "crdtmesh.v1.Cluster/Leave": _OPERATORS,
-    # Which caller may have which right is decided there.
+    # The method itself checks which rights the caller may put into a ticket.
     "crdtmesh.v1.Tickets/Issue": _READERS,
     # Methods of users' own services, in all protocols.
     "contract": _CALLERS,
-    # Documents of Yjs editors; which of them, and whether to write, is decided there.
+    # Documents of Yjs editors. `documents.authorization` checks the right to read or write each document.
     "documents": _READERS | {"ticket"},
     "http/system": _HOSTS,
     "http/invoke": _CLIENTS,
@@ -128,7 +128,7 @@ METHODS: Final[Mapping[str, frozenset[str]]] = {
 
 
 def is_operator(principal: Principal) -> bool:
-    """Whether a principal may see the data that passes between others, such as the arguments of calls."""
+    """Whether a principal may see other callers' data, such as the arguments of calls."""
     return principal.role in _OPERATORS
 
 
@@ -136,12 +136,12 @@ _CALLS: Final = frozenset({"crdtmesh.v1.Actors/Invoke", "crdtmesh.v1.Actors/Invo
 
 
 class Forbidden(Exception):
-    """Refused; nothing was done.
+    """The request was refused, and nothing was done.
 
     Attributes:
-        is_anonymous: nothing identified the caller, so another try with a token may do.
-        is_expired: a caller that was let in before is not any more; it is anonymous, too.
-        is_too_often: a later try may do.
+        is_anonymous: the caller was not identified, so a retry with a token may succeed.
+        is_expired: the caller's ticket has expired. This implies `is_anonymous`.
+        is_too_often: the rate limit was exceeded, so a later retry may succeed.
     """
 
     def __init__(
@@ -161,7 +161,7 @@ class Refusal(NamedTuple):
 
 
 class _Budget:
-    """The calls that one client may still make: refilled steadily, and never more than one second's worth."""
+    """A token bucket for the requests of one client. It holds at most one second's worth."""
 
     __slots__ = ("_last_s", "_left")
 
@@ -170,7 +170,7 @@ class _Budget:
         self._left = float(per_s)
 
     def spend(self, now_s: float, per_s: int) -> bool:
-        """Whether one more is within it."""
+        """Counts one request. Returns False if that would exceed the rate."""
         self._left = min(float(per_s), self._left + (now_s - self._last_s) * per_s)
         self._last_s = now_s
         if self._left < 1:
@@ -179,12 +179,12 @@ class _Budget:
         return True
 
 
-# Whose request is served now: set where it comes in, read where a call is made.
+# The caller of the request being served. The endpoint sets it, and the checks of calls read it.
 _CURRENT: ContextVar[Principal] = ContextVar("principal", default=LOCAL)
 
 
 def current() -> Principal:
-    """Whose request this task serves."""
+    """Returns the caller whose request this task serves."""
     return _CURRENT.get()
 
 
@@ -193,22 +193,21 @@ def _no_template(target: ActorAddress) -> str:
 
 
 class Access:
-    """Decides for both endpoints of a node.
+    """Makes the access decisions for the gRPC and HTTP endpoints of a node.
 
     Args:
-        cluster: whose certificates count.
-        tokens: reads the tokens in force, by hash.
-        policies: on calls to actors.
-        is_open: whether everyone at the TCP ports counts as local, as on loopback.
-        is_public: whether that holds for clients of other machines too, since the operator wants it so (`--insecure`);
-            then a proxy in front of them changes nothing.
-        rate_max: requests and calls that one client beyond this machine may make in a second; 0 for any number.
-        wall_s: the time, in seconds since 1970.
+        cluster: the name of the cluster whose certificates are accepted.
+        tokens: returns the current tokens, by hash.
+        policies: restrict calls to actors.
+        is_open: whether every caller at the TCP ports is treated as local, as on loopback.
+        is_public: whether that includes clients on other machines (`--insecure`). Proxy headers are then ignored.
+        rate_max: requests and calls per second that one non-local client may make; 0 for no limit.
+        wall_s: returns the time, in seconds since 1970.
 
     Attributes:
-        needs_certificate: whether each client beyond this machine shows a certificate, even with other credentials.
+        needs_certificate: whether every non-local client must present a certificate, even if it has other credentials.
         has_loopback: whether guarded endpoints also listen on 127.0.0.1 without TLS, where every caller is local.
-        ticket_keys: finds the keys of tickets: the first one signs, all count.
+        ticket_keys: returns the keys for access tickets. The first key signs, and all of them verify.
     """
 
     def __init__(
@@ -234,7 +233,7 @@ class Access:
         self._tokens = tokens
         self._rate_max = rate_max
         self._budgets: dict[Principal, _Budget] = {}
-        # The functions that end open streams, and the caller of each.
+        # For each open stream, the function that ends it and its caller.
         self._streams: dict[Callable[[], object], Principal] = {}
         self._wall_s = wall_s
         self._clock_s = clock_s
@@ -253,15 +252,16 @@ class Access:
         """Identifies the caller of a request, and checks that its role may use the method.
 
         Args:
-            method: as in `METHODS`.
-            is_local: whether it came over a Unix socket, or over the listener of `has_loopback`.
-            authorization: the header of that name; empty without one.
-            uris: names in the client's verified certificate.
-            host: from where, for the log.
-            foreign: the header that says that a web page or a proxy sent the request; empty without one.
+            method: a key of `METHODS`.
+            is_local: whether the request came over a Unix socket, or over the listener of `has_loopback`.
+            authorization: the `Authorization` header; empty if there is none.
+            uris: the names in the client's verified certificate.
+            host: the client's address, for the log.
+            foreign: the name of a header which shows that a web page or a proxy sent the request; empty if there is
+                none.
 
         Raises:
-            Forbidden: nothing may be done.
+            Forbidden: the request must not be served.
         """
         if (is_local or self.is_open) and not foreign:
             _CURRENT.set(LOCAL)
@@ -279,21 +279,21 @@ class Access:
         if principal.role not in METHODS.get(method, _OPERATORS):
             self._refuse("role", host=host, method=method, caller=str(principal))
             raise Forbidden(f"{principal} may not do this; its role does not allow it")
-        # Calls are counted one by one where they are made.
+        # Calls to actors count toward the rate in `check_call`, one by one.
         if method not in _CALLS and not self._is_affordable(principal):
             self._refuse("rate", host=host, method=method, caller=str(principal))
             raise Forbidden(f"more than {self._rate_max} requests in a second", is_too_often=True)
         _CURRENT.set(principal)
 
     def lets(self, method: str) -> bool:
-        """Whether the one whose request is served may use a method once more; one more `enter` says why not."""
+        """Whether the current caller may make one more request to a method. If not, `enter` gives the reason."""
         principal = current()
         return principal is LOCAL or (
             principal.role in METHODS.get(method, _OPERATORS) and self._is_affordable(principal)
         )
 
     def refuse_uncertified(self, method: str) -> NoReturn:
-        """Refuses a client that lacks the certificate which all need here.
+        """Refuses a client that has no certificate, at an endpoint that requires one.
 
         Raises:
             Forbidden: always.
@@ -308,7 +308,7 @@ class Access:
 
     @contextmanager
     def lasting(self, end: Callable[[], object]) -> Iterator[None]:
-        """While the stream that is served is open: it is ended when the token that let it in counts no more."""
+        """Registers a stream for the duration of the block. `recheck` calls `end` if its token becomes invalid."""
         self._streams[end] = current()
         try:
             yield
@@ -323,7 +323,7 @@ class Access:
                 end()
 
     def spoken_for(self, caller: ActorAddress | None) -> ActorAddress | None:
-        """The actor that a request names as its caller, if the one whose request is served has actors to speak for."""
+        """Returns the calling actor that a request names, or None if the current caller's role cannot host actors."""
         return caller if caller is None or current().role in _HOSTS else None
 
     def check_call(
@@ -333,11 +333,11 @@ class Access:
         caller: ActorAddress | None,
         template_of: Callable[[ActorAddress], str] = _no_template,
     ) -> Refusal | None:
-        """Why the one whose request is served may not make a call; None when it may.
+        """Returns why the current caller may not make a call, or None if it may.
 
         Args:
-            caller: the actor that calls, if it is one; see `spoken_for`.
-            template_of: knows whose actions an instance has; policies mean it by that name, too.
+            caller: the calling actor, if there is one; see `spoken_for`.
+            template_of: returns the template of an instance. Policies that name the template also match its instances.
         """
         principal = current()
         if principal.role not in _CALLERS:
@@ -363,7 +363,7 @@ class Access:
         return Refusal(ErrorCode.FORBIDDEN, reason)
 
     def counters(self) -> dict[str, int]:
-        """Refusals since the start, under the names that status shows."""
+        """Returns the number of refusals since the start, under the names that `status` shows."""
         return {f"access.refused.{why}": count for why, count in sorted(self.refused.items())}
 
     def _is_affordable(self, principal: Principal) -> bool:
@@ -373,12 +373,12 @@ class Access:
         budget = self._budgets.get(principal)
         if budget is None:
             if len(self._budgets) >= BUDGETS_MAX:
-                self._budgets.clear()  # only certificates can be so many; each gets a second's worth anew
+                self._budgets.clear()  # only certificates can be this numerous; every budget restarts full
             budget = self._budgets[principal] = _Budget(now_s, self._rate_max)
         return budget.spend(now_s, self._rate_max)
 
     def _entry(self, token: str) -> TokenEntry | None:
-        """Of a token that counts, by its hash."""
+        """Returns the entry of a token by its hash, or None if the token is unknown or has expired."""
         entry = self._tokens().get(token)
         return entry if entry is not None and self._wall_s() < entry.expires_s else None
 
@@ -396,7 +396,7 @@ class Access:
         name = parse(names[0]) if len(names) == 1 else None
         if name is None or name.cluster != self._cluster:
             return None
-        # A node's certificate is for links; for access here, the node's operator can use a token.
+        # A node's certificate is only valid for links. The node's operator can use a token at the endpoints.
         return None if name.role == "node" else Principal(name.role, name.name)
 
     def _refuse(self, why: str, **fields: str) -> None:

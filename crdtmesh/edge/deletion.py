@@ -29,10 +29,10 @@ _REMOVED_AT_ONCE: Final = 128
 
 
 class Removal:
-    """Removes actors with all that is kept of them.
+    """Deletes actors with all their stored data.
 
     Args:
-        pending: makes the updates, each in the queue of its actor.
+        pending: makes the updates, each through the mailbox of its actor.
     """
 
     def __init__(self, engine: Engine, pending: PendingCalls) -> None:
@@ -40,9 +40,9 @@ class Removal:
         self._pending = pending
 
     async def delete(self, named: ActorAddress) -> bool | CallFailure:
-        """Deletes one actor; whether there was something to remove, or the failure.
+        """Deletes one actor. Returns whether there was anything to remove, or the failure.
 
-        After a failure some of its entries may be removed: calling again removes the rest.
+        After a failure, some entries may already be removed. Calling again removes the rest.
         """
         actor = self._engine.runtime.instances.resolve(named)
         is_projection = bool(self._engine.runtime.projections.followings.tracks.active(actor))
@@ -53,7 +53,7 @@ class Removal:
         if isinstance(found, CallFailure):
             return found
         try:
-            # Last, so that an instance whose removal failed half way is still found by its name.
+            # This comes last, so that an instance whose removal failed halfway can still be found by its name.
             found = self._engine.woken().forget(actor) or found
             await self._engine.committed()
         except (ReplicationError, CommitLost) as error:
@@ -72,7 +72,7 @@ class Removal:
             self._engine.woken().projections.gaps.events_lost(EventsLost(state, last, True))
         # These are listed first, because the projection starts to write new ones as soon as its state is gone.
         obsolete = self._offsets_and_rows(state) if is_projection else []
-        # The state comes after its history, because it names these entries for a new call after a failure.
+        # The state is removed after its history, because a retry needs the state to find the history's entries.
         gaps = [] if replica.read(gaps_key(actor)) is None else [gaps_key(actor)]
         found = await self._remove([*entries_of(replica, state), *self._entries(actor), *gaps])
         if isinstance(found, CallFailure):
@@ -110,6 +110,6 @@ class Removal:
         ]
 
     def _entries(self, actor: ActorAddress) -> list[EntryKey]:
-        """The entries of the state, of any type, including those that were put aside."""
+        """Returns the existing entries under the actor's state key, of any data type."""
         keys = [EntryKey(actor.system, state_key(actor), name) for name in registry.names()]
         return [key for key in keys if self._engine.replica.read(key) is not None]

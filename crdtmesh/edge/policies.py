@@ -1,30 +1,29 @@
-"""Access policies: which caller may call which action. Spawn's files are understood, with lists and globs.
+"""Access policies: which caller may call which action. The format is Spawn's, extended with lists and globs.
 
-A policy is a file `*.policy` of lines `key: value`; a value is a list, separated by commas, of names in which `*`
-stands for any text and `?` for one character. A key that is left out matches everything. Lines that begin with `#` are
-comments.
+A policy is a `*.policy` file of `key: value` lines. A value is a comma-separated list of names, in which `*` matches
+any text and `?` matches one character. An omitted key matches everything. Lines that begin with `#` are comments.
 
-A name that is written in another file format's way would match no call, and a `deny` would forbid nothing:
+Syntax from other file formats is rejected, because such a name would match no call and a `deny` would forbid nothing:
 
-    actions: "remove"           # quotes, a comment behind the value, [brackets] and semicolons are refused
-    callers: till               # so is a caller that can't be, such as one without its role
+    actions: "remove"           # quotes, trailing comments, [brackets] and semicolons are rejected
+    callers: till               # so is an impossible caller, such as one without a role
     actions:                    # and an empty list
 
-A name with such characters is written with `?` in their place.
+To match a name that contains such characters, write `?` in their place.
 
 | key | matches |
 |---|---|
 | `type` | `allow` or `deny` |
-| `actors`, `actor_systems` | the actor that calls, as Spawn means it; a call of no actor has the empty name |
+| `actors`, `actor_systems` | the calling actor, as in Spawn; the empty name if the caller is not an actor |
 | `actions` | the action that is called |
 | `callers` | the connected client: `ROLE/NAME` of its token or certificate, `local` on loopback and Unix sockets |
 | `target_actors`, `target_systems` | the actor that is called, or the template that it is an instance of |
 
 An actor may be named with its system, `shops/milk`, as on the command line.
 
-A call passes if no `deny` matches it, and, where there is any `allow`, one of them matches. Spawn lets a call pass if
-any policy says so, a `deny` that does not match included, so that two of them forbid nothing; we take the order that
-forbids.
+A call is allowed if no `deny` policy matches it and, if there are any `allow` policies, at least one of them matches.
+Spawn differs: it allows a call if any single policy does, including a `deny` that does not match, so that two `deny`
+policies forbid nothing. Here `deny` wins.
 """
 
 from __future__ import annotations
@@ -41,7 +40,7 @@ from crdtmesh.common.text_files import UnreadableText, decode
 from crdtmesh.errors import ConfigError
 from crdtmesh.identity.names import ROLES
 
-# Each costs a few comparisons for every call.
+# Each policy adds a few comparisons to every call.
 POLICIES_MAX: Final = 256
 FILE_SIZE_BYTES_MAX: Final = 64 * 1024
 
@@ -50,7 +49,7 @@ _LISTS: Final = ("actors", "actor_systems", "actions", "callers", "target_actors
 _ACTORS: Final = frozenset({"actors", "target_actors"})
 
 _WILDCARDS: Final = frozenset("*?")
-# Beside those of the keyboard the ones that word processors put in their place.
+# Keyboard quotes, and the typographic quotes that word processors substitute.
 _QUOTES: Final = "\"'`\u201c\u201d\u201e\u2018\u2019\u00ab\u00bb"
 _COMMENT: Final = re.compile(r"(^|\s)(#|//)")
 # Actors may be called "Tom & Jerry"; names of actions, systems and callers are single words.
@@ -60,7 +59,7 @@ _ENDING: Final = ".policy"
 
 
 class Attempt(NamedTuple):
-    """One call that somebody wants to make. Fields in the order of a policy's lists."""
+    """A call to be checked. The fields have the order of `_LISTS`."""
 
     actor: str
     actor_system: str
@@ -72,12 +71,12 @@ class Attempt(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Policy:
-    """One file.
+    """One policy file.
 
     Attributes:
-        name: of the file, for the log.
-        allows: whether a call that matches is allowed, not denied.
-        patterns: one for each field of an attempt; None where everything matches.
+        name: the name of the file, for the log.
+        allows: True for `allow`, False for `deny`.
+        patterns: a pattern for each field of `Attempt`; None matches everything.
     """
 
     name: str
@@ -86,10 +85,10 @@ class Policy:
 
     @classmethod
     def parse(cls, name: str, text: str) -> Policy:
-        """Reads a policy.
+        """Parses a policy.
 
         Raises:
-            ConfigError: a line, a key or a type that is none. A policy that is misread must not start a node.
+            ConfigError: a line, a key or the type is invalid. A node must not start with a misread policy.
         """
         allows: bool | None = None
         lists: dict[str, tuple[str, ...]] = {}
@@ -114,7 +113,7 @@ class Policy:
         return cls(name, allows, tuple(_pattern(key, lists.get(key, ("*",))) for key in _LISTS))
 
     def matches(self, attempt: Attempt) -> bool:
-        """Whether it speaks of this call."""
+        """Whether the policy applies to this call."""
         values = attempt._replace(
             actor=f"{attempt.actor_system}/{attempt.actor}",
             target_actor=f"{attempt.target_system}/{attempt.target_actor}",
@@ -138,10 +137,10 @@ class Policies:
 
     @classmethod
     def load(cls, folder: Path) -> Policies:
-        """Reads `*.policy` of a folder; none, or no folder, lets every call pass.
+        """Reads the `*.policy` files of a folder. Without any, or without the folder, every call is allowed.
 
         Raises:
-            ConfigError: a file can't be read, is no policy, or is one by a name that would be passed over.
+            ConfigError: a file is unreadable or invalid, or has a name such as `x.policy.txt` that would be ignored.
         """
         paths = sorted(folder.glob(f"*{_ENDING}"))
         for path in folder.iterdir() if folder.is_dir() else ():
@@ -152,11 +151,11 @@ class Policies:
         return cls(Policy.parse(path.name, _text(path)) for path in paths)
 
     def refusal(self, attempt: Attempt, *, template: str = "") -> str | None:
-        """Why a call may not be made; None when it may. O(policies).
+        """Returns why a call is forbidden, or None if it is allowed. O(policies).
 
         Args:
             attempt: the call.
-            template: that the called actor is an instance of; a policy that names either means both.
+            template: the template of the called actor, if any. A policy matches if it names the actor or its template.
         """
         attempts = [attempt, attempt._replace(target_actor=template)] if template else [attempt]
         for policy in self._deny:
@@ -168,15 +167,15 @@ class Policies:
 
 
 def describe(attempt: Attempt) -> Mapping[str, str]:
-    """An attempt as the audit log shows it, each text cut."""
+    """Returns the fields of an attempt for the audit log, each truncated to 64 characters."""
     return {key: value[:64] for key, value in attempt._asdict().items() if value}
 
 
 def _names(where: str, key: str, value: str) -> tuple[str, ...]:
-    """The names of a list.
+    """Parses a list of names.
 
     Raises:
-        ConfigError: there is none, or one is written so that it would match no call.
+        ConfigError: the list is empty, or a name is written in a way that would match no call.
     """
     names = tuple(part.strip() for part in value.split(",") if part.strip())
     slip = _list_problem(value) or next(filter(None, (_name_problem(key, name) for name in names)), "")
@@ -188,7 +187,7 @@ def _names(where: str, key: str, value: str) -> tuple[str, ...]:
 
 
 def _list_problem(value: str) -> str:
-    """The reason why a value is no list of plain names; empty if it is one."""
+    """Returns why a value is not a list of plain names; empty if it is valid."""
     if not value.strip(", \t"):
         return "no name"
     if _COMMENT.search(value):
@@ -200,7 +199,7 @@ def _list_problem(value: str) -> str:
 
 
 def _name_problem(key: str, name: str) -> str:
-    """The reason why a name would match nothing; empty if there is none."""
+    """Returns why a name could never match; empty if it is valid."""
     if name[0] in _QUOTES or name[-1] in _QUOTES:
         return f"quotes around a name, {name!r:.64}"
     for each in name:
@@ -215,16 +214,16 @@ def _name_problem(key: str, name: str) -> str:
 
 
 def _is_caller(name: str) -> bool:
-    """Whether a caller may have such a name."""
+    """Whether any caller could match this name."""
     role, slash, rest = name.partition("/")
-    # Nodes call each other over links, where no policy is asked.
+    # Nodes call each other over links, where policies are not checked.
     return not _WILDCARDS.isdisjoint(role) or (
         role in ROLES and role != "node" and rest != "" if slash else role == "local"
     )
 
 
 def _composed(text: str) -> str:
-    """One form of letters with accents, which editors on macOS write in two parts, and Python's names in one."""
+    """Normalizes to NFC. Editors on macOS store accented letters decomposed, but Python's names are composed."""
     return text if text.isascii() else unicodedata.normalize("NFC", text)
 
 
@@ -232,14 +231,14 @@ def _pattern(key: str, names: tuple[str, ...]) -> re.Pattern[str] | None:
     if "*" in names:
         return None
     if key in _ACTORS:  # these are compared with SYSTEM/NAME
-        # A slash may stand behind the system or within the name.
+        # A slash may separate the system from the name, or be part of the name.
         starts = (r"(?:[^/]*/)?" if "/" in name else r"[^/]*/" for name in names)
         return re.compile("|".join(start + _expression(name) for start, name in zip(starts, names, strict=True)))
     return re.compile("|".join(map(_expression, names)))
 
 
 def _expression(name: str) -> str:
-    # `[` is no class of characters here: names may hold it, and Spawn gives it no meaning.
+    # `[` does not start a character class: names may contain it, and Spawn gives it no meaning.
     return fnmatch.translate(_composed(name).replace("[", "[[]"))
 
 

@@ -1,7 +1,7 @@
-"""Private entries: the data that the mesh keeps for itself, such as calls for later with their arguments.
+"""Private entries: the mesh's internal data, such as delayed calls with their arguments.
 
-Operators may read them as any other entry. For everybody else they are not there, as in the list of kept calls the
-arguments are not.
+Operators can read them like any other entry. They are hidden from all other callers, just as the list of durable calls
+hides the arguments.
 """
 
 from __future__ import annotations
@@ -15,16 +15,16 @@ from crdtmesh.runtime.errors import ErrorCode
 
 
 def is_private(system: str, key: str) -> bool:
-    """Whether the caller whose request is served may not read the entries under a key."""
+    """Whether the entries under a key are hidden from the current caller."""
     is_own = SEPARATOR in key or (system == MESH_SYSTEM and key.startswith(PREFIX))
     return is_own and not is_operator(current())
 
 
 def refuse_private(system: str, key: str) -> None:
-    """Ends a request for one entry that its caller may not read.
+    """Refuses a request for an entry that is hidden from the current caller.
 
     Raises:
-        Failed: that is so.
+        Failed: the entry is private.
     """
     if is_private(system, key):
         raise Failed(ErrorCode.FORBIDDEN, "this entry is internal to the mesh; only operators may read it")

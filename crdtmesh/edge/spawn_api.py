@@ -1,6 +1,6 @@
-"""Spawn requests: calls and spawns as requests to the runtime, and their answers in Spawn's messages.
+"""Spawn's API: passes invoke and spawn requests to the runtime, and returns the results as Spawn's messages.
 
-Serves the gRPC and the HTTP endpoint. Leaves out how a request was read (`grpc_api`, `http_api`).
+Both endpoints use this module. Reading a request from the network is left to `grpc_api` and `http_api`.
 """
 
 from __future__ import annotations
@@ -24,34 +24,34 @@ from crdtmesh.runtime.workflow import Invocation
 from crdtmesh.wire.gen.spawn.actors import protocol_pb2
 from crdtmesh.wire.payloads import is_json
 
-# Spawn's own way to give a call a deadline, in milliseconds.
+# The metadata key with which Spawn sets a call's timeout, in milliseconds.
 TIMEOUT_METADATA: Final = "request-timeout"
-# The runtime cuts it further; this keeps ten thousand digits from being a number.
+# The runtime applies a lower limit. This one avoids converting thousands of digits to a number.
 TIMEOUT_MS_MAX: Final = 2**31
-# The least digits that say all revisions: a revision is a 63-bit number.
+# A revision is a 63-bit number, which has at most 19 digits.
 REVISION_DIGITS_MAX: Final = 19
 
 HOST_TIMEOUT_S: Final = 10.0
-"""How long instances and schedules wait for actors that this node is about to host: as long as a call by default."""
+"""How long spawn and schedule requests wait for this node's own host to register. Equal to a call's default timeout."""
 HOST_PERIOD_S: Final = 0.05
 
 
 class Invoked(NamedTuple):
-    """How a call ended: Spawn's answer to it, and the precise failure, if there was one."""
+    """The result of a call: Spawn's response, and the precise failure if there was one."""
 
     response: protocol_pb2.InvocationResponse
     failure: CallFailure | None
 
 
 class Spawned(NamedTuple):
-    """How a request for instances ended: Spawn's answer to it, and the precise failure, if there was one."""
+    """The result of a spawn request: Spawn's response, and the precise failure if there was one."""
 
     response: protocol_pb2.SpawnResponse
     failure: CallFailure | None
 
 
 class SpawnApi:
-    """Calls with Spawn's messages."""
+    """Invokes and spawns actors for requests in Spawn's messages."""
 
     def __init__(self, engine: Engine, pending: PendingCalls, access: Access) -> None:
         self._access = access
@@ -66,21 +66,22 @@ class SpawnApi:
         timeout_ms: int = 0,
         json_type_url: str = "",
     ) -> Invoked:
-        """One call.
+        """Makes one call.
 
         Args:
-            system: the actor system when the request names none; empty when it must.
-            timeout_ms: the caller's deadline when its metadata have none; 0 for the node's default.
-            json_type_url: the name of JSON in the caller's SDK, if its payload has none; empty for the actor's own.
+            system: the actor system if the request names none; empty if the request must name it.
+            timeout_ms: the timeout if the request's metadata has none; 0 for the node's default.
+            json_type_url: the type URL that the caller's SDK uses for JSON, for a result whose request was not JSON. If
+                empty, the actor's type URL is kept.
         """
         wall_ms = self._engine.agreed_ms()
         asked = invocation_from(request, system=system, wall_ms=wall_ms)
         if JOB_METADATA in asked.metadata and not asked.scheduled_ms:
-            asked = asked._replace(scheduled_ms=wall_ms)  # a job begins with a kept call
+            asked = asked._replace(scheduled_ms=wall_ms)  # a job begins as a durable call
         unserved = _unserved(asked)
         if unserved is not None:
             return _failed(request, CallFailure(0, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, unserved))
-        # The reply to a call for later says that it is kept.
+        # An async delayed call still gets a reply, which confirms that the call is stored.
         is_enqueued = asked.is_async and not asked.scheduled_ms
         reply = await self.call(
             self._engine.runtime.instances.spawned(asked.actor, asked.templates) if asked.templates else asked.actor,
@@ -97,7 +98,7 @@ class SpawnApi:
         if reply is not None:
             type_url, payload = reply
             if is_json(type_url):
-                # SDKs know one of its names, and fail at the others after the call has had its effect.
+                # An SDK knows only one type URL for JSON. It would fail on another, after the call took effect.
                 type_url = asked.type_url if is_json(asked.type_url) else json_type_url or type_url
             set_payload(response, type_url, payload)
         return Invoked(response, None)
@@ -113,13 +114,13 @@ class SpawnApi:
         extra: CallExtra | None,
         is_enqueued: bool = False,
     ) -> Reply | CallFailure | None:
-        """One call without Spawn's messages, if the one whose request is served may make it.
+        """Makes one call from plain values, if the current caller may make it.
 
         Args:
-            payload: for the action.
-            timeout_ms: the caller's deadline; 0 for the node's default.
-            extra: the fields that few calls carry; its caller is the actor that is spoken for.
-            is_enqueued: nobody waits for the reply, and None says that the call is in the mailbox.
+            payload: the argument of the action.
+            timeout_ms: the caller's timeout; 0 for the node's default.
+            extra: rarely used fields. Its `caller` must have passed `Access.spoken_for`.
+            is_enqueued: makes a one-way call, and returns None once it is in the mailbox.
         """
         caller = None if extra is None else extra.caller
         forbidden = self._access.check_call(target, action, caller, self._engine.runtime.instances.template_of)
@@ -129,12 +130,12 @@ class SpawnApi:
         return await call(target, action, type_url=type_url, payload=payload, timeout_ms=timeout_ms, extra=extra)
 
     async def spawn(self, request: protocol_pb2.SpawnRequest, *, system: str = "", revision: str = "") -> Spawned:
-        """Instances of UNNAMED templates; they are remembered on disk when this returns.
+        """Creates instances of UNNAMED templates. They are recorded on disk when this returns.
 
         Args:
-            request: whom to spawn.
+            request: names the instances.
             system: the actor system of ids that name none.
-            revision: of the state to start from, once, as the caller wrote it; empty or 0 for the newest.
+            revision: the revision of the state to restore once, as the caller wrote it; empty or 0 for the newest.
         """
         if not request.actors:
             return _not_spawned("the request names no actor")
@@ -156,16 +157,16 @@ class SpawnApi:
         for instance in instances if wanted else ():
             reply = await self._pending.restore(instance, wanted)
             if isinstance(reply, CallFailure):
-                return _not_spawned(reply.message, reply.code, Outcome.UNKNOWN)  # the instances are there
+                return _not_spawned(reply.message, reply.code, Outcome.UNKNOWN)  # the instances already exist
         accepted = protocol_pb2.RequestStatus(status=protocol_pb2.OK, message=ACCEPTED)
         return Spawned(protocol_pb2.SpawnResponse(status=accepted), None)
 
     async def host_awaited(self, *actors: ActorAddress, timeout_s: float = HOST_TIMEOUT_S) -> None:
-        """Waits for this node's own host while that is on its way: actors that nobody knows may be its.
+        """Waits while this node's own host is starting, because it may register actors that are still unknown.
 
         Args:
-            actors: that are asked for; none for all that there are.
-            timeout_s: how long to wait.
+            actors: the wait ends early once all of these are known. With none, it lasts until the host has registered.
+            timeout_s: the longest wait.
         """
         loop, runtime = asyncio.get_running_loop(), self._engine.runtime
         until_s = loop.time() + timeout_s
@@ -175,7 +176,7 @@ class SpawnApi:
             await asyncio.sleep(HOST_PERIOD_S)
 
     def name_taken(self, request: protocol_pb2.SpawnRequest, *, system: str = "") -> Spawned | None:
-        """The refusal of instances whose names alone call another actor; None when there is none among them."""
+        """Returns a refusal if the name of a requested instance already addresses another actor, or else None."""
         for actor in request.actors:
             instance = address_from(actor, system)
             namesake = self._engine.runtime.instances.namesake(instance) if instance.parent else ""
@@ -188,18 +189,18 @@ class SpawnApi:
 
 
 def spawn_refused(message: str) -> protocol_pb2.SpawnResponse:
-    """The answer to a request for instances that there will not be."""
+    """Returns the error response to a spawn request."""
     return protocol_pb2.SpawnResponse(status=protocol_pb2.RequestStatus(status=protocol_pb2.ERROR, message=message))
 
 
 def invocation_refused(message: str) -> protocol_pb2.InvocationResponse:
-    """The answer to a request that could not even be read as a call."""
+    """Returns the error response to an invoke request that could not be parsed."""
     return protocol_pb2.InvocationResponse(
         status=protocol_pb2.RequestStatus(status=protocol_pb2.ERROR, message=message)
     )
 
 
-# Spawn's words.
+# The same text as in Spawn.
 _SPAWN_FAILED: Final = "Error on create Actors. Details: "
 
 
@@ -210,7 +211,7 @@ def _not_spawned(
 
 
 def _unserved(asked: Invocation) -> str | None:
-    """The reason why a request can't be served, or None; silence would be worse."""
+    """Returns why a request cannot be served, or None if it can."""
     if not asked.actor.system:
         return "system.name is empty; name the actor system"
     if not asked.actor.name:
@@ -219,7 +220,7 @@ def _unserved(asked: Invocation) -> str | None:
 
 
 def _revision(text: str) -> int | None:
-    """The digits that it begins with, as Spawn reads it; 0 for none given, None if it begins with none."""
+    """Parses the leading digits, as Spawn does. Returns 0 for no text, and None if they are missing or too many."""
     if not text:
         return 0
     digits = text[: len(text) - len(text.lstrip("0123456789"))]
@@ -227,7 +228,7 @@ def _revision(text: str) -> int | None:
 
 
 def _timeout_ms(asked: Invocation) -> int:
-    """The deadline that Spawn's metadata name; 0 for none."""
+    """Returns the timeout in Spawn's metadata, or 0 if there is none."""
     named = asked.metadata.get(TIMEOUT_METADATA, "")
     if not (named.isascii() and named.isdecimal()):
         return 0

@@ -1,4 +1,4 @@
-"""Unary calls in flight: one caller towards the runtime, a future for each call."""
+"""Unary calls in flight. The runtime sees them all as one caller, and each call has a future for its reply."""
 
 from __future__ import annotations
 
@@ -33,12 +33,12 @@ class PendingCalls:
         self._caller = engine.open_caller(self)
         self._waiting: dict[int, asyncio.Future[Reply | CallFailure]] = {}
         self._last = 0
-        # Calls without a waiting client: their failures are logged.
+        # Descriptions of the one-way calls in flight, by call number. Their failures are logged.
         self._alone: dict[int, str] = {}
         self._limit = logs.RateLimit(5.0)
 
     def deliver_replies(self, columns: ReplyColumns) -> None:
-        """Wakes the callers that wait."""
+        """Completes the futures of the calls that have a reply."""
         for call, type_url, payload in zip(columns.ids, columns.type_urls, columns.payloads, strict=True):
             self._wake(call, (NO_PAYLOAD if type_url == STATE_REPEATED else type_url, payload))
         for failure in columns.failures:
@@ -54,7 +54,7 @@ class PendingCalls:
         timeout_ms: int,
         extra: CallExtra | None,
     ) -> Reply | CallFailure:
-        """One call; its reply, or how it failed. Cancelled with the task that waits."""
+        """Makes one call, and returns its reply or its failure. Cancelling the waiting task cancels the call."""
         if extra is not None and tracing.is_on():
             with tracing.passing(actor.parent or actor.name, action, extra.metadata) as metadata:
                 extra = extra._replace(metadata=metadata)
@@ -76,7 +76,7 @@ class PendingCalls:
         timeout_ms: int,
         extra: CallExtra | None,
     ) -> CallFailure | None:
-        """One call that nobody waits for: returns when it is in the mailbox, or how it failed to get there."""
+        """Makes a one-way call. Returns None once it is in the mailbox, or the failure if it did not get there."""
         call, future = self._next()
         self._engine.woken().invoke(self._caller, ((call, actor, action, type_url, payload, timeout_ms, extra),))
         await self._engine.flushed()
@@ -87,16 +87,16 @@ class PendingCalls:
         return None
 
     def update(self, update: Update) -> Coroutine[Any, Any, Reply | CallFailure]:
-        """A change of entries that no actor makes; see `Runtime.update`.
+        """Updates entries on behalf of a client; see `Runtime.update`.
 
-        It is made at once, unless an actor has to finish a turn before; its reply is waited for.
+        The update is applied at once, unless an actor must first finish a turn. Await the result for the reply.
         """
         call, future = self._next()
         self._engine.woken().update(self._caller, call, update)
         return self._wait(call, future)
 
     async def stop(self, actor: ActorAddress) -> Reply | CallFailure:
-        """Takes an actor out of memory wherever it is; see `Runtime.stop`."""
+        """Passivates an actor, on whichever node it is active; see `Runtime.stop`."""
         call, future = self._next()
         self._engine.woken().stop(self._caller, call, actor)
         return await self._wait(call, future)
@@ -108,13 +108,13 @@ class PendingCalls:
         return await self._wait(call, future)
 
     async def ask(self, command: Callable[[CallCommands, CallerId, int], None]) -> Reply | CallFailure:
-        """A command about kept calls, which gets a caller and the number of its reply."""
+        """Runs a command on durable calls. The command receives the caller id and the call number for its reply."""
         call, future = self._next()
         command(self._engine.woken().calls, self._caller, call)
         return await self._wait(call, future)
 
     async def request(self, method: Callable[..., None], *arguments: Any) -> Reply | CallFailure:
-        """Calls a method of the runtime that takes a caller and the number of its reply before `arguments`."""
+        """Calls a runtime method with the caller id, a call number and `arguments`, and returns its reply."""
         call, future = self._next()
         self._engine.woken()
         method(self._caller, call, *arguments)
@@ -127,7 +127,7 @@ class PendingCalls:
         return await self._wait(call, future)
 
     def give_up(self) -> None:
-        """Answers all waiting callers that the outcome of their calls is unknown: the node stops."""
+        """Fails all waiting calls with the outcome `unknown`, because the node is stopping."""
         for call in [*self._waiting]:
             message = "the node was stopped while the call was in flight"
             self._wake(call, CallFailure(call, ErrorCode.DRAINING, Outcome.UNKNOWN, message))

@@ -1,7 +1,7 @@
-"""JSON over HTTP under `/mesh/v1/`, and the page at `/mesh/ui/`: routes, each with the right that it takes.
+"""Routes of the JSON API at `/mesh/v1/` and of the web UI at `/mesh/ui/`, each with the right that it requires.
 
-`openapi` describes the request and answer of each path. Browsers take `..` in a path for a step up, so `?key=` is there
-for any key. `?node=` says which node is asked, where there are several.
+`openapi` describes the request and response of each path. Browsers collapse `..` in a path, so `?key=` can pass any
+key. `?node=` selects the node to query, if there are several.
 """
 
 from __future__ import annotations
@@ -37,14 +37,15 @@ PREFIX: Final = "/mesh/v1/"
 PAGE_SIZE: Final = 200
 CHANGES: Final = 100
 
-# A question for rates is answered after so long at the most; its reader waits meanwhile.
+# The longest period over which a request may measure rates. Its response takes that long.
 MEASURED_S_MAX: Final = 10
 
-# Readers of the stream at once. Each may hold a connection and a few hundred kilobytes for as long as it likes, so they
-# have a budget of their own: SDKs keep the connections beyond it.
+# The limit of concurrent event streams. Each holds a connection and a few hundred kilobytes indefinitely, so they have
+# their own limit, which leaves the remaining connections to SDKs.
 STREAMS_MAX: Final = 64
 
-# Each system that a stream follows is a watch on every node that is asked. A mesh has no more.
+# The limit of systems per stream. Each system is a watch on every queried node, and a mesh has no more systems than
+# this.
 SYSTEMS_MAX: Final = 256
 
 _JSON: Final[Fields] = (("Content-Type", "application/json; charset=utf-8"), ("Cache-Control", "no-store"))
@@ -71,12 +72,12 @@ Serve: TypeAlias = Callable[[Request], Awaitable[Reply]]
 
 
 def json_reply(value: object, status: int = 200) -> Reply:
-    """An answer of JSON."""
+    """Returns a JSON response."""
     return Reply(status, _JSON, json.dumps(value, ensure_ascii=False).encode(errors="replace"))
 
 
 def tell(status: int, message: str) -> Reply:
-    """A refusal; nothing was done."""
+    """Returns the error response for a request that was refused without any effect."""
     code = {401: "forbidden", 403: "forbidden", 404: "not_found", 429: "limit_reached"}.get(status, "invalid_request")
     return json_reply({"error": {"code": code, "message": message, "outcome": "not_applied"}}, status)
 
@@ -85,9 +86,9 @@ class MeshApi:
     """Finds the routes that serve a path.
 
     Args:
-        sources: the nodes that can be asked, by name; the first one is asked unless a request names another.
-        feed: makes the stream.
-        trial: the handlers that only a trial cluster has, by name: each takes the fields of a POST.
+        sources: the nodes that can be queried, by name. The first is the default.
+        feed: produces the event stream.
+        trial: the handlers that only a trial cluster has, by name. Each takes the JSON fields of a POST.
     """
 
     def __init__(
@@ -133,7 +134,7 @@ class MeshApi:
         self._patterns = {path: re.compile(_pattern(path)) for path in self._served}
 
     def routes(self, raw_path: str) -> Mapping[str, Route]:
-        """The routes of a path, which still has its escapes, by method; nothing where there is none."""
+        """Returns the routes of a percent-encoded path, by HTTP method; empty if the path is not served here."""
         path = raw_path.partition("?")[0]
         if path.startswith("/mesh/ui") or path in ("/", "/mesh", "/mesh/"):
             return {"GET": Route("/mesh/ui/", functools.partial(files.serve, path))}
@@ -152,10 +153,10 @@ class MeshApi:
         return {}
 
     def _source(self, request: Request) -> Source:
-        """The node that a request means.
+        """Returns the node that a request selects.
 
         Raises:
-            Unusable: there is none of that name.
+            Unusable: there is no node with that name.
         """
         name = request.query.get("node", next(iter(self._sources)))
         if name not in self._sources:
@@ -264,7 +265,7 @@ class MeshApi:
                 ttl=fields.get("ttl"),
                 write=fields.get("write"),
             )
-        except TypeError as error:  # it names the field
+        except TypeError as error:  # its message names the field
             raise Unusable(400, str(error)) from None
         return json_reply({"is_changed": changed, "value": plain_json(value)})
 
@@ -313,12 +314,12 @@ _NOWHERE: Final = dict.fromkeys(("GET", "POST", "PUT", "PATCH", "DELETE"), Route
 
 
 def _pattern(path: str) -> str:
-    """A key may have slashes, and be missing."""
+    """Converts a path template to a regular expression. A key may contain slashes, or be missing."""
     return re.sub(r"{\w+}", "([^/]*)", path.replace(".", r"\.").replace("/{key}", "/?(.*)"))
 
 
 async def _served(serve: Serve, request: Request) -> Reply:
-    """An answer, or the error as JSON."""
+    """Runs a handler, and converts its errors to JSON responses."""
     try:
         return await serve(request)
     except CallError as error:
@@ -333,10 +334,10 @@ async def _served(serve: Serve, request: Request) -> Reply:
 
 
 async def _told_of(unary: Unary, name: tuple[str, str, str], asked: Awaitable[T]) -> T:
-    """A node's answer about an entry: system, key and type.
+    """Awaits a node's response about the entry `name`, which is a system, a key and a type.
 
     Raises:
-        Unusable: no type is named, and there is no entry under the key. By gRPC that is an invalid request.
+        Unusable: no type is named, and the key has no entry. gRPC calls this an invalid request, but here it is 404.
     """
     try:
         return await asked
@@ -347,12 +348,13 @@ async def _told_of(unary: Unary, name: tuple[str, str, str], asked: Awaitable[T]
 
 
 async def _read(request: Request) -> Any:
-    """The body, which is JSON or nothing.
+    """Parses the JSON body. Returns None if it is empty.
 
-    A page of another site can send a form, and a text, without asking first, but no JSON.
+    The JSON content type is required, because a page of another site can send a form or plain text without a CORS
+    preflight, but not JSON.
 
     Raises:
-        Unusable: it is neither.
+        Unusable: the content type or the body is not JSON.
     """
     content_type = request.headers.get("Content-Type", "").partition(";")[0].strip().lower()
     if content_type != "application/json":
@@ -366,7 +368,7 @@ async def _read(request: Request) -> Any:
 
 def _operation(asked: dict[str, Any]) -> Operation:
     arguments = asked.get("arguments", [])
-    # With `args` in their place a counter would go up by one, whatever stands there; a text would be its letters.
+    # A misspelt key such as `args` would increment a counter by one, and a string would be split into letters.
     if not isinstance(arguments, list) or ("arguments" not in asked and len(asked) > 1):
         raise TypeError
     return Operation(asked["name"], arguments)

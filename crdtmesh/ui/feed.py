@@ -1,13 +1,14 @@
-"""The page's one stream: the changes in the mesh, as server-sent events that go on where they were.
+"""The event stream of the web UI: the changes in the mesh, as resumable server-sent events.
 
-    event: node    {"node", "is_reached", "status", "members"}     each node that is asked, about once a second
+    event: node    {"node", "is_reached", "status", "members"}     for each queried node, about once a second
     event: state   {"node", "kind", "system", "key", "type", "value"}     a snapshot, then changes; see `State.Watch`
 
-A reader that asks for batches gets the events that came together as one message, `event: batch` with a list of [name,
-content]: a browser takes a tenth of a millisecond for each message, regardless of its content.
+A reader that requests batches gets all queued events as one message, `event: batch` with a list of [name, content],
+because a browser spends a tenth of a millisecond on each message, regardless of its size.
 
-The id of an event holds the watch tokens of all nodes, so a browser that connects again (`Last-Event-ID`) gets the
-events that it missed, and no snapshot. A reader that is slow gets changes of one key joined; nothing piles up here.
+The id of an event holds the watch tokens of all nodes, so a browser that reconnects (`Last-Event-ID`) gets the events
+that it missed instead of a snapshot. For a slow reader, changes of the same key are coalesced, so no backlog grows
+here.
 """
 
 from __future__ import annotations
@@ -28,30 +29,30 @@ from crdtmesh.sdk.state import StateClient
 from crdtmesh.sdk.transport.unary import Unary
 from crdtmesh.ui import views
 
-# Messages that wait for one reader: beyond these its watches wait, and join changes.
+# The size of one reader's queue. When it is full, the reader's watches wait and coalesce changes.
 WAITING_MAX: Final = 256
 
-# Proxies and browsers give up a stream on which nothing has come for a minute.
+# The keepalive interval. Proxies and browsers close a stream that has been silent for a minute.
 SILENCE_S_MAX: Final = 15.0
 
-# A node that has not answered by then is shown as not reached.
+# A node that does not respond within this time is shown as unreachable.
 ANSWER_TIMEOUT_S: Final = 2.0
 
 
 class Watch(Protocol):
-    """Follows replicated state, as `Client.watch`."""
+    """Watches replicated state, like `Client.watch`."""
 
     def __call__(self, system: str, *, token: str = "") -> AsyncGenerator[WatchEvent, None]:
-        """The events, from behind a token on."""
+        """Yields the events of a system, resuming after a token if one is given."""
 
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """A node that is asked.
+    """A node that can be queried.
 
     Attributes:
-        unary: calls a method of it.
-        watch: follows its state.
+        unary: calls one of its gRPC methods.
+        watch: watches its state.
     """
 
     unary: Unary
@@ -59,16 +60,16 @@ class Source:
 
 
 Queue = asyncio.Queue[tuple[str, dict[str, Any], str]]
-"""Messages for one reader: name of the event, content, and the watch token of the node; empty for none."""
+"""The messages for one reader: the event's name, its content, and the node's watch token, which may be empty."""
 
 
 class Feed:
-    """Makes the stream of each reader.
+    """Produces the event stream for each reader.
 
     Args:
-        sources: the nodes that are asked, by name.
-        interval_s: between two questions for a node's status.
-        others: further messages that each reader gets: functions that put them into its queue until they are cancelled.
+        sources: the nodes to query, by name.
+        interval_s: the time between two status requests to a node.
+        others: functions that put further messages into a reader's queue until they are cancelled.
     """
 
     def __init__(
@@ -85,12 +86,12 @@ class Feed:
     async def messages(
         self, systems: Sequence[str], last_id: str = "", *, in_batches: bool = False
     ) -> AsyncGenerator[bytes, None]:
-        """The stream of one reader; close it when the reader has gone.
+        """Yields the stream of one reader. Close it when the reader has gone.
 
         Args:
-            systems: whose state is followed.
-            last_id: of the last event that it has; empty to begin.
-            in_batches: events that came together are one message.
+            systems: the systems whose state is watched.
+            last_id: the id of the last event that the reader has; empty to start with a snapshot.
+            in_batches: whether queued events are sent as one message.
         """
         tokens = dict(parse_qsl(last_id))
         queue: Queue = asyncio.Queue(WAITING_MAX)
@@ -119,7 +120,7 @@ class Feed:
                 yield b"%bevent: %b\ndata: %b\n\n" % (line, name.encode(), json.dumps(data).encode())
 
     async def _ask(self, name: str, source: Source, queue: Queue) -> None:
-        """Tells how a node is, again and again."""
+        """Queues a node's status and members periodically."""
         while True:
             told: dict[str, Any] = {"node": name, "is_reached": False}
             with contextlib.suppress(CallError):
@@ -131,7 +132,7 @@ class Feed:
 
 
 def _begin(stack: contextlib.AsyncExitStack, work: Awaitable[None]) -> None:
-    """Does something until the stream ends."""
+    """Runs `work` in a task until the stack is closed."""
     task = asyncio.ensure_future(work)
 
     async def end() -> None:
@@ -142,7 +143,7 @@ def _begin(stack: contextlib.AsyncExitStack, work: Awaitable[None]) -> None:
 
 
 async def _follow(name: str, source: Source, system: str, token: str, queue: Queue) -> None:
-    """Tells how the state of a system changes on one node."""
+    """Queues the state changes of one system on one node."""
     while True:
         try:
             async with contextlib.aclosing(source.watch(system, token=token)) as events:
@@ -150,14 +151,14 @@ async def _follow(name: str, source: Source, system: str, token: str, queue: Que
                     token = event.token
                     told = views.event(event)
                     if event.change is not None and event.value is None:
-                        # The first changes behind a token come without the whole; its reader may not have the rest.
+                        # The first changes after a token have only a difference, and the reader may lack the base.
                         entry = await StateClient(source.unary).get(system, event.key, event.type_name)
                         told["value"] = None if entry is None else plain_json(entry.value)
                     await queue.put(("state", {"node": name, "in": system, **told}, token))
         except InvalidRequest:
-            if token:  # it is none of the node's: the reader gets a snapshot
+            if token:  # the node does not accept the token, so start with a snapshot
                 token = ""
                 continue
         except CallError:
-            pass  # asked again below
+            pass  # retried after the pause
         await asyncio.sleep(1.0)

@@ -1,4 +1,4 @@
-"""Files of the page, from this package. Nothing is built, and nothing comes from another server."""
+"""Serves the static files of the web UI from this package. There is no build step, and no other server is used."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _TYPES: Final = {
     ".js": "text/javascript; charset=utf-8",
     ".svg": "image/svg+xml",
 }
-# Only our own files run, whatever a value says; nobody frames the page to have its buttons pressed.
+# Only our own scripts may run, whatever a displayed value contains, and framing is forbidden to prevent clickjacking.
 _SAFE: Final[Fields] = (
     (
         "Content-Security-Policy",
@@ -34,23 +34,23 @@ _SAFE: Final[Fields] = (
     ),
     ("X-Content-Type-Options", "nosniff"),
     ("Referrer-Policy", "no-referrer"),
-    # An upgraded node has other files under the same names; asking costs an answer without a body.
+    # An upgraded node has different files under the same names. Revalidating costs only a 304 response.
     ("Cache-Control", "no-cache"),
 )
 
 
 async def serve(path: str, request: Request) -> Reply:
-    """A file of the page; other paths above it lead there."""
+    """Serves a file of the web UI. The parent paths redirect to it."""
     if path == "/" and "text/html" not in request.headers.get("Accept", ""):
-        return text(404, "Not found!")  # to a program, as Spawn's proxy has it
+        return text(404, "Not found!")  # programs get the same response as from Spawn's proxy
     if not path.startswith(PATH):
-        # A contract may have `/` tomorrow, so no browser is to remember where it leads today.
+        # The redirect from `/` is temporary, because a contract may later use that path.
         return Reply(302 if path == "/" else 308, (("Location", PATH),), b"")
     found = _files().get(path.removeprefix(PATH) or "index.html")
     if found is None:
         return text(404, "no such file")
     fields, body = found
-    # A proxy that compresses makes a tag a weak one, and both count as the same here.
+    # A compressing proxy makes an ETag weak, so weak and strong tags are treated alike.
     known = re.findall(r'"[^"]*"|\*', request.headers.get("If-None-Match") or "")
     is_known = "*" in known or dict(fields)["ETag"] in known
     return Reply(304, fields, b"") if is_known else Reply(200, fields, body)
@@ -58,7 +58,7 @@ async def serve(path: str, request: Request) -> Reply:
 
 @functools.cache
 def _files() -> dict[str, tuple[Fields, bytes]]:
-    """All of them, some 100 kB, by name."""
+    """Returns the headers and content of all files by name, about 100 kB in total."""
     found = {}
     for path in _FOLDER.rglob("*"):
         if path.suffix in _TYPES:

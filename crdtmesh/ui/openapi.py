@@ -1,4 +1,4 @@
-"""OpenAPI document of `/mesh/v1/`: its paths, and one for each action whose host has told its schema. No I/O.
+"""OpenAPI document of `/mesh/v1/`: its paths, and a path for each action whose host has declared a schema. No I/O.
 
 This is the API of the web UI, and any program may use it. A request needs the same role as the corresponding [gRPC
 method](grpc.md). If one of your own services declares the same path, that service takes precedence.
@@ -93,7 +93,7 @@ _REFUSAL: Final = {
 }
 _ERROR: Final = _object(error={**_FAILURE, "properties": {**_FAILURE["properties"], **_REFUSAL}})
 
-# Parameters of queries. Every question may name the node that is asked, where there are several.
+# Query parameters. Every request may also name the node to query, if there are several.
 _QUERIES: Final[Mapping[str, Schema]] = {
     "node": {**_TEXT, "description": "the node to query, if there are several"},
     "key": {**_TEXT, "description": "overrides the key in the path, and accepts any key"},
@@ -118,7 +118,7 @@ _QUERIES: Final[Mapping[str, Schema]] = {
 
 
 def document(actors: Iterable[ActorInfo]) -> Schema:
-    """The document, as plain values."""
+    """Returns the OpenAPI document, as plain values."""
     definitions = Definitions(_SCHEMAS)
     told = {"schemas": {"type": "object"}}
     actor = {"allOf": [definitions.of(ActorInfo), _optional(**told)]}
@@ -238,7 +238,7 @@ def _actions(actor: ActorInfo, schemas: dict[str, Schema]) -> dict[str, Schema]:
 
 
 def _moved(schema: Any, prefix: str) -> Any:
-    """A schema whose definitions stand among those of the document, under names that begin so."""
+    """Returns a schema whose `$defs` references point to the document's components, under names with this prefix."""
     if isinstance(schema, list):
         return [_moved(each, prefix) for each in schema]
     if not isinstance(schema, dict):

@@ -1,8 +1,8 @@
 # ruff: noqa: ASYNC109 - a timeout here is the deadline that the service sees
-"""The page of a node: asks the gRPC services of its own process, without a connection.
+"""The web UI of a node. It calls the gRPC services of its own process directly, without a connection.
 
-A service sees the one whose request is served (`edge.access.current`), so roles and policies hold as they do there.
-Little of this is loaded before somebody asks for the page.
+A service sees the caller of the HTTP request (`edge.access.current`), so roles and policies apply as in gRPC. Most
+imports are deferred until the first request for the web UI.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ TIMEOUT_S: Final = 10.0
 
 
 class OwnPage:
-    """Routes under `/mesh/` that tell of one node, and `/`, which leads there."""
+    """The routes under `/mesh/` for one node, and the redirect from `/`."""
 
     def __init__(self, name: str, services: Iterable[Service]) -> None:
         self._name = name
@@ -33,7 +33,7 @@ class OwnPage:
             service.add(self._methods)
 
     def routes(self, raw_path: str) -> Mapping[str, Route]:
-        """The routes of a path, by method; nothing where there is none."""
+        """Returns the routes of a path, by HTTP method; empty if the path is not served here."""
         return self._api.routes(raw_path) if raw_path == "/" or raw_path.startswith("/mesh") else {}
 
     @functools.cached_property
@@ -47,7 +47,7 @@ class OwnPage:
     async def _unary(
         self, method: str, request: Any, timeout: float | None = None, *, metadata: Sequence[tuple[str, str]] = ()
     ) -> Any:
-        """As `sdk.unary.UnaryCalls.call`."""
+        """Calls a unary method of this process, like `sdk.transport.unary.UnaryCalls.call`."""
         import grpc.aio
 
         from crdtmesh.sdk.transport.multiplex import whole
@@ -62,7 +62,7 @@ class OwnPage:
         return response
 
     def _watch(self, system: str, *, token: str = "") -> AsyncGenerator[WatchEvent, None]:
-        """As `Client.watch`."""
+        """Watches a system in this process, like `Client.watch`."""
         from crdtmesh.sdk.client.watch import watch_events, watch_request
 
         async def open_call(request: Any, _: CallError | None) -> _Stream:
@@ -73,16 +73,16 @@ class OwnPage:
 
 
 class _Methods:
-    """A gRPC server's stand-in for the generated code: keeps the methods by their short names, such as `State.Get`."""
+    """A stand-in for a gRPC server that collects the added methods by their short names, such as `State.Get`."""
 
     def __init__(self) -> None:
         self.found: dict[str, Callable[[Any, Any], Awaitable[Any]]] = {}
 
     def add_generic_rpc_handlers(self, handlers: object) -> None:
-        """Has the same as the other one."""
+        """Does nothing, because `add_registered_method_handlers` receives the same handlers."""
 
     def add_registered_method_handlers(self, service: str, handlers: Mapping[str, Any]) -> None:
-        """Takes the methods of a service."""
+        """Records the methods of a service."""
         for name, handler in handlers.items():
             self.found[f"{service.rpartition('.')[2]}.{name}"] = handler.unary_unary or handler.unary_stream
 
@@ -96,7 +96,7 @@ class _Context:
         self.trailers: Mapping[str, str] = {}
 
     async def send_initial_metadata(self, initial_metadata: Sequence[tuple[str, str]]) -> None:
-        """Nobody reads them here."""
+        """Drops the headers, which the web UI does not need."""
 
     async def abort(self, code: Any, details: str = "", trailing_metadata: Sequence[tuple[str, str]] = ()) -> None:
         """Ends the call, with the error that a client would see."""
@@ -105,7 +105,7 @@ class _Context:
         raise grpc.aio.AioRpcError(code, grpc.aio.Metadata(), grpc.aio.Metadata(*trailing_metadata), details)
 
     def set_trailing_metadata(self, trailing_metadata: Sequence[tuple[str, str]]) -> None:
-        """Keeps the metadata that says how the call failed, beside an answer."""
+        """Records the trailers, which have the error code if a Spawn response reports a failure."""
         self.trailers = dict(trailing_metadata)
 
     def time_remaining(self) -> float | None:
@@ -113,12 +113,12 @@ class _Context:
         return self._timeout_s
 
     def invocation_metadata(self) -> Sequence[tuple[str, str]]:
-        """Of the caller."""
+        """Returns the caller's metadata."""
         return self._metadata
 
 
 class _Stream(_Context):
-    """A streamed call under way; its service waits while nobody reads."""
+    """A streaming call in flight. The service waits until its previous message has been read."""
 
     def __init__(self, serve: Callable[[Any, Any], Awaitable[Any]], request: object) -> None:
         super().__init__(None)
@@ -126,7 +126,7 @@ class _Stream(_Context):
         self._task = asyncio.create_task(self._run(serve, request))
 
     async def write(self, message: object) -> None:
-        """Takes one message of the service."""
+        """Queues one message from the service."""
         await self._messages.put(message)
 
     def __aiter__(self) -> Self:

@@ -1,4 +1,4 @@
-"""Rates of actions: the calls that ran between two looks at a node."""
+"""Rates of actions, computed from two samples of a node's counters."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _NOTHING: Final = (0, 0, 0.0)
 
 
 async def rates(unary: Unary, seconds: float) -> list[dict[str, Any]]:
-    """The actions that ran at the hosts of a node within so many seconds from now on, the busiest first."""
+    """Measures for `seconds`, and returns the actions that ran at the node's hosts, busiest first."""
     before = _times(await actors_of(unary, "", None))
     began_s = time.monotonic()
     await asyncio.sleep(seconds)

@@ -1,4 +1,4 @@
-"""A server of the page on this machine's loopback, for a trial cluster and for remote nodes."""
+"""A standalone server for the web UI on loopback, for a trial cluster or for remote nodes."""
 
 from __future__ import annotations
 
@@ -19,26 +19,26 @@ from crdtmesh.ui.feed import Source
 
 Sockets: TypeAlias = Callable[[web.BaseRequest], Awaitable[web.StreamResponse | None]]
 
-# Of a stream that is open when the server ends: its reader comes back by itself.
+# How long shutdown waits for open streams. Their readers reconnect by themselves.
 _SHUTDOWN_S: Final = 0.1
 
 
 def source_of(client: Client) -> Source:
-    """A node that is asked over its gRPC endpoint."""
+    """Returns the source for a node that is queried through its gRPC endpoint."""
     return Source(client.unary, client.watch)
 
 
 @contextlib.asynccontextmanager
 async def serving(api: MeshApi, port: int, *, sockets: Sockets | None = None) -> AsyncIterator[str]:
-    """Serves the page while the block runs; gives its address.
+    """Serves the web UI while the block runs, and yields its URL.
 
     Args:
-        api: the routes to serve. Any user of this machine may use all of it, as with a node's own ports.
-        port: on 127.0.0.1; 0 takes a free one.
-        sockets: serves WebSockets, and gives None for every other request.
+        api: the routes to serve. Any user of this machine may use all of them, as with a node's own ports.
+        port: the port on 127.0.0.1; 0 selects a free one.
+        sockets: serves WebSockets, and returns None for every other request.
 
     Raises:
-        StartError: the port can't be had.
+        StartError: the port is unavailable.
     """
 
     async def handle(request: web.BaseRequest) -> web.StreamResponse:
@@ -84,7 +84,7 @@ async def _answer(api: MeshApi, request: web.BaseRequest) -> Reply:
 
 
 def _refusal(request: web.BaseRequest) -> str:
-    """Why a request may not be that of somebody on this machine; empty if it is."""
+    """Returns why a request may not come from a user of this machine; empty if it does."""
     try:
         check_origin(request)
     except Forbidden as foreign:

@@ -1,4 +1,4 @@
-"""JSON of a node's answers: its status, the members, entries and their changes. No I/O."""
+"""Converts a node's responses to JSON: its status, the members, entries and their changes. No I/O."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from crdtmesh.sdk.state import StateEntry
 
 
 def status(found: NodeStatus) -> dict[str, Any]:
-    """A node's own state, with the names of `crdtmesh status --format json`."""
+    """A node's status, with the keys of `crdtmesh status --format json`."""
     return dataclasses.asdict(found)
 
 
@@ -24,7 +24,7 @@ def member(found: Member) -> dict[str, Any]:
 
 
 def actor(found: ActorInfo) -> dict[str, Any]:
-    """An actor on offer, with the schemas of its actions by name."""
+    """An available actor, with the schemas of its actions by name."""
     schemas = {
         each.action: {
             "summary": each.summary,
@@ -52,7 +52,7 @@ def explanation(found: Explanation) -> dict[str, Any]:
 
 
 def changes(found: EntryChanges) -> dict[str, Any]:
-    """The last changes of an entry; `before` and `after` are left out where there was none."""
+    """The recent changes of an entry. `before` or `after` is omitted if the entry did not exist at that point."""
     return {
         "system": found.system,
         "key": found.key,

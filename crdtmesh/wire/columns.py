@@ -1,7 +1,8 @@
-"""Columns and numbered names: how a batch on a stream is written and read, at either end.
+"""Columnar batches with interned names: how both ends of a stream write and read a batch.
 
-Decides the bound on numbers, when a batch is cut, and which batches are malformed. Each end numbers its own names.
-Writers pass None for a column that is mostly empty: protobuf takes as long for an empty list as for one with an item.
+Each end replaces names by numbers (handles) of its own, and sends a binding when it first uses one. This module limits
+the handles, splits batches, and detects malformed batches. Writers pass None for a column that is usually empty,
+because protobuf takes as long for an empty list as for a list with one item.
 """
 
 from __future__ import annotations
@@ -16,30 +17,31 @@ from crdtmesh.wire.gen.spawn.actors import actor_pb2
 T = TypeVar("T")
 Address = TypeVar("Address", bound="tuple[str, str, str]")
 
-# A third byte of varint per item would cost more than binding again; 65,535 addresses of 300 bytes are 20 MB a stream.
+# More handles would lengthen the varints, which costs more than binding names again. 65,535 addresses of 300 bytes take
+# 20 MB per stream.
 HANDLES_MAX: Final = 65_535
 NAMES_SIZE_CHARS_MAX: Final = 32 * 1024 * 1024
 
-# Clients in other languages refuse messages above 4 MiB by default: a batch is cut well below, and only a single item
-# may exceed it.
+# gRPC clients in other languages refuse messages above 4 MiB by default. Batches are split well below that, and only a
+# single item may exceed this limit.
 BATCH_SIZE_BYTES_MAX: Final = 1024 * 1024
 BATCH_ITEMS_MAX: Final = 4096
 
 
 class MalformedBatch(Exception):
-    """The other end broke the rules of the stream; nothing of the batch was used."""
+    """The other end violated the stream's protocol. No part of the batch was used."""
 
 
 class Numbers(Generic[T]):
-    """The numbers that this end gives to names; new ones are collected for the batch that uses them.
+    """Assigns this end's numbers to names, and collects the new bindings for the batch that first uses them.
 
-    Use it for one batch after another: the names of a batch, of at most `BATCH_ITEMS_MAX` items, then `take_new`.
+    Use it for one batch at a time: number the names of at most `BATCH_ITEMS_MAX` items, then call `take_new`.
 
     Args:
-        nothing: the name that has number 0 without being told.
+        nothing: the name that implicitly has number 0.
 
     Attributes:
-        new: the bindings that were not taken yet; most batches have none.
+        new: the bindings that were not taken yet. Most batches have none.
     """
 
     __slots__ = ("_given", "_nothing", "new")
@@ -50,7 +52,7 @@ class Numbers(Generic[T]):
         self.new: list[tuple[int, T]] = []
 
     def of(self, name: T) -> int:
-        """The number of a name."""
+        """Returns the number of a name, and assigns one if it is new."""
         number = self._given.get(name)
         if number is None:
             if name == self._nothing:
@@ -60,7 +62,7 @@ class Numbers(Generic[T]):
         return number
 
     def of_all(self, names: Iterable[T]) -> list[int]:
-        """The numbers of a column of names."""
+        """Returns the numbers for a column of names."""
         given = self._given
         return [given.get(name) or self.of(name) for name in names]
 
@@ -68,7 +70,7 @@ class Numbers(Generic[T]):
         return name in self._given
 
     def take_new(self) -> list[tuple[int, T]]:
-        """The new bindings for this batch. Where the next one could give too many numbers, numbering begins anew."""
+        """Returns the new bindings of this batch. Numbering restarts if the next batch could exceed the limit."""
         new = self.new
         if new:
             self.new = []
@@ -78,7 +80,7 @@ class Numbers(Generic[T]):
 
 
 class NameBinder:
-    """The names of this end on a stream of calls or turns, each kind with numbers of its own."""
+    """This end's numbers for actors, actions and type URLs on a stream of calls or turns."""
 
     __slots__ = ("actions", "actors", "type_urls")
 
@@ -88,7 +90,7 @@ class NameBinder:
         self.type_urls: Numbers[str] = Numbers("")
 
     def take_new(self) -> list[actors_pb2.Binding]:
-        """The bindings of this batch."""
+        """Returns the new bindings of this batch."""
         if not (self.actors.new or self.actions.new or self.type_urls.new):
             return []
         found = [
@@ -101,10 +103,10 @@ class NameBinder:
 
 
 class BoundNames(Generic[Address]):
-    """The names that the other end has bound on this stream. Handle 0 of a type URL is the empty one.
+    """The names that the other end has bound on this stream. Handle 0 is the empty type URL.
 
     Args:
-        address: makes an actor's address of its system, name and parent.
+        address: creates an actor's address from its system, name and parent.
     """
 
     __slots__ = ("_address", "_size_chars", "actions", "actors", "type_urls")
@@ -117,7 +119,7 @@ class BoundNames(Generic[Address]):
         self.type_urls: dict[int, str] = {0: ""}
 
     def bind(self, bindings: Iterable[actors_pb2.Binding]) -> None:
-        """Takes new bindings.
+        """Records new bindings.
 
         Raises:
             MalformedBatch: a handle is out of range or names nothing, or there are too many names.
@@ -142,30 +144,30 @@ class BoundNames(Generic[Address]):
 
 
 def check_handle(handle: int) -> None:
-    """Refuses a number that no name may have.
+    """Checks that a handle is in range.
 
     Raises:
-        MalformedBatch: it is out of range.
+        MalformedBatch: the handle is out of range.
     """
     if not 0 < handle <= HANDLES_MAX:
         raise MalformedBatch(f"handle 1 to {HANDLES_MAX} expected, got {handle}")
 
 
 def check_names(size_chars: int) -> None:
-    """Refuses names that are too long together.
+    """Checks the total size of the names that are bound on a stream.
 
     Raises:
-        MalformedBatch: they are.
+        MalformedBatch: the names exceed `NAMES_SIZE_CHARS_MAX`.
     """
     if size_chars > NAMES_SIZE_CHARS_MAX:
         raise MalformedBatch(f"names of at most {NAMES_SIZE_CHARS_MAX} characters on one stream expected")
 
 
 def bound(table: dict[int, T], handles: Sequence[int], label: str) -> list[T]:
-    """The names behind a column of handles.
+    """Returns the names for a column of handles.
 
     Raises:
-        MalformedBatch: one is not bound.
+        MalformedBatch: a handle is not bound.
     """
     try:
         return [table[handle] for handle in handles]
@@ -174,10 +176,10 @@ def bound(table: dict[int, T], handles: Sequence[int], label: str) -> list[T]:
 
 
 def column(values: Sequence[T], count: int, default: T, label: str) -> Iterable[T]:
-    """A column of the given length; one that was left out holds defaults.
+    """Returns a column with `count` items. An omitted column is filled with the default.
 
     Raises:
-        MalformedBatch: it has another length.
+        MalformedBatch: the column has a different length.
     """
     if len(values) == count:
         return values
@@ -187,7 +189,7 @@ def column(values: Sequence[T], count: int, default: T, label: str) -> Iterable[
 
 
 def fitting(sizes: Iterable[int]) -> int:
-    """How many of the first items one batch takes; one at least, if there is any."""
+    """Returns how many of the first items fit into one batch; at least one, if there are any."""
     count = size = 0
     for item in sizes:
         size += item
@@ -198,12 +200,15 @@ def fitting(sizes: Iterable[int]) -> int:
 
 
 def cuts(payloads: Sequence[bytes]) -> Iterator[slice]:
-    """Slices that keep each batch of payloads under the bounds. Complexity: O(items)."""
+    """Yields slices that split payloads into batches within the limits. Complexity: O(items)."""
     return cuts_by_size([len(payload) for payload in payloads])
 
 
 def cuts_by_size(sizes: Sequence[int]) -> Iterator[slice]:
-    """The same for items of these sizes in bytes; one slice even for none, as a batch holds more than its items."""
+    """Yields slices that split items of these sizes into batches. Without items, it yields one empty slice.
+
+    That slice lets the caller send a batch that has only other content, such as failures.
+    """
     if len(sizes) <= BATCH_ITEMS_MAX and sum(sizes) <= BATCH_SIZE_BYTES_MAX:
         yield slice(0, len(sizes))
         return

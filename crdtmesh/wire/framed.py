@@ -1,7 +1,7 @@
-"""Length-prefixed messages over a Unix socket: the transport between processes of one machine, in place of gRPC's.
+"""Length-prefixed messages over a Unix socket, which replace gRPC's transport between processes on one machine.
 
-Both ends are here. The messages, and the request that opens a connection, stand in `edge.shortcuts` and
-`sdk.shortcut`. Bytes are kept only as they arrive, and a reader that is slow stops the socket, not this process.
+Both ends use this module. The handshake is in `edge.grpc_api.shortcuts` and `sdk.transport.shortcut`. Memory is only
+allocated for bytes that have arrived, and a slow reader pauses the socket without blocking the process.
 """
 
 from __future__ import annotations
@@ -14,22 +14,25 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import Final, cast
 
 SHORTCUT_METADATA: Final = "crdtmesh-shortcut"
-"""Under this name a call says by which key its connection is known."""
+"""The metadata name under which a call presents the key of its shortcut connection."""
 
 MESSAGE_SIZE_BYTES_MAX: Final = 16 * 1024 * 1024
-"""Of gRPC's messages too. A whole state travels as one: the hard limit of an entry is 4 MiB, its protobuf form is at
-most twice that, and a batch is cut at the same size."""
+"""The size limit of a message, here and in gRPC.
 
-# With so much unread the socket is left alone until half of it is: one message of the greatest size may always come.
+A whole state travels as one message. An entry's hard limit is 4 MiB, its protobuf encoding is at most twice that, and
+the limit leaves as much again for the rest of a batch.
+"""
+
+# Above this many unread bytes, reading pauses until half of them are consumed. The largest message always fits.
 _UNREAD_BYTES_MAX: Final = MESSAGE_SIZE_BYTES_MAX
 
 _HEADER_BYTES: Final = 4
 
-# Linux tells of an end that is half closed, too.
+# On Linux, this also detects a half-closed connection.
 _HANGUP: Final = getattr(select, "POLLRDHUP", 0)
 
 Take = Callable[[bytes], Awaitable[None] | None]
-"""Takes a message; returns an awaitable to wait for before the next one, or None."""
+"""Handles a message. Returns an awaitable that must complete before the next message, or None."""
 
 
 class FramedConnection(asyncio.Protocol):
@@ -51,7 +54,7 @@ class FramedConnection(asyncio.Protocol):
         self._hangup = select.poll()
 
     async def read(self) -> bytes | None:
-        """The next message; None when the other end has closed, or broke the rules."""
+        """Returns the next message, or None if the other end has closed or violated the protocol."""
         while not self._unread:
             if self._is_ended:
                 return None
@@ -60,9 +63,10 @@ class FramedConnection(asyncio.Protocol):
         return self._next()
 
     async def each(self, take: Take) -> None:
-        """Hands on each message until the other end has closed, in the turn of the loop in which it came.
+        """Passes each message to `take` in the loop iteration in which it arrives, until the other end closes.
 
-        To wake a task for a message costs as much as the message. `take` runs outside of this task, in its context.
+        Waking a task would cost as much as the message itself, so `take` runs outside this task, in a copy of its
+        context.
         """
         run = contextvars.copy_context().run
 
@@ -83,37 +87,37 @@ class FramedConnection(asyncio.Protocol):
                     await pause
         finally:
             self._take = None
-            if isinstance(self._pausing, Coroutine):  # the reader was cancelled, and nobody waits for it
+            if isinstance(self._pausing, Coroutine):  # the reader was cancelled before it could await this
                 self._pausing.close()
 
     @property
     def has_room(self) -> bool:
-        """Whether the other end takes more at once."""
+        """Whether a message can be sent without waiting."""
         return self._room is None
 
     @property
     def is_ended(self) -> bool:
-        """Whether the other end has closed, even if the loop has not come to it yet: nobody would read a message."""
+        """Whether the other end has closed, even if the event loop has not noticed it yet."""
         return self._is_ended or bool(self._hangup.poll(0))
 
     def send(self, message: bytes) -> None:
-        """Sends a message. Of a closed connection the reader tells."""
+        """Sends a message. On a closed connection this does nothing, and the reading side reports the closure."""
         if self._transport is not None and not self._transport.is_closing():
             self._transport.write(len(message).to_bytes(_HEADER_BYTES, "big") + message)
 
     async def write(self, message: bytes) -> None:
-        """Sends a message, and waits while the other end takes none."""
+        """Sends a message, and waits while the write buffer is full."""
         self.send(message)
         if self._room is not None and self._transport is not None and not self._transport.is_closing():
             await self._room
 
     def end(self) -> None:
-        """Says that nothing more will be written."""
+        """Closes the sending side of the connection."""
         if self._transport is not None and not self._transport.is_closing():
             self._transport.write_eof()
 
     def close(self) -> None:
-        """Closes when all is sent."""
+        """Closes after all buffered data is sent."""
         if self._transport is not None:
             self._transport.close()
 
@@ -131,7 +135,7 @@ class FramedConnection(asyncio.Protocol):
             self._hangup.register(socket.fileno(), _HANGUP)
 
     def data_received(self, data: bytes) -> None:
-        """Splits the bytes that came into messages."""
+        """Splits received bytes into messages."""
         partial = self._partial
         partial += data
         start, end = 0, len(partial)
@@ -154,7 +158,7 @@ class FramedConnection(asyncio.Protocol):
             self._wake()
 
     def eof_received(self) -> bool:
-        """The other end writes no more; messages to it still go out."""
+        """Ends reading. Messages can still be sent to the other end."""
         self._is_ended = True
         self._wake()
         return True
@@ -162,7 +166,7 @@ class FramedConnection(asyncio.Protocol):
     def connection_lost(self, error: Exception | None) -> None:
         """The connection is closed."""
         del error
-        self._is_ended = True  # from here on its number may be another one's
+        self._is_ended = True  # its file descriptor may be reused from here on
         self._wake()
         self.resume_writing()
 

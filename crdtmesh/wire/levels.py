@@ -1,4 +1,4 @@
-"""Consistency levels on the wire, and as the text that people write."""
+"""Converts consistency levels between their protobuf fields and their text, such as `majority`."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ _KINDS: Final = {number: kind for kind, number in _NUMBERS.items()}
 
 
 def level_from_proto(number: values_pb2.Level, options: values_pb2.LevelOptions) -> Level | None:
-    """The level of a request; None for the default.
+    """Returns the level of a request, or None for the default.
 
     Raises:
-        LevelInvalid: it is none that this version knows, or has a number that is not its own or out of bounds.
+        LevelInvalid: the level is unknown, or has a number that is out of range or does not apply to it.
     """
     if number == values_pb2.LEVEL_DEFAULT and not options.ByteSize():
         return None
@@ -28,7 +28,7 @@ def level_from_proto(number: values_pb2.Level, options: values_pb2.LevelOptions)
     if kind is None:
         raise LevelInvalid(f"level LOCAL, TO, MAJORITY or ALL expected, {number} found; use a level of this version")
     level = Level(kind, options.count, options.min_cap, options.extra)
-    # The text has a form for each allowed level, and for nothing else.
+    # Exactly the valid levels survive a round trip through their text.
     if parse_level(str(level)) != level:
         raise LevelInvalid(
             f"numbers of 1 to {LEVEL_COUNT_MAX} that belong to {kind.value} expected, {options.count}, "
@@ -38,7 +38,7 @@ def level_from_proto(number: values_pb2.Level, options: values_pb2.LevelOptions)
 
 
 def level_to_proto(text: str | None) -> tuple[values_pb2.Level, values_pb2.LevelOptions]:
-    """The fields of a request for a level as people write it; None is the default.
+    """Converts the text of a level to the fields of a request. None selects the default.
 
     Raises:
         LevelInvalid: the text names no level.

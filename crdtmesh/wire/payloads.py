@@ -1,13 +1,15 @@
-"""Payloads: the two parts of an Any, and the plain Python values they stand for.
+"""Payloads: converts between plain Python values and the two parts of an Any, its type URL and bytes.
 
-Decides how a plain value travels: as JSON text in Spawn's `JSONType`, in which a dataclass is the object of its
-fields, a live state its plain value, an enum member its value, and a date, time, UUID or decimal a string;
-`bytes` as `google.protobuf.BytesValue`; a protobuf message as itself; None
-as no payload at all (an empty type URL), and `NULL` as JSON's null. Leaves out the meaning of a payload to an
-action (`crdtmesh.sdk.actors.binding`). Nodes pass payloads on unread; only the two ends, hosts and clients, come here.
+- Most values travel as JSON text in Spawn's `JSONType`. A dataclass becomes an object of its fields, a live state its
+  plain value, an enum member its value, and a date, time, UUID or decimal a string.
+- `bytes` travel as `google.protobuf.BytesValue`, and a protobuf message as itself.
+- None is no payload at all (an empty type URL), and `NULL` is JSON's null.
 
-The two wrappers are written and read by hand: one string or bytes field needs no message object, and this runs once per
-call on both ends. A test holds the bytes against protobuf's own.
+`crdtmesh.sdk.actors.binding` maps a payload to an action's arguments. The runtime forwards payloads unparsed; they are
+encoded and decoded at the two ends of a call.
+
+The two wrappers are serialized by hand, because a single string or bytes field needs no message object and this runs on
+both ends of every call. A test compares the bytes with protobuf's.
 """
 
 from __future__ import annotations
@@ -18,7 +20,7 @@ import enum
 import functools
 import json
 import sys
-from json.decoder import scanstring  # type: ignore[attr-defined]  # documented in its source only; a test holds it
+from json.decoder import scanstring  # type: ignore[attr-defined]  # undocumented; a test covers it
 from json.encoder import c_make_encoder, encode_basestring  # type: ignore[attr-defined]  # likewise
 from typing import TYPE_CHECKING, Any, Final, Literal
 
@@ -29,7 +31,7 @@ NO_TYPE_URL: Final = ""
 """The type URL of a call or an answer without payload."""
 
 JSON_TYPE_URL: Final = "type.googleapis.com/spawn.JSONType"
-"""The type URL we write for JSON. Read are all that end in `JSONType`: the released SDKs use three packages for it."""
+"""The type URL that is written for JSON. Any URL with the name `JSONType` is read, because SDKs use three packages."""
 
 BYTES_TYPE_URL: Final = "type.googleapis.com/google.protobuf.BytesValue"
 
@@ -46,21 +48,21 @@ class _Null:
 
 
 NULL: Final = _Null()
-"""An argument that is null, where None is no argument."""
+"""An explicit null argument. None means that there is no argument."""
 
 
 class PayloadError(ValueError):
-    """A value can't be a payload, or a payload can't be read; nothing was sent or changed.
+    """A value cannot be encoded as a payload, or a payload cannot be decoded. Nothing was sent or changed.
 
     Attributes:
-        outcome: as of the errors of calls, for a caller that handles all alike.
+        outcome: the same attribute as on call errors, so that a caller can handle both alike.
     """
 
     outcome: Literal["not_applied", "unknown"] = "not_applied"
 
 
 class UnreadableAnswer(PayloadError):
-    """A call was answered, so it has had its effect; its answer can't be read, or is none of the class asked for."""
+    """The call took effect, but its result cannot be decoded, or is not of the requested class."""
 
     outcome = "unknown"
 
@@ -91,10 +93,10 @@ def encode(value: Any) -> tuple[str, bytes]:
 
 
 def encode_object(value: Any) -> tuple[str, bytes]:
-    """As `encode`, of a value that is no message: a dict or a dataclass, say.
+    """Like `encode`, for a value that is known to travel as JSON, such as a dict or a dataclass.
 
     Raises:
-        PayloadError: it, or something in it, has no JSON form.
+        PayloadError: the value, or something in it, cannot be represented as JSON.
     """
     try:
         return JSON_TYPE_URL, _json_wrapper(_encode_json(value))
@@ -126,7 +128,7 @@ def decode(type_url: str, payload: bytes) -> Any:
 
 
 def decode_known(type_url: str, payload: bytes) -> Any:
-    """As `decode`; None for a message whose class the program has not loaded."""
+    """Like `decode`, but returns None for a message whose class the program has not loaded."""
     if is_json(type_url):
         return _load_json(payload)
     from google.protobuf import symbol_database
@@ -141,27 +143,27 @@ def decode_known(type_url: str, payload: bytes) -> Any:
 
 
 def is_json(type_url: str) -> bool:
-    """Whether a type URL names JSON text, in any of the packages that it has had."""
+    """Whether a type URL names `JSONType`, in any package."""
     return type_url.rpartition("/")[2].rpartition(".")[2] == "JSONType"
 
 
 def is_nothing(type_url: str) -> bool:
-    """Whether there is no payload: none at all, or Spawn's explicit nothing."""
+    """Whether a type URL means no payload: it is empty, or Spawn's `Noop`."""
     return not type_url or type_url.rpartition("/")[2].rpartition(".")[2] == "Noop"
 
 
 def wrap(content: bytes) -> bytes:
-    """The bytes of a message whose only field, number 1, is `content`; no bytes if that is empty."""
+    """Serializes a message whose only field, number 1, is `content`. Empty content gives no bytes."""
     return field(1, content)
 
 
 def field(number: int, content: bytes, *, is_kept: bool = False) -> bytes:
-    """The bytes of a length-delimited field; none for empty content, as protobuf leaves out a default.
+    """Serializes a length-delimited field. Empty content gives no bytes, because protobuf omits default values.
 
     Args:
-        number: of the field, below 16.
-        content: text, bytes or a message.
-        is_kept: empty content is written too: it is a member of a oneof, or an element.
+        number: the field number, below 16.
+        content: the encoded text, bytes or message.
+        is_kept: whether to write empty content too, as a oneof member or a repeated element requires.
     """
     size = len(content)
     if size < 0x80:
@@ -175,14 +177,14 @@ def field(number: int, content: bytes, *, is_kept: bool = False) -> bytes:
 
 
 def unwrap(data: bytes) -> bytes:
-    """Field 1 of a wrapper message.
+    """Returns field 1 of a wrapper message.
 
     Raises:
-        PayloadError: the bytes are no such message.
+        PayloadError: the bytes are not a valid message.
     """
     size = len(data)
-    # The usual case: one field, shorter than 128 bytes. Any other legal form (longer, repeated or unknown fields)
-    # goes the long way.
+    # The common case is one field shorter than 128 bytes. Anything else (longer, repeated or unknown fields) is parsed
+    # by protobuf.
     if size >= 2 and data[0] == _TAG_LENGTH_DELIMITED_1 and data[1] == size - 2 and size < 0x82:
         return data[2:]
     if not size:
@@ -275,14 +277,14 @@ def _text_key(key: Any) -> Any:
 
 @functools.lru_cache(1_024)
 def _field_names(kind: Any) -> tuple[str, ...] | None:
-    """Of a dataclass; None for other classes."""
+    """Returns the names of a dataclass's init fields, or None for any other class."""
     if not dataclasses.is_dataclass(kind):
         return None
     return tuple([item.name for item in dataclasses.fields(kind) if item.init])
 
 
 _encoder = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_parts_of)
-# `JSONEncoder` makes one of these for each value, which takes longer than most values do.
+# `JSONEncoder` creates a new C encoder for each value, which takes longer than encoding most values.
 _pieces_of = c_make_encoder and c_make_encoder(None, _parts_of, encode_basestring, None, ":", ",", False, False, False)
 
 
@@ -291,7 +293,7 @@ def _encode_json(value: Any) -> str:
         try:
             return "".join(_pieces_of(value, 0))
         except RecursionError:
-            pass  # the other one says whether the value contains itself
+            pass  # `_encoder` reports whether the value contains itself
         except TypeError as error:
             if not str(error).startswith("keys must be"):
                 raise
@@ -304,10 +306,10 @@ _scan = _decoder.scan_once  # type: ignore[attr-defined]  # documented in its so
 
 
 def _decode_json(text: str) -> Any:
-    if text[0] == "{":  # to look for blanks around an object, as `decode` does, takes as long as to read a small one
+    if text[0] == "{":  # `decode` checks for surrounding whitespace, which takes as long as parsing a small object
         try:
             value, end = _scan(text, 0)
-        except StopIteration:  # `decode` says why
+        except StopIteration:  # `decode` raises the proper error
             end = 0
         if end == len(text):
             return value
@@ -320,8 +322,8 @@ def _load_json(payload: bytes) -> Any:
         return None
     try:
         text = content.decode()
-        # Half of all payloads are one string or a small number; the general decoder spends most of its time on
-        # finding out that nothing surrounds them.
+        # Half of all payloads are one string or a small number. For these, the general decoder spends most of its time
+        # checking for surrounding whitespace.
         if text[0] == '"':
             value, end = scanstring(text, 1)
             if end == len(text):
@@ -349,14 +351,14 @@ def _decode_message(type_url: str, payload: bytes) -> Message:
         raise PayloadError(f"expected a {name}, got {len(payload)} bytes that could not be parsed") from None
 
 
-@functools.cache  # of the classes that are loaded; a name without one is looked for again
+@functools.cache  # caches only loaded classes; a missing name is looked up again
 def _class_of(name: str) -> type[Message]:
     """The class of a message.
 
     Raises:
         KeyError: none is loaded.
     """
-    # The well-known types are known everywhere; each module enters its own.
+    # Importing these modules registers the well-known types.
     from google.protobuf import (  # noqa: F401
         any_pb2,
         duration_pb2,

@@ -1,7 +1,7 @@
-"""Headers and trailers that an action may set for the callers of its contract: names, values and their size.
+"""Validates the headers and trailers that an action may set for the callers of its contract.
 
-HTTP and gRPC have some for themselves, and the node some that protect its callers. A value is one line of ASCII. Under
-a name that ends with `-bin` it is base64, as gRPC has bytes there.
+Some names are reserved by HTTP and gRPC, and others by the node to protect its callers. A value is one line of ASCII.
+Under a name that ends with `-bin` it is base64, because gRPC sends such fields as bytes.
 """
 
 from __future__ import annotations
@@ -11,13 +11,13 @@ from collections.abc import Mapping
 from typing import Final
 
 FIELDS_SIZE_BYTES_MAX: Final = 3 * 1024
-"""Of all headers of an answer, and of all trailers: gRPC's clients take 8 KiB, an error's details included."""
+"""The limit for all headers of a response, and for all trailers. gRPC clients accept 8 KiB, including error details."""
 
 BINARY_SUFFIX: Final = "-bin"
 
 _NAME: Final = re.compile(r"[a-z0-9][a-z0-9_.-]{0,127}")
 _VALUE: Final = re.compile(r"[ -~]*")
-# The bytes that HTTP/2 counts for a field beside its texts.
+# The bytes that HTTP/2 counts for a field in addition to its name and value.
 _OVERHEAD_BYTES: Final = 32
 
 _RESERVED: Final = frozenset(
@@ -38,10 +38,10 @@ _RESERVED_PREFIXES: Final = ("access-control-", "connect-", "crdtmesh-", "grpc-"
 
 
 def check_field(name: str, value: str) -> None:
-    """Refuses a field that can't be a header or a trailer of an action's answer.
+    """Checks that an action may set a header or trailer.
 
     Raises:
-        ValueError: names the expected form, or says that the name is reserved.
+        ValueError: the name or the value is invalid, or the name is reserved.
     """
     if not _NAME.fullmatch(name):
         raise ValueError(f"a header's name of lower-case letters, digits and -_. expected, got {name!r:.64}")
@@ -52,5 +52,5 @@ def check_field(name: str, value: str) -> None:
 
 
 def size_of(fields: Mapping[str, str]) -> int:
-    """The bytes that they take in a head."""
+    """Returns the size of the fields as HTTP/2 counts it."""
     return sum(len(name) + len(value) + _OVERHEAD_BYTES for name, value in fields.items())

@@ -1,11 +1,10 @@
-"""Plain values and operations, as protobuf messages and back.
+"""Converts plain values and operations to protobuf messages and back.
 
-Decides how `crdtmesh.crdts.core.values.PlainValue` maps to `Data`: one field for each type, so `True`, `1`, `1.0` and
-`"1"` stay four things on the wire as they are in every store. Sequences come back as tuples. Leaves out the canonical
-bytes (`crdts.core.values`), whose rules hold here too: a value that they refuse is refused on the way in and on the way
-out.
+`crdtmesh.crdts.core.values.PlainValue` maps to `Data` with one field per type, so `True`, `1`, `1.0` and `"1"` stay
+distinct on the wire, as they are in every store. Sequences come back as tuples. The canonical encoding is in
+`crdts.core.values`, and its rules apply here too: a value that it rejects is rejected in both directions.
 
-Driven by the SDK's host and client on one side, by the node's edge on the other.
+Both the SDK and the node's edge use this module.
 """
 
 from __future__ import annotations
@@ -23,8 +22,10 @@ from crdtmesh.wire.gen.crdtmesh.v1 import values_pb2 as pb
 
 _MEMO_ENTRIES_MAX: Final = 2_048
 _MEMO_SIZE_BYTES_MAX: Final = 96
-"""Remembered conversions of small mutations. Most turns do one of few things (`increment(1)`); 2,048 of at most 96
-bytes, with their objects, stay under 1 MiB in each direction. A full memo starts again: frequent ones are soon back.
+"""Limits of the caches for small mutations. Most turns repeat one of a few operations, such as `increment(1)`.
+
+2,048 entries of at most 96 bytes, with their objects, take under 1 MiB per direction. A full cache is cleared, and the
+frequent entries soon return.
 """
 
 _BIG_INTEGER: Final = re.compile(r"-?[1-9][0-9]{18,40}")
@@ -35,17 +36,17 @@ _SCALARS: Final = frozenset({str, int, bool, float, bytes, type(None)})
 
 
 def data_from_plain(value: PlainValue, *, depth: int = 0, is_read: bool = False) -> pb.Data:
-    """The message of a plain value.
+    """Converts a plain value to its message.
 
     Args:
         value: the value to convert.
-        depth: containers around it.
-        is_read: the value is a state's plain value, or a part of one. There an integer may exceed 64 bits: the sum of
-            the amounts that a counter's replicas added, each at most 2**63.
+        depth: the number of containers around the value.
+        is_read: whether the value was read from a state. An integer may then exceed 64 bits, because a counter sums the
+            amounts of its replicas, each at most 2**63.
 
     Raises:
-        InvalidValue: as `crdts.core.values.encode` does: no plain type, NaN, beyond 64 bits, no valid Unicode, too
-            deep.
+        InvalidValue: as in `crdts.core.values.encode`: an unsupported type, NaN, an integer beyond 64 bits, invalid
+            Unicode, or nesting that is too deep.
     """
     data = pb.Data()
     _fill(data, value, depth, is_read)
@@ -53,7 +54,7 @@ def data_from_plain(value: PlainValue, *, depth: int = 0, is_read: bool = False)
 
 
 def plain_from_data(data: pb.Data, *, depth: int = 0, is_read: bool = False) -> PlainValue:  # noqa: PLR0911 - each kind
-    """The plain value of a message, fresh at each call.
+    """Converts a message to a newly created plain value.
 
     Raises:
         InvalidValue: NaN, an integer that is too large, or nested too deep.
@@ -77,19 +78,19 @@ def plain_from_data(data: pb.Data, *, depth: int = 0, is_read: bool = False) -> 
         raise InvalidValue(f"value is nested deeper than {VALUE_DEPTH_MAX}")
     if kind == "list":
         return tuple([plain_from_data(item, depth=depth + 1, is_read=is_read) for item in data.list.items])
-    # Protobuf's maps have no order of their own: without one, the same state would read otherwise at each call.
+    # Protobuf maps are unordered. Without sorting, the same state could be read in a different order each time.
     entries = data.map.entries
     return {key: plain_from_data(entries[key], depth=depth + 1, is_read=is_read) for key in sorted(entries)}
 
 
 def value_from_plain(type_name: str, value: PlainValue) -> pb.Value:
-    """The readable state of a data type.
+    """Converts the plain value of a state to a `Value` message with its type name.
 
-    The outermost list or dict is the type's own and does not count in the depth limit: the elements of a set may be as
-    deep as any value. An integer may exceed 64 bits here, at any depth.
+    The outermost list or dict belongs to the data type and does not count toward the depth limit, so the elements of a
+    set may be as deep as any value. Integers may exceed 64 bits at any depth.
 
     Raises:
-        InvalidValue: as `data_from_plain` does.
+        InvalidValue: as in `data_from_plain`.
     """
     message = pb.Value()
     fill_value(message, type_name, value)
@@ -97,14 +98,14 @@ def value_from_plain(type_name: str, value: PlainValue) -> pb.Value:
 
 
 def fill_value(message: pb.Value, type_name: str, value: PlainValue) -> None:
-    """Fills an empty message as `value_from_plain` does: to copy a long one takes long, and in one go."""
+    """Like `value_from_plain`, but fills an empty message in place, because copying a large message is slow."""
     message.type = type_name
     message.data.SetInParent()
     _fill(message.data, value, -1, True)
 
 
 def plain_from_value(value: pb.Value) -> tuple[str, PlainValue]:
-    """Type name and plain value of a readable state.
+    """Returns the type name and the plain value in a `Value` message.
 
     Raises:
         InvalidValue: as `plain_from_data` does.
@@ -113,10 +114,10 @@ def plain_from_value(value: pb.Value) -> tuple[str, PlainValue]:
 
 
 def mutations_from_operations(operations: Iterable[Operation]) -> pb.Mutations:
-    """The message of the operations of a turn or an update, in order.
+    """Converts the operations of a turn or an update to their message, in order.
 
     Raises:
-        InvalidValue: an argument has no wire form.
+        InvalidValue: an argument is not a valid plain value.
     """
     mutations = pb.Mutations()
     for operation in operations:
@@ -128,11 +129,11 @@ def mutations_from_operations(operations: Iterable[Operation]) -> pb.Mutations:
 
 
 def operations_from_mutations(mutations: pb.Mutations) -> tuple[Operation, ...]:
-    """The operations of a message, in order; whether a type has them is the type's to say.
+    """Returns the operations in a message, in order. Whether the data type supports them is checked later.
 
     Raises:
-        InvalidValue: an argument is no plain value.
-        InvalidOperation: an operation without a name.
+        InvalidValue: an argument is not a valid plain value.
+        InvalidOperation: an operation has no name.
     """
     operations = []
     for item in mutations.operations:
@@ -147,12 +148,12 @@ _decoded: dict[bytes, tuple[Operation, ...]] = {}
 
 
 def mutations_to_bytes(operations: Sequence[Operation]) -> bytes:
-    """A serialized `Mutations`; no bytes for no operation.
+    """Serializes operations as `Mutations`. No operations give no bytes.
 
-    Small ones are remembered: 0.2 µs instead of 2.
+    Small results are cached, which takes 0.2 µs instead of 2.
 
     Raises:
-        InvalidValue: an argument has no wire form.
+        InvalidValue: an argument is not a valid plain value.
     """
     if not operations:
         return b""
@@ -161,7 +162,7 @@ def mutations_to_bytes(operations: Sequence[Operation]) -> bytes:
         operation = operations[0]
         argument = operation.arguments[0]
         kind = type(argument)
-        # The type stands in the key, because to a dict True, 1 and 1.0 are one.
+        # The type is part of the key, because a dict treats True, 1 and 1.0 as equal.
         if kind is str or kind is int or kind is bool or kind is bytes:
             key = (operation.name, kind, argument)
             found = _encoded.get(key)
@@ -176,13 +177,13 @@ def mutations_to_bytes(operations: Sequence[Operation]) -> bytes:
 
 
 def mutations_from_bytes(data: bytes) -> tuple[Operation, ...]:
-    """The operations of a serialized `Mutations`, in order; none for no bytes.
+    """Parses serialized `Mutations` into operations, in order. No bytes give no operations.
 
-    Small ones are remembered, and then shared: operations are immutable as long as their arguments are scalars.
+    Small results are cached and shared, which is safe because operations with scalar arguments are immutable.
 
     Raises:
-        CodecError: the bytes are no `Mutations`.
-        InvalidOperation: as `operations_from_mutations` does.
+        CodecError: the bytes are not a valid `Mutations` message.
+        InvalidOperation: as in `operations_from_mutations`.
     """
     if not data:
         return ()
@@ -210,7 +211,7 @@ def _number(value: float) -> float:
 
 
 def _fill(data: pb.Data, value: PlainValue, depth: int, is_read: bool) -> None:
-    """Sets the field for a value's type; in place, which costs a fraction of handing parts to constructors."""
+    """Sets the field for a value's type in place, which is much cheaper than passing parts to constructors."""
     if isinstance(value, str):
         try:
             data.text = value
@@ -243,7 +244,7 @@ def _fill_container(
     if depth >= VALUE_DEPTH_MAX:
         raise InvalidValue(f"value is nested deeper than {VALUE_DEPTH_MAX}")
     if isinstance(value, SEQUENCES):
-        data.list.SetInParent()  # an empty list is a list too
+        data.list.SetInParent()  # marks an empty list as set
         add = data.list.items.add
         for item in value:
             _fill(add(), item, depth + 1, is_read)

@@ -1,7 +1,7 @@
-"""Spawn's `InvocationRequest` to a call, and payloads between its oneofs and the two parts of an Any.
+"""Converts Spawn's `InvocationRequest` to a call, and payloads between oneofs and (type URL, bytes) pairs.
 
-Decides the meaning of an id or a time that was left out, as far as the released SDKs differ in it. Leaves out the API
-that is served (`crdtmesh.edge.spawn_api`).
+The released SDKs differ in which ids and times they omit, and this module decides what an omission means. The API
+itself is in `crdtmesh.edge.spawn_api`.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from crdtmesh.runtime.workflow import Invocation
 from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
 
 RELATIVE_MS_MAX: Final = 10**11
-"""A `scheduled_to` below this is a delay: as a time it would lie in March 1973, as a delay it is three years."""
+"""A `scheduled_to` below this is a delay, not a timestamp. The value is March 1973, or a delay of three years."""
 
 _NO_METADATA: Final[Mapping[str, str]] = MappingProxyType({})
 
@@ -27,11 +27,11 @@ Payload: TypeAlias = (
     | protocol_pb2.ActorInvocationResponse
     | protocol_pb2.Broadcast
 )
-"""The messages that have the oneof `payload { value, noop }`; the numbers differ."""
+"""The messages that have the oneof `payload { value, noop }`. Its field numbers differ between them."""
 
 
 def payload_from(message: Payload) -> tuple[str, bytes]:
-    """The parts of its payload; `("", b"")` when none is set."""
+    """Returns the type URL and bytes of a message's payload; `("", b"")` if none is set."""
     kind = message.WhichOneof("payload")
     if kind == "value":
         value = message.value
@@ -40,7 +40,7 @@ def payload_from(message: Payload) -> tuple[str, bytes]:
 
 
 def set_payload(message: Payload, type_url: str, payload: bytes) -> None:
-    """The other way."""
+    """Sets a message's payload from a type URL and bytes. This is the inverse of `payload_from`."""
     if type_url == NOOP_URL and not payload:
         message.noop.SetInParent()
     elif type_url or payload:
@@ -48,18 +48,18 @@ def set_payload(message: Payload, type_url: str, payload: bytes) -> None:
 
 
 def address_from(actor: actor_pb2.ActorId, system: str) -> ActorAddress:
-    """The actor that an id names; SDKs leave out its system where another field has it."""
+    """Returns the address for an id. SDKs omit the id's system if another field has it, so `system` is the default."""
     return ActorAddress(actor.system or system, actor.name, actor.parent)
 
 
 def invocation_from(request: protocol_pb2.InvocationRequest, *, system: str, wall_ms: int) -> Invocation:
-    """Reads a call. SDKs leave out the system of an id where another field has it.
+    """Converts a request to an `Invocation`. SDKs omit the system of an id if another field has it.
 
     Args:
-        system: the actor system when the request names none.
-        wall_ms: now, for a schedule that was given as a delay.
+        system: the actor system if the request names none.
+        wall_ms: the current time, for a due time that is given as a delay.
     """
-    # Runs once for each call: looking at a submessage that is not there costs as much as at one that is.
+    # This runs for every call, and accessing a missing submessage costs as much as accessing one that is set.
     name = request.actor.id
     system = name.system or request.system.name or system
     parent, register_ref = name.parent, request.register_ref
@@ -81,7 +81,7 @@ def invocation_from(request: protocol_pb2.InvocationRequest, *, system: str, wal
 
 
 def templates_of(register_ref: str, parent: str) -> tuple[str, ...]:
-    """Names of templates to look for.
+    """Returns the names of the templates to look for.
 
     One SDK puts the instance's own name into `register_ref`, and the template's into the id's parent.
     """

@@ -1,6 +1,7 @@
-"""Spawn's projections: actors that follow others, and are told the state that an action left.
+"""Spawn's projections: actors that consume the states that result from other actors' actions.
 
-They have one order for all events of a source, so each source is followed once, whichever of its actions they follow.
+Spawn delivers all events of a source in one order. Each source is therefore followed only once, however many of its
+actions the projection subscribes to.
 """
 
 from __future__ import annotations
@@ -13,13 +14,13 @@ from crdtmesh.runtime.definition import ActorDefinition, Follow, Kind, StateKind
 from crdtmesh.wire.gen.spawn.actors.actor_pb2 import ActorSettings, EventsRetentionStrategy
 
 DAY_MS: Final = 24 * 3_600_000
-"""How long events are kept unless the settings say otherwise, as Spawn does."""
+"""The default retention of events, as in Spawn."""
 
 _FOREVER_MS: Final = 100 * 366 * DAY_MS
 
 
 def projected(definition: ActorDefinition, settings: ActorSettings) -> ActorDefinition:
-    """An actor's definition with Spawn's settings of projections applied: it follows others, or is followed."""
+    """Applies Spawn's projection settings to a definition, which makes the actor a projection or a source."""
     projection = settings.projection_settings
     if definition.kind is Kind.PROJECTION and projection.subjects:
         routes: dict[str, dict[str, str]] = {}

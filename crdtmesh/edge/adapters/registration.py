@@ -1,4 +1,4 @@
-"""Spawn's registration messages to actor definitions, and definitions back to answers."""
+"""Converts Spawn's registration requests to actor definitions, and builds the responses."""
 
 from __future__ import annotations
 
@@ -40,16 +40,16 @@ from crdtmesh.wire.tags import (
 ACCEPTED: Final = "Accepted"
 _PLACEMENTS: Final = ("owner", "available")
 
-# One host declares the actors of its code, one entry per name. 10,000 definitions of a kilobyte are 10 MB, the same
-# order as the largest message that the endpoint takes.
+# A host declares one entry per actor name. 10,000 definitions of a kilobyte are 10 MB, about the size of the largest
+# message that the endpoint accepts.
 DEFINITIONS_MAX: Final = 10_000
 
-# The version of Spawn's protocol that is spoken here, and the name that its proxy has in it.
+# The version of Spawn's protocol that the node implements, and the proxy name that it reports.
 PROTOCOL_MAJOR: Final = 1
 PROTOCOL_MINOR: Final = 2
 PROXY_NAME: Final = "spawn"
 
-# A Channel opens with the tag of its first or second field. No topic begins with these control characters.
+# A serialized Channel begins with the tag of its first or second field. No topic begins with these control characters.
 _CHANNEL_TAGS: Final = (0x0A, 0x12)
 
 
@@ -67,7 +67,7 @@ def definitions_from(request: protocol_pb2.RegistrationRequest) -> list[ActorDef
 
 
 def accepted() -> protocol_pb2.RegistrationResponse:
-    """The answer to a registration that was taken."""
+    """Returns the response to an accepted registration."""
     return protocol_pb2.RegistrationResponse(
         status=protocol_pb2.RequestStatus(status=protocol_pb2.OK, message=ACCEPTED),
         proxy_info=protocol_pb2.ProxyInfo(
@@ -80,19 +80,19 @@ def accepted() -> protocol_pb2.RegistrationResponse:
 
 
 def refused(message: str) -> protocol_pb2.RegistrationResponse:
-    """The answer to a registration that was not taken."""
+    """Returns the response to a refused registration."""
     return protocol_pb2.RegistrationResponse(
         status=protocol_pb2.RequestStatus(status=protocol_pb2.ERROR, message=message)
     )
 
 
 def channels_from(groups: Iterable[bytes]) -> tuple[Channel, ...]:
-    """Topics and their actions, from either of the two encodings that SDKs have for them.
+    """Parses topics and their actions, in either of the two encodings that SDKs use.
 
-    Newer SDKs send `Channel` messages, older ones the plain topic, under the same number and wire type.
+    Newer SDKs send `Channel` messages and older SDKs send the plain topic, with the same field number and wire type.
 
     Raises:
-        RegistrationRefused: an element is neither.
+        RegistrationRefused: an element has neither encoding.
     """
     channels = []
     for group in groups:
@@ -117,10 +117,10 @@ def _definition(system: str, name: str, actor: actor_pb2.Actor) -> ActorDefiniti
     tags = {**actor.state.tags, **actor.metadata.tags}
     declared = settings.state_type or tags.get(TYPE_TAG) or None
     timeout_ms = settings.deactivation_strategy.timeout.timeout
-    # The field is called seconds, and holds milliseconds. A timer's action can be called by its name too.
+    # A timer's `seconds` field holds milliseconds. A timer's action can also be called by its name.
     actions = {action.name for action in actor.actions} | {timer.action.name for timer in actor.timer_actions}
     state = actor.state
-    # An id's parent says nothing at registration: one SDK puts a template's own name there.
+    # The parent of an id is ignored at registration, because one SDK puts a template's own name there.
     return ActorDefinition(
         address=ActorAddress(actor.id.system or system, actor.id.name or name),
         kind=_kind(name, settings.kind),
@@ -147,7 +147,7 @@ def _definition(system: str, name: str, actor: actor_pb2.Actor) -> ActorDefiniti
 
 
 def _crons(name: str, text: str, actions: Collection[str]) -> tuple[tuple[str, CronTimes], ...]:
-    """The schedules in a tag; one that is named twice counts once."""
+    """Parses the schedules in `CRON_TAG`. Duplicates are dropped."""
     crons: dict[tuple[str, CronTimes], None] = {}
     try:
         for action, expression, zone in json.loads(text):
@@ -165,14 +165,14 @@ def _crons(name: str, text: str, actions: Collection[str]) -> tuple[tuple[str, C
 
 
 def _follows(name: str, text: str, actions: Collection[str]) -> tuple[Follow, ...]:
-    """Whom an actor follows, as a tag says."""
+    """Parses `FOLLOWS_TAG`, which names the sources of a projection."""
     follows: dict[Follow, None] = {}
     try:
         if not isinstance(rows := json.loads(text), list):
-            raise TypeError  # noqa: TRY301 - told below
+            raise TypeError  # noqa: TRY301 - reported below
         for action, source, from_start in rows:
             if action not in actions or not (isinstance(source, str) and source and isinstance(from_start, bool)):
-                raise ValueError  # noqa: TRY301 - told below
+                raise ValueError  # noqa: TRY301 - reported below
             follows[Follow(action, source, from_start)] = None
     except (ValueError, TypeError, RecursionError):
         raise RegistrationRefused(
@@ -208,7 +208,7 @@ def _in_order(name: str, text: str, actions: Collection[str]) -> frozenset[str]:
 
 
 def _limits(name: str, text: str) -> tuple[tuple[str, int], ...]:
-    """How many turns of an action one host has beside each other, as a tag says."""
+    """Parses `LIMITS_TAG`: how many turns of each action one host runs concurrently."""
     try:
         limits = {str(action): int(limit) for action, limit in json.loads(text)}
         if all(1 <= limit <= LIMIT_MAX for limit in limits.values()):

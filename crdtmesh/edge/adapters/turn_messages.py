@@ -1,10 +1,10 @@
-"""A turn as Spawn's `ActorInvocation`, and an `ActorInvocationResponse` as the turn's reply and effects.
+"""Encodes a turn as Spawn's `ActorInvocation`, and decodes an `ActorInvocationResponse` into its result and effects.
 
-Used for hosts that get one message for each turn, with the whole state in it. Opaque states pass through unread. A
-replicated state goes out as `crdtmesh.v1.Value` and comes back as `crdtmesh.v1.Mutations`.
+This is for hosts that get one message per turn, containing the whole state. Opaque states pass through unparsed. A
+replicated state is sent as `crdtmesh.v1.Value` and comes back as `crdtmesh.v1.Mutations`.
 
-The invocation is written by hand, as in `payloads`: it is a frame around bytes that are there already. A test holds it
-against protobuf's own.
+The invocation is serialized by hand, as in `payloads`, because it only wraps bytes that already exist. A test compares
+the output with protobuf's.
 """
 
 from __future__ import annotations
@@ -29,16 +29,16 @@ from crdtmesh.wire.payloads import field
 from crdtmesh.wire.tags import EFFECTS_MAX
 
 STATE_MUTATIONS: Final = "type.googleapis.com/crdtmesh.v1.Mutations"
-"""The type URL of an answer's operations on a replicated state."""
+"""The type URL under which a host returns its operations on a replicated state."""
 
-# Names have 256 bytes at most: 4 MB at worst.
+# The size of the cache of serialized ids. A name has at most 256 bytes, so the cache takes at most 4 MB.
 ADDRESSES_REMEMBERED_MAX: Final = 4_096
 
 _NOOP: Final = field(5, b"", is_kept=True)
 
 
 class BadAnswer(Exception):
-    """A host's message is no answer to its turn; nothing of it was used."""
+    """A host's response is not a valid result for its turn. No part of it was used."""
 
 
 def encode_turn(
@@ -50,15 +50,15 @@ def encode_turn(
     extra: CallExtra | None,
     state: StateUpdate | None,
 ) -> bytes:
-    """The bytes of an `ActorInvocation`.
+    """Returns a serialized `ActorInvocation`.
 
-    The state is left out when there is none: SDKs stumble over an Any without a type.
+    An empty state is omitted, because SDKs fail on an Any without a type.
 
     Args:
-        actor: whose turn.
+        actor: the actor whose turn it is.
         action: the name of the action to call.
-        payload: the caller's, unread.
-        extra: metadata and calling actor, if any.
+        payload: the caller's payload, unparsed.
+        extra: the metadata and the calling actor, if any.
         state: the whole state.
     """
     who = _id_bytes(actor)
@@ -83,20 +83,20 @@ def encode_turn(
 def decode_answer(
     data: bytes, *, actor: ActorAddress, state: StateUpdate | None, wall_ms: int
 ) -> tuple[str, bytes, Operations]:
-    """Reads an `ActorInvocationResponse`.
+    """Decodes an `ActorInvocationResponse`.
 
     Args:
-        data: from a host.
-        actor: whose turn it was.
-        state: the state that went out with the turn.
-        wall_ms: now, for effects that are scheduled by a delay.
+        data: the host's response.
+        actor: the actor whose turn it was.
+        state: the state that was sent with the turn.
+        wall_ms: the current time, for effects that are scheduled by a delay.
 
     Returns:
-        Type URL and bytes of the reply, and the turn's operations or effects.
+        The type URL and bytes of the reply, and the turn's operations or effects.
 
     Raises:
-        BadAnswer: it can't be read, is of another actor, or lacks `updated_context`, by which SDKs say that they have
-            no such actor or action, or that the handler failed.
+        BadAnswer: the response is unparsable, names another actor, or lacks `updated_context`. SDKs omit that field if
+            they have no such actor or action, or if the handler failed.
     """
     answer = protocol_pb2.ActorInvocationResponse()
     try:
@@ -136,13 +136,13 @@ def _check_sender(answer: protocol_pb2.ActorInvocationResponse, actor: ActorAddr
 
 @functools.lru_cache(ADDRESSES_REMEMBERED_MAX)
 def _id_bytes(address: ActorAddress) -> bytes:
-    """An `ActorId`."""
+    """Returns a serialized `ActorId`."""
     system, name, parent = address
     return field(1, name.encode()) + field(2, system.encode()) + field(3, parent.encode())
 
 
 def _state_bytes(state: StateUpdate) -> bytes:
-    """The fields of a `Context` that carry the state."""
+    """Returns the serialized fields of a `Context` that carry the state."""
     opaque = state.opaque
     if opaque is None:
         value = values.value_from_plain(state.type_name, state.read())
@@ -154,7 +154,7 @@ def _state_bytes(state: StateUpdate) -> bytes:
 
 
 def _entries(number: int, entries: Mapping[str, str]) -> bytes:
-    """A map of texts."""
+    """Returns a serialized `map<string, string>` field."""
     return b"".join(
         field(number, field(1, key.encode()) + field(2, value.encode()), is_kept=True) for key, value in entries.items()
     )
@@ -171,7 +171,7 @@ def _opaque(context: protocol_pb2.Context) -> OpaqueState:
 def _operations(
     context: protocol_pb2.Context, actor: ActorAddress, state: StateUpdate | None
 ) -> tuple[Operation, ...] | InvalidOperation:
-    """The answer's operations on a replicated state: its mutations, or none when it sends the state back as it was."""
+    """Returns the operations on a replicated state in a response; none if the host returned the state unchanged."""
     type_url, data = context.state.type_url, context.state.value
     if not type_url or state is None:
         return ()
@@ -191,7 +191,7 @@ def _operations(
 
 
 def _is_value(data: bytes, state: StateUpdate) -> bool:
-    """Whether these bytes are the value that went out; another library may have written them in another order."""
+    """Whether the bytes equal the value that was sent. Another library may serialize it in a different order."""
     sent = values.value_from_plain(state.type_name, state.read())
     try:
         came = values_pb2.Value.FromString(data)
@@ -201,14 +201,14 @@ def _is_value(data: bytes, state: StateUpdate) -> bool:
 
 
 def workflow_from(workflow: protocol_pb2.Workflow, *, system: str, wall_ms: int) -> Workflow | None:
-    """The workflow that follows a turn; None for an empty message, which most SDKs always send.
+    """Returns the workflow that follows a turn; None for an empty message, which most SDKs always send.
 
     Args:
-        system: of actors that name none.
-        wall_ms: now, for effects that are scheduled by a delay.
+        system: the actor system of actors that name none.
+        wall_ms: the current time, for effects that are scheduled by a delay.
 
     Raises:
-        BadAnswer: the workflow asks for too much.
+        BadAnswer: the workflow has too many effects.
     """
     if len(workflow.effects) > EFFECTS_MAX:
         raise BadAnswer(f"at most {EFFECTS_MAX} effects an answer expected, got {len(workflow.effects)}")

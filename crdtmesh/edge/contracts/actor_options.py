@@ -1,4 +1,4 @@
-"""Options of a contract's services: the settings of actors that released SDKs leave out of a registration.
+"""Service options in a contract, which supply actor settings that released SDKs omit from a registration.
 
 service Sales {
 option (spawn.actors.actor) = {
@@ -16,11 +16,11 @@ from crdtmesh.wire.gen.spawn.actors.actor_pb2 import PROJECTION, ProjectionSetti
 from crdtmesh.wire.gen.spawn.actors.protocol_pb2 import RegistrationRequest
 
 OptionOf = Callable[[str], Any]
-"""By the name of an actor, the option of its service; None without one."""
+"""Returns the option of an actor's service by the actor's name, or None if it has none."""
 
 
 def with_options(request: RegistrationRequest, option_of: OptionOf) -> RegistrationRequest:
-    """A registration with the contract's options: which actors follow others, and which are followed."""
+    """Returns a copy of a registration with the contract's projection and source options applied."""
     merged = RegistrationRequest()
     merged.CopyFrom(request)
     for name, actor in merged.actor_system.registry.actors.items():

@@ -18,19 +18,19 @@ from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, values_pb2
 from crdtmesh.wire.response_fields import check_field
 
-# The node checks them. An actor that saw them could use them elsewhere.
+# Headers that only the node sees. An actor that received them could reuse them elsewhere.
 CREDENTIALS: Final = frozenset({"authorization", "cookie", "proxy-authorization"})
 HEADERS_SIZE_BYTES_MAX: Final = 12 * 1024
-"""Of the headers as JSON, which pass between nodes: as much as gRPC takes by default."""
+"""The limit for a call's headers as JSON, the format in which nodes forward them. Based on gRPC's default limit."""
 
-# A client sends the same ones with each call. Those of so many clients are kept as JSON, 6 MiB at most.
+# A client sends the same headers with each call, so their JSON is cached. The cache takes at most 6 MiB.
 _HEADERS_KEPT_MAX: Final = 256
 
 CALL_STATUS: Final[Mapping[ErrorCode, grpc.StatusCode]] = {
     **STATUS,
     ErrorCode.UNKNOWN_ACTION: grpc.StatusCode.UNIMPLEMENTED,
 }
-"""The status of a method's failure, where its action gave none: one that no action serves is not implemented."""
+"""The gRPC status for a failure if the action set none. A method without an action is UNIMPLEMENTED."""
 
 ERROR_INFO: Final = "type.googleapis.com/google.rpc.ErrorInfo"
 
@@ -43,11 +43,11 @@ Send: TypeAlias = Callable[[Mapping[str, str]], Awaitable[None]]
 
 
 class HeadersTooLarge(ValueError):
-    """A request has more headers than an actor is given; nothing was called."""
+    """The headers of a request exceed the limit. The actor was not called."""
 
 
 class Answer(NamedTuple):
-    """The answer of an action, as the two parts of an Any; or the failure of the call."""
+    """The result of an action as the type URL and bytes of an Any, or the failure of the call."""
 
     type_url: str = ""
     value: bytes = b""
@@ -55,23 +55,23 @@ class Answer(NamedTuple):
 
 
 class ContractCall:
-    """Headers, trailers and status between a caller and an action, beside their messages.
+    """The headers, trailers and status that a caller and an action exchange in addition to their messages.
 
     Args:
-        send: sends headers to the caller ahead of an answer; None where they stand in front of it anyhow.
-        left_ms: the time until the caller's deadline by gRPC; None where the headers have it, or there is none.
+        send: sends headers to the caller before the first answer; None if the protocol sends them with the answer.
+        left_ms: the time until the caller's gRPC deadline; None if it is in the headers, or there is none.
 
     Attributes:
-        received: the headers for the action, as JSON.
-        headers: that the action has set; those of a stream are there with its first answer.
-        trailers: likewise, behind the last answer.
-        status: with which the action said that it failed; None for every other end.
-        reads_requests: whether the action has read the stream of requests itself.
-        instance: of an UNNAMED actor, that is called.
-        traceparent: the caller's span; empty without one.
+        received: the request's headers for the action, as JSON.
+        headers: the response headers that the action has set. For a stream, they arrive with its first answer.
+        trailers: the trailers that the action has set, which are sent after the last answer.
+        status: the error status that the action reported, if any.
+        reads_requests: whether the action consumes the stream of requests itself.
+        instance: the name of the called instance, for an UNNAMED actor.
+        traceparent: the caller's span; empty if there is none.
 
     Raises:
-        HeadersTooLarge: says how many bytes are allowed.
+        HeadersTooLarge: the headers exceed `HEADERS_SIZE_BYTES_MAX`.
     """
 
     __slots__ = ("_send", "headers", "instance", "reads_requests", "received", "status", "traceparent", "trailers")
@@ -83,7 +83,7 @@ class ContractCall:
         given = tuple([field for field in headers if field[0].lower() not in CREDENTIALS])
         self.traceparent = next((str(value) for name, value in given if name.lower() == TRACEPARENT), "")
         received = _written(given)
-        if left_ms is not None:  # another one at each call
+        if left_ms is not None:  # differs for each call, so it is not cached
             received = f'{received[:-1]}{", " if len(received) > len("{}") else ""}"{_DEADLINE}": "{left_ms}m"}}'
         self.received = received
         self.headers: dict[str, str] = {}
@@ -93,13 +93,13 @@ class ContractCall:
         self.instance = ""
 
     async def begin(self) -> None:
-        """Sends the headers that are set, the first time; later ones come too late."""
+        """Sends the response headers on the first call. Headers that are set later are not sent."""
         send, self._send = self._send, None
         if send is not None and self.headers:
             await send(self.headers)
 
     def item(self, answer: Answer) -> actors_pb2.StreamItem | None:
-        """The item that an action has answered with, whose fields are taken; None for a plain answer or a failure."""
+        """Parses a `StreamItem` and records its headers and trailers. Returns None for any other answer."""
         if answer.type_url != _ITEM:
             return None
         item = actors_pb2.StreamItem.FromString(answer.value)
@@ -109,14 +109,14 @@ class ContractCall:
                     check_field(name, value)
                     fields[name] = value
         except ValueError as error:
-            # A host of another SDK: its fields must not end a head of HTTP.
+            # A host from another SDK may not have validated its fields, and they could break the HTTP headers.
             item = actors_pb2.StreamItem(outcome=values_pb2.OUTCOME_UNKNOWN)
             item.status.code, item.status.message = grpc.StatusCode.INTERNAL.value[0], f"the actor's answer: {error}"
         self.reads_requests = item.reads_requests
         return item
 
     def failed(self, item: actors_pb2.StreamItem) -> CallFailure | None:
-        """The failure of the call, if an item has one."""
+        """Records the error status of an item and returns it as a failure. Returns None if the item has none."""
         if not item.HasField("status"):
             return None
         self.status = item.status
@@ -124,7 +124,7 @@ class ContractCall:
         return CallFailure(0, ErrorCode.HANDLER_ERROR, outcome, item.status.message)
 
     def refused(self, failure: CallFailure, system: str) -> None:
-        """Makes a refusal the status of the call, with its reason and its values among the details."""
+        """Sets the call's status from an action's refusal, with the reason and values in the details."""
         refusal = json.loads(failure.refusal)
         info = actors_pb2.RefusalInfo(reason=_text(refusal["reason"]), domain=system)
         for name, value in refusal["values"].items():
@@ -134,22 +134,22 @@ class ContractCall:
         self.status.details.add(type_url=ERROR_INFO, value=info.SerializeToString())
 
     def answer(self, answer: Answer) -> Answer:
-        """The answer of an action that is called once."""
+        """Unwraps the answer of a unary call, which may be a `StreamItem` with headers or a status."""
         item = self.item(answer)
         return answer if item is None else Answer(item.value.type_url, item.value.value, self.failed(item))
 
     def code(self, otherwise: grpc.StatusCode) -> grpc.StatusCode:
-        """The status of a call that failed: the action's own, if it gave one."""
+        """Returns the status code of a failed call: the action's own if it set one, or else `otherwise`."""
         return otherwise if self.status is None else _STATUSES.get(self.status.code, grpc.StatusCode.UNKNOWN)
 
 
 def _text(found: str) -> str:
-    """A text that protobuf takes: JSON may have half of a character."""
+    """Replaces lone surrogates, which JSON allows and protobuf rejects."""
     return found.encode(errors="replace").decode()
 
 
 def bytes_of(value: str) -> bytes:
-    """The bytes in a header of a binary name; none if it is no base64."""
+    """Decodes the value of a `-bin` header. Returns no bytes if it is not base64."""
     try:
         return base64.b64decode(value + "=" * (-len(value) % 4))
     except binascii.Error:

@@ -1,4 +1,4 @@
-"""Fields of a message as texts in a query or a path, put where the message's JSON has them. No I/O."""
+"""Converts query and path parameters to the JSON form of a message's fields. No I/O."""
 
 from __future__ import annotations
 
@@ -9,17 +9,17 @@ from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.timestamp_pb2 import Timestamp
 
 GOOGLES: Final = "google.protobuf."
-"""The package of types with a JSON of their own: mostly a text."""
+"""The package of the well-known types, which have a special JSON form, mostly a string."""
 
-# As Go and so its gateways read them; clients in Python send `True`.
+# The spellings that Go, and therefore its gateways, accept. Case is ignored, because Python clients send `True`.
 _BOOLEANS: Final = {"true": True, "t": True, "1": True, "false": False, "f": False, "0": False}
 
 
 def put_text(document: dict[str, Any], kind: Descriptor, path: str, text: str) -> None:
-    """Puts the text of a field, or of a field of a field, where JSON has it; unknown fields are ignored.
+    """Sets the field at a dotted path in a JSON document from its text. Unknown fields are ignored.
 
     Raises:
-        ValueError: the field has no such value.
+        ValueError: the text is not a valid value for the field.
     """
     *outer, last = path.split(".")
     for name in outer:
@@ -39,13 +39,13 @@ def put_text(document: dict[str, Any], kind: Descriptor, path: str, text: str) -
 
 
 def _inner(field: FieldDescriptor) -> Descriptor | None:
-    """The message that a field is, if a query can name the fields of it."""
+    """Returns a field's message type if a query may name its subfields, or else None."""
     kind = field.message_type
     return None if kind is None or field.is_repeated or kind.full_name.startswith(GOOGLES) else kind
 
 
 def _value(field: FieldDescriptor, text: str) -> Any:
-    """A text as JSON has it in such a field."""
+    """Converts a text to the JSON value for a field."""
     if _inner(field) is not None:
         raise ValueError(f"{field.name} has fields of its own; name one, as {field.name}.NAME")
     names = field.enum_type.values_by_name if field.enum_type is not None else None
@@ -55,14 +55,14 @@ def _value(field: FieldDescriptor, text: str) -> Any:
     if kind == f"{GOOGLES}Timestamp":
         _check_time(field.name, text)
     if kind == f"{GOOGLES}FieldMask":
-        # JSON has the names of its fields in camel case; a query also those that the files have.
+        # In JSON a FieldMask uses camel case. A query may also use the snake case names of the `.proto` file.
         return re.sub("_([a-z])", lambda found: found[1].upper(), text)
     is_boolean = field.cpp_type == FieldDescriptor.CPPTYPE_BOOL or kind == f"{GOOGLES}BoolValue"
     return _BOOLEANS.get(text.lower(), text) if is_boolean else text
 
 
 def _check_time(name: str, text: str) -> None:
-    """Refuses a malformed time with a message that quotes it, which the library's own does not."""
+    """Rejects a malformed timestamp with a message that quotes it. Protobuf's own message does not."""
     try:
         Timestamp().FromJsonString(text)
     except ValueError:

@@ -1,4 +1,4 @@
-"""gRPC calls of users' `.proto` services: the four shapes of methods, headers, trailers and statuses."""
+"""Serves users' `.proto` services by gRPC: unary and streaming methods, headers, trailers and statuses."""
 
 from __future__ import annotations
 
@@ -21,24 +21,24 @@ from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.wire.columns import MalformedBatch
 from crdtmesh.wire.response_fields import BINARY_SUFFIX
 
-# The bytes of a `google.rpc.Status`, for clients that read details. They hold the message again.
+# The trailer with a serialized `google.rpc.Status`, for clients that read details. It repeats the message.
 _DETAILS: Final = "grpc-status-details-bin"
 _MESSAGE_SIZE_BYTES_MAX: Final = 768
 
 
 class Served(Protocol):
-    """The services of a contract, for a protocol that serves them."""
+    """The part of `services.Contracts` that a protocol needs to serve its methods."""
 
     async def call(self, method: MethodDescriptor, message: Message, call: ContractCall, timeout_ms: int = 0) -> Answer:
-        """The answer to the request of a method without streams."""
+        """Calls a unary method and returns its answer."""
 
     def answers(
         self, method: MethodDescriptor, requests: AsyncIterator[Message], call: ContractCall, timeout_ms: Any
     ) -> AsyncGenerator[Answer, None]:
-        """The answers to all requests of a call; without a stream of answers there is one."""
+        """Yields the answers of a streaming call. There is only one unless the method is server-streaming."""
 
     def output(self, method: MethodDescriptor, answer: Answer) -> bytes | CallFailure:
-        """An answer as the message that the contract declares."""
+        """Serializes an answer as the method's output type, or returns the failure."""
 
 
 def handler(served: Served, method: MethodDescriptor) -> Any:
@@ -86,7 +86,7 @@ async def _stream(served: Served, method: MethodDescriptor, given: Any, context:
 
 
 async def _called(context: CallerContext) -> ContractCall:
-    """The call with its headers; one with too many ends here."""
+    """Returns the call with its request headers. Aborts if they are too large."""
     left_s = context.time_remaining()
     left_ms = None if left_s is None else max(0, int(left_s * 1_000))
 
@@ -102,7 +102,7 @@ async def _called(context: CallerContext) -> ContractCall:
 async def _answer(
     served: Served, method: MethodDescriptor, answer: Answer, call: ContractCall, context: CallerContext
 ) -> bytes:
-    """The bytes of the only answer; a failure ends the call."""
+    """Returns the serialized answer of a call with a single response. Aborts if the call failed."""
     written = served.output(method, answer)
     if isinstance(written, CallFailure):
         await _refuse(written, call, context)
@@ -130,7 +130,7 @@ def _metadata(fields: Mapping[str, str]) -> tuple[tuple[str, str | bytes], ...]:
 
 
 async def _read(messages: AsyncIterator[Message], context: CallerContext) -> AsyncGenerator[Message, None]:
-    """The messages of a stream; one that can't be read ends the call."""
+    """Yields the messages of a stream. Aborts the call if one cannot be parsed."""
     try:
         async for message in messages:
             yield message

@@ -13,26 +13,26 @@ from crdtmesh.edge.contracts.transcoding import JSON_TYPE, Binding, Transcoding
 
 _VERSION: Final = "3.1.0"
 _ANY_VERB: Final = ("get", "put", "post", "delete", "patch")
-_VERBS: Final = frozenset((*_ANY_VERB, "head", "options", "trace"))  # others OpenAPI can't say
+_VERBS: Final = frozenset((*_ANY_VERB, "head", "options", "trace"))  # OpenAPI cannot express others
 _BODY: Final = "google.api.HttpBody"
 _PARAMETER: Final = re.compile(r"\{([^{}]*)\}")
-# Query parameters name fields of fields; messages may hold themselves.
+# How deeply query parameters may name nested fields. A limit is needed because messages may be recursive.
 _DEPTH_MAX: Final = 3
 
 _F = FieldDescriptor
 _INTEGERS: Final = {_F.CPPTYPE_INT32, _F.CPPTYPE_UINT32}
-# Too large for a number of JavaScript, so their JSON is a text; a number is taken too.
+# 64-bit integers do not fit a JavaScript number, so JSON has them as strings. Numbers are accepted too.
 _LARGE: Final = {_F.CPPTYPE_INT64, _F.CPPTYPE_UINT64}
 _NUMBERS: Final = {_F.CPPTYPE_DOUBLE, _F.CPPTYPE_FLOAT}
 
-# Of several, and of one.
+# Plural endings and their singular.
 _ENDINGS: Final = (("ies", "y"), ("ves", "f"), ("sses", "ss"), ("xes", "x"), ("ches", "ch"), ("ss", "ss"), ("s", ""))
 
 _TEXT: Final = {"type": "string"}
 _LARGE_INTEGER: Final = {"type": ["string", "integer"], "format": "int64"}
 _BYTES: Final = {"type": "string", "contentEncoding": "base64"}
 _NUMBER: Final = {"type": ["number", "string"], "description": 'a number, "NaN", "Infinity" or "-Infinity"'}
-# The JSON of Google's own types; their other types may have any.
+# JSON schemas of the well-known types. A type that is not listed may have any JSON.
 _KNOWN: Final[Mapping[str, dict[str, Any]]] = {
     "Timestamp": {"type": "string", "format": "date-time"},
     "Duration": {"type": "string", "examples": ["1.5s"]},
@@ -66,17 +66,17 @@ _ERROR: Final = {
 
 
 def document(transcoding: Transcoding, methods: Mapping[str, MethodDescriptor], *, title: str) -> dict[str, Any]:
-    """The document, as plain values.
+    """Returns the OpenAPI document, as plain values.
 
     Args:
-        methods: the services' methods by path, which are called there with JSON.
+        methods: the methods by their gRPC path, at which Connect serves them with JSON.
     """
     schemas = _Schemas()
     paths: dict[str, dict[str, Any]] = {}
     shapes: dict[str, str] = {}
     for binding in transcoding.bindings:
         path, parameters = _path(binding)
-        # Paths that differ in the names of their parameters alone are one path to OpenAPI: the first one's names count.
+        # OpenAPI treats paths that differ only in parameter names as one path. The first path's names are used.
         path = shapes.setdefault(_PARAMETER.sub("{}", path), path)
         parameters = [{**each, "name": name} for name, each in zip(_PARAMETER.findall(path), parameters, strict=True)]
         for verb in _ANY_VERB if binding.verb == "*" else {binding.verb.lower()} & _VERBS:
@@ -84,7 +84,7 @@ def document(transcoding: Transcoding, methods: Mapping[str, MethodDescriptor], 
     for path, method in methods.items():
         if not method.client_streaming and not method.server_streaming:
             operation = _operation(method, f"{method.full_name}.connect")
-            # Without a body clients name no content type, and that says that the call is Connect's.
+            # The body is required: without one, clients send no content type, which identifies a Connect call.
             operation["requestBody"] = {**_content(schemas.of(method.input_type)), "required": True}
             operation["responses"] = _responses(method, schemas.of(method.output_type))
             paths.setdefault(path, {}).setdefault("post", operation)
@@ -103,7 +103,7 @@ class _Schemas:
         if kind.full_name.startswith(GOOGLES):
             return dict(_KNOWN.get(kind.name, {}))
         if kind.full_name not in self.found:
-            self.found[kind.full_name] = {}  # it may hold itself
+            self.found[kind.full_name] = {}  # a placeholder, because the message may be recursive
             properties = {field.json_name: self.field(field) for field in kind.fields}
             made = self.found[kind.full_name] = {"type": "object", "properties": properties}
             if required := [field.json_name for field in kind.fields if field.is_required]:
@@ -142,7 +142,7 @@ def _enum(kind: EnumDescriptor) -> dict[str, Any]:
 
 
 def _path(binding: Binding) -> tuple[str, list[dict[str, Any]]]:
-    """A path in OpenAPI, and its parameters. Each is one segment: `{name=shelves/*}` is `shelves/{shelf}`."""
+    """Returns an OpenAPI path and its parameters. Each is one segment: `{name=shelves/*}` becomes `shelves/{shelf}`."""
     parameters: dict[str, dict[str, Any]] = {}
 
     def parameter(name: str) -> str:
@@ -168,7 +168,7 @@ def _path(binding: Binding) -> tuple[str, list[dict[str, Any]]]:
 
 
 def _singular(collection: str) -> str:
-    """The name of one of a collection, as `shelf` of `shelves`."""
+    """Returns the singular of a collection's name, such as `shelf` for `shelves`."""
     for several, one in _ENDINGS:
         if collection.endswith(several):
             return collection.removesuffix(several) + one
@@ -210,11 +210,11 @@ def _content(schema: dict[str, Any]) -> dict[str, Any]:
 
 
 def _responses(method: MethodDescriptor, schema: dict[str, Any] | None) -> dict[str, Any]:
-    """The responses of a method; without a schema any body."""
+    """Returns the responses of a method. Without a schema, any body is allowed."""
     if schema is None:
         content: dict[str, Any] = {"*/*": {}}
     elif method.server_streaming:
-        # Lines, or events with such a line as their data.
+        # One JSON message per line, or server-sent events with one JSON message as their data.
         content = {"application/x-ndjson": {"schema": schema}, "text/event-stream": {"schema": dict(_TEXT)}}
     else:
         content = {JSON_TYPE: {"schema": schema}}
@@ -222,7 +222,7 @@ def _responses(method: MethodDescriptor, schema: dict[str, Any] | None) -> dict[
 
 
 def _query(kind: Descriptor, schemas: _Schemas, prefix: str = "", depth: int = 1) -> Iterator[dict[str, Any]]:
-    """The fields that a query may name, and those of messages in them."""
+    """Yields the query parameters for a message's fields, including nested fields."""
     for field in kind.fields:
         inner = field.message_type
         if inner is None or inner.full_name.startswith(GOOGLES):

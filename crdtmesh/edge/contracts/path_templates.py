@@ -1,7 +1,7 @@
-"""Path templates of `google.api.http`: which request paths fit a template, and the texts of the fields in them. No I/O.
+"""Path templates of `google.api.http`: matches request paths, and extracts the fields in them. No I/O.
 
-The grammar is that of `google/api/http.proto`: `*` is one segment, `**` zero or more, `{field=...}` a field of the
-request, and `:verb` the end. A text that is escaped in a path never parts it: `/orders/a%2Fb` has two segments.
+The grammar is that of `google/api/http.proto`: `*` is one segment, `**` is zero or more, `{field=...}` captures a field
+of the request, and `:verb` ends the path. An escaped slash is not a separator: `/orders/a%2Fb` has two segments.
 """
 
 from __future__ import annotations
@@ -12,14 +12,14 @@ from urllib.parse import quote, unquote
 
 from crdtmesh.errors import ConfigError
 
-# `{field}`, `{field=inner}`, `*`, `**`, or plain text. A `**` takes the slash in front of it along: without segments
-# there is none.
+# Matches `{field}`, `{field=inner}`, `*`, `**` or literal text. A `**` includes the preceding slash, because that slash
+# is absent if `**` matches no segment.
 _PART: Final = re.compile(
     r"(?P<slash>/?)\{(?P<field>[^={}]+)(?:=(?P<inner>[^{}]+))?\}|(?P<rest>/?\*\*/?)|(?P<star>\*)|(?P<text>[^{}*/]+|/)"
 )
-# The parts of a template that are not text.
+# The parts of a template that are not literal text.
 _WILD: Final = re.compile(r"\{[^=}]*=?|[}*]")
-# Characters that need no escape in a path, as far as templates have them.
+# Characters in templates that need no escaping in a path.
 _PLAIN: Final = "/:@!$&'()+,;=%"
 _ESCAPE: Final = re.compile(r"%[0-9A-Fa-f]{2}")
 _SLASH: Final = re.compile(r"(%2[Ff])")
@@ -27,13 +27,13 @@ _UNRESERVED: Final = re.compile(r"[A-Za-z0-9._~-]")
 
 
 class Template(NamedTuple):
-    """A template that was read.
+    """A parsed template.
 
     Attributes:
-        text: as the option has it.
-        pattern: of a path, with a group for each of `fields`.
-        fields: that stand in the path.
-        is_long: for each field whether it may have several segments.
+        text: the template as written in the option.
+        pattern: matches a path, with a group for each of `fields`.
+        fields: the fields that the path captures.
+        is_long: for each field, whether it may span several segments.
     """
 
     text: str
@@ -42,7 +42,7 @@ class Template(NamedTuple):
     is_long: tuple[bool, ...]
 
     def match(self, path: str) -> tuple[str, ...] | None:
-        """The texts of the fields in a path that `normalized` has returned; None if the path doesn't fit."""
+        """Returns the values of the fields in a `normalized` path, or None if the path does not match."""
         found = self.pattern.fullmatch(path)
         if found is None:
             return None
@@ -51,15 +51,15 @@ class Template(NamedTuple):
 
     @property
     def generality(self) -> tuple[int, bool]:
-        """Sorts `/orders/{id}:cancel` and `/orders/latest` before `/orders/{id}`, which fits their requests too."""
+        """A sort key that puts `/orders/{id}:cancel` and `/orders/latest` before the more general `/orders/{id}`."""
         return -len(_WILD.sub("", self.text)), "**" in self.text
 
 
 def read_template(text: str) -> Template:
-    """Reads a template.
+    """Parses a template.
 
     Raises:
-        ConfigError: no path fits it; says why.
+        ConfigError: the template is invalid. The message says why.
     """
     if not text.startswith("/"):
         raise ConfigError(f"the path {text!r:.128}, / expected first")
@@ -86,9 +86,9 @@ def read_template(text: str) -> Template:
 
 
 def normalized(path: str) -> str:
-    """A path with the escapes that it needs, and no others: `/%61%C3%bc` is `/a%C3%BC`.
+    """Returns a path with canonical percent-encoding: `/%61%C3%bc` becomes `/a%C3%BC`.
 
-    An escaped slash stays as it came, since a field of several segments shows it.
+    An escaped slash keeps its case, because it appears unchanged in the value of a multi-segment field.
     """
 
     def one(found: re.Match[str]) -> str:
@@ -102,7 +102,7 @@ def normalized(path: str) -> str:
 
 
 def _group(slash: str, inner: str) -> str:
-    """A field's part of the pattern. Where it may have no segment, its slash may be missing too."""
+    """Returns the regular expression for a field. If the field may be empty, its leading slash is optional too."""
     if inner == "**":
         return f"(?:{slash}(.*))?"
     return f"{slash}({''.join(_plain(part) for part in _PART.finditer(inner))})"
@@ -121,7 +121,7 @@ def _plain(part: re.Match[str]) -> str:
 
 
 def _long(text: str) -> str:
-    """The text of a field of several segments: a slash that was escaped is none of those between them."""
+    """Unescapes a multi-segment field. Escaped slashes stay escaped, to distinguish them from separators."""
     if "%" not in text:
         return text
     return "".join(piece if _SLASH.fullmatch(piece) else unquote(piece) for piece in _SLASH.split(text))

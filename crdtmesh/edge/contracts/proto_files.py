@@ -24,29 +24,29 @@ from crdtmesh.observability import logs
 
 _LOG: Final = logging.getLogger(__name__)
 
-# Files of Google and Spawn that users' files import, and may not have themselves.
+# Google's and Spawn's `.proto` files, which users' files may import without having a copy.
 _SHIPPED: Final = Path(__file__).parent / "protos"
-# Thousands of files take seconds.
+# The time limit of protoc. It needs only seconds for thousands of files.
 _TIMEOUT_S: Final = 60.0
-# Windows finds files regardless of the case of their names.
+# Compared without regard to case, as file names are on Windows.
 _SUFFIX: Final = ".proto"
-# Of Google's own files.
+# Matches the package declaration of Google's own files.
 _GOOGLES: Final = re.compile(rb"^\s*package\s+google\b", re.MULTILINE)
 _SERVICE: Final = re.compile(rb"^\s*service\b", re.MULTILINE)
 _MISSING: Final = re.compile(r"^(.+): File not found", re.MULTILINE)
-# Lines of protoc that are no error: its log and its warnings.
+# Matches protoc's log lines and warnings, which are not errors.
 _REMARK: Final = re.compile(r"WARNING: |[IW]\d{4} |.*?:\d+:\d+: warning: ")
 
 
 def read_protos(path: Path) -> FileDescriptorSet:
-    """The descriptors of users' files, each after those that it imports.
+    """Returns the descriptors of users' files, each after the files that it imports.
 
     Args:
-        path: a folder of `.proto` files, one of them, whose folder is then where imports begin, or a file that
-            `protoc --include_imports --descriptor_set_out` made.
+        path: a folder of `.proto` files, a single `.proto` file (its folder is the import root), or the output of
+            `protoc --include_imports --descriptor_set_out`.
 
     Raises:
-        ConfigError: the files can't be read.
+        ConfigError: the files cannot be read.
     """
     if path.is_dir():
         return _of_folder(path)
@@ -61,10 +61,10 @@ def read_protos(path: Path) -> FileDescriptorSet:
 
 
 def files_in(folder: Path) -> list[Path]:
-    """The `.proto` files of a folder, relative to it, in order.
+    """Returns the `.proto` files below a folder, as sorted relative paths.
 
-    Hidden ones are left out, as they are no files of the user's: editors lock `.#shop.proto`, macOS leaves
-    `._shop.proto`, Kubernetes mounts each file a second time under `..data`.
+    Hidden files are skipped, because tools create them: editors lock with `.#shop.proto`, macOS leaves `._shop.proto`,
+    and Kubernetes mounts each file a second time under `..data`.
     """
     found: list[Path] = []
     for place, folders, names in os.walk(folder, onerror=_pass_on):
@@ -75,7 +75,7 @@ def files_in(folder: Path) -> list[Path]:
 
 
 def _pass_on(error: OSError) -> None:
-    """A folder that has just gone, or is closed to the node, has no files; any other fault is told."""
+    """Treats a folder that has just been removed, or that the node may not read, as empty. Raises any other error."""
     if not isinstance(error, FileNotFoundError | PermissionError):
         raise error
 
@@ -98,10 +98,10 @@ def _of_folder(folder: Path) -> FileDescriptorSet:
 
 
 def _is_wanted(folder: Path, path: Path) -> bool:
-    """Whether a file below a folder `google` is more than a copy of Google's, which is there to be imported.
+    """Whether to compile a file below a folder `google`. Copies of Google's files are usually only there for imports.
 
-    A service among those is wanted: an actor may stand in for it. In another place than its own such a copy would
-    declare again the names that other files import.
+    A copy that declares a service is compiled, because an actor may implement that service. This applies only at the
+    file's canonical path: anywhere else, the copy would redeclare names that other files import.
     """
     text = (folder / path).read_bytes()
     return _GOOGLES.search(text) is None or (path.parts[0] == "google" and _SERVICE.search(text) is not None)
@@ -114,7 +114,7 @@ def _compiled(folder: Path, own: Sequence[Path]) -> FileDescriptorSet:
         places = (str(copies), ".", str(_SHIPPED), *_googles_place())
         flags = (*(f"-I{place}" for place in places), "--include_imports", f"--descriptor_set_out={output}")
         try:
-            # Behind a folder, so that a name such as `-shop.proto` is no flag.
+            # The prefix `./` keeps a name such as `-shop.proto` from being read as a flag.
             names = [os.path.join(os.curdir, _in_utf8(folder, path, copies)) for path in own]
             done = subprocess.run(  # noqa: S603  # the user's compiler, on the user's files
                 [*_compiler(), *flags, *names],
@@ -133,10 +133,10 @@ def _compiled(folder: Path, own: Sequence[Path]) -> FileDescriptorSet:
 
 
 def _in_utf8(folder: Path, name: Path, copies: Path) -> Path:
-    """The file that protoc is to read: a copy of one that PowerShell wrote, since it knows no other encoding.
+    """Returns the file for protoc, which reads only UTF-8. UTF-16, as PowerShell writes it, is converted in a copy.
 
     Raises:
-        UnreadableText: the file is not in the encoding that it marks.
+        UnreadableText: the file does not have the encoding that its byte order mark indicates.
     """
     data = (folder / name).read_bytes()
     if not has_mark(data) or data.startswith(codecs.BOM_UTF8):
@@ -158,7 +158,7 @@ def _hint(said: str, folder: Path) -> str:
     missing = _MISSING.findall(said)
     if not missing:
         return ""
-    # macOS and Windows find them.
+    # Look for names that differ only in case, because such imports work on macOS and Windows.
     known = {str(path).lower(): path for path in files_in(folder)}
     if others := [f"{name} is called {known[name.lower()]} here" for name in missing if name.lower() in known]:
         return f"\n{'; '.join(others)}"

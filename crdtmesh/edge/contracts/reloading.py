@@ -1,4 +1,4 @@
-"""Watch of users' `.proto` files: they are read again when they change; invalid ones leave the old in force."""
+"""Reloads users' `.proto` files when they change. If the new files are invalid, the old ones stay in use."""
 
 from __future__ import annotations
 
@@ -16,16 +16,17 @@ from crdtmesh.observability import logs
 
 _LOG: Final = logging.getLogger(__name__)
 
-# A look at a hundred files takes a millisecond, in a thread.
+# The polling interval. Checking a hundred files takes a millisecond, in a thread.
 INTERVAL_S: Final = 2.0
-# A file that is being saved is empty for a moment, and then it is a valid one without services.
+# How long files must be unchanged before they are read. A file that is being saved is briefly empty, and an empty file
+# is valid but has no services.
 SETTLED_S: Final = 0.2
 
 FilesState = tuple[tuple[str, int, int, int], ...]
 
 
 class Reloadable(Protocol):
-    """Contracts, as far as they follow their files."""
+    """The part of `services.Contracts` that reloading needs."""
 
     fault: str
     names: list[str]
@@ -35,21 +36,21 @@ class Reloadable(Protocol):
 
 
 def state_of(path: Path) -> FilesState:
-    """A value that changes whenever a file is saved, comes or goes."""
+    """Returns a value that changes whenever a file is saved, added or removed."""
     found = []
     for file in [path / name for name in files_in(path)] if path.is_dir() else [path]:
-        with contextlib.suppress(OSError):  # it goes just now
+        with contextlib.suppress(OSError):  # the file was just removed
             stat = file.stat()
             found.append((str(file), stat.st_mtime_ns, stat.st_size, stat.st_ino))
     return tuple(found)
 
 
 async def watch(contracts: Reloadable, path: Path, seen: FilesState, changed: Callable[[], Awaitable[None]]) -> None:
-    """Has contracts follow their files until it is cancelled.
+    """Polls the files and reloads the contracts after each change, until it is cancelled.
 
     Args:
-        seen: their state when they were read.
-        changed: called when other services are served.
+        seen: the state of the files when they were last read.
+        changed: called after each successful reload.
     """
     while True:
         await asyncio.sleep(INTERVAL_S)
@@ -58,7 +59,7 @@ async def watch(contracts: Reloadable, path: Path, seen: FilesState, changed: Ca
             if now == seen:
                 continue
             transcoding = await asyncio.to_thread(lambda: Transcoding(read_protos(path)))
-        except OSError:  # too many files are open: the next look will tell
+        except OSError:  # for example, too many open files; the next poll tries again
             continue
         except ConfigError as error:
             seen = now
@@ -72,7 +73,7 @@ async def watch(contracts: Reloadable, path: Path, seen: FilesState, changed: Ca
 
 
 async def _settled(path: Path, seen: FilesState) -> FilesState:
-    """The state of the files, once it stays the same."""
+    """Returns the state of the files once it has stopped changing."""
     now = await asyncio.to_thread(state_of, path)
     while now != seen:
         seen = now

@@ -1,6 +1,7 @@
-"""Users' `.proto` services as actors: a service stands for the actor of its name, a method for the action.
+"""Serves users' `.proto` services: a service maps to the actor of the same name, and a method to an action.
 
-Finds the actor of a call, and serves the services by gRPC. `http_api.contracts` serves them by HTTP and JSON.
+This module finds the actor for a call, and serves the services by gRPC. `http_api.contracts` serves them as HTTP with
+JSON.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ _LOG: Final = logging.getLogger(__name__)
 _URL: Final = "type.googleapis.com/"
 # Packages that users' folders may hold copies of, and that the node serves itself or not at all.
 _FOREIGN: Final = ("crdtmesh.", "grpc.channelz.", "grpc.health.", "grpc.reflection.", "spawn.actors.")
-# Of these a user may have copies to import, or an actor that stands in for one.
+# A user may have copies of Google's files for imports, or an actor that implements one of their services.
 _GOOGLES: Final = "google."
 
 
@@ -50,24 +51,24 @@ def served(transcoding: Transcoding) -> list[ServiceDescriptor]:
 
 
 def methods_of(services: Iterable[ServiceDescriptor]) -> dict[str, MethodDescriptor]:
-    """The methods of services, by the path that gRPC has for each."""
+    """Returns the methods of services, by their gRPC path."""
     return {f"/{each.full_name}/{method.name}": method for each in services for method in each.methods}
 
 
 class Contracts:
-    """The services of a user's files.
+    """The services in a user's `.proto` files.
 
     Args:
-        api: does the calls.
-        transcoding: has the files.
-        schemas: of actions, as hosts of this node declare them.
-        system: of the actors that the services stand for.
-        origins: of web pages that may call them.
+        api: makes the calls.
+        transcoding: the parsed files.
+        schemas: the schemas of actions, as the hosts of this node declare them.
+        system: the actor system of the actors that implement the services.
+        origins: the origins of the web pages that may call the services.
 
     Attributes:
-        transcoding: the files, and the requests with JSON.
-        fault: why the present files can't be used; empty if they are in force.
-        methods: of these services and of Google's in the files, by the path that gRPC has for each.
+        transcoding: the parsed files and their HTTP bindings.
+        fault: why the files on disk could not be loaded; empty if they are in use.
+        methods: the methods of the user's services and of Google's services in the files, by gRPC path.
     """
 
     def __init__(
@@ -108,7 +109,7 @@ class Contracts:
         return made
 
     def adopt(self, transcoding: Transcoding) -> None:
-        """Serves the services of these files in place of the earlier ones; calls that are under way go on."""
+        """Replaces the served services with those of these files. Calls in flight continue."""
         for method, part in transcoding.unserved.items():
             logs.event(_LOG, logging.WARNING, "method.not_served", method=method, part=part)
         services = served(transcoding)
@@ -117,7 +118,6 @@ class Contracts:
         self.transcoding = transcoding
         self.fault = ""
         self.names = [service.full_name for service in services]
-        # By actor and action.
         self.methods = methods_of((*googles, *services))
         self._inputs = {
             (method.containing_service.name, method.name): method.input_type for method in self.methods.values()
@@ -125,7 +125,7 @@ class Contracts:
         self._handlers = self._guarded_handlers()
 
     def watch(self, changed: Callable[[], Awaitable[None]]) -> asyncio.Task[None]:
-        """Follows the files (see `reloading`) and runs the query process for views. To be cancelled by the caller."""
+        """Starts a task that reloads the files and runs the query process for views. The caller must cancel it."""
 
         async def run() -> None:
             await asyncio.gather(watch(self, *self._files, changed), self._views.run())
@@ -134,7 +134,7 @@ class Contracts:
 
     @property
     def pool(self) -> DescriptorPool:
-        """Of the types of all files."""
+        """The descriptor pool with the types of all files."""
         return self.transcoding.pool
 
     @property
@@ -148,13 +148,13 @@ class Contracts:
         return self._views.warnings if self.names else ["the .proto files have no service that this node could serve"]
 
     def add_to(self, server: GuardedServer) -> None:
-        """Serves the services by gRPC; those that are in force at each call."""
+        """Serves the services by gRPC. Each call looks up the current handler, so that reloads take effect."""
         self._guard = server.guarded
         self._handlers = self._guarded_handlers()
         server.set_finder(self._find)
 
     def method(self, path: str) -> MethodDescriptor | None:
-        """The method of a path; one of Google's only where an actor bears the name of its service."""
+        """Returns the method at a path, or None. Google's services are served only if an actor has the same name."""
         method = self.methods.get(path)
         if method is not None and method.full_name.startswith(_GOOGLES):
             actor = ActorAddress(self._system, method.containing_service.name)
@@ -168,11 +168,11 @@ class Contracts:
         return {path: self._guard("contract", handler(self, method)) for path, method in self.methods.items()}
 
     async def call(self, method: MethodDescriptor, message: Message, call: ContractCall, timeout_ms: int = 0) -> Answer:
-        """The answer to the request of a method without streams.
+        """Calls a unary method and returns its answer.
 
         Args:
-            call: has the headers, and gets those of the action with its trailers and status.
-            timeout_ms: the caller's deadline; 0 for the node's default.
+            call: provides the request headers, and receives the action's headers, trailers and status.
+            timeout_ms: the caller's timeout; 0 for the node's default.
         """
         return call.answer(await self._ask(method, message, call, timeout_ms=timeout_ms))
 
@@ -183,12 +183,12 @@ class Contracts:
         call: ContractCall,
         timeout_ms: Callable[[], int] = lambda: 0,
     ) -> AsyncGenerator[Answer, None]:
-        """The answers to all requests of a call; a failure is the last.
+        """Yields the answers of a streaming call. A failure ends them.
 
         Args:
-            method: which. Without a stream of answers it gives the last one that has a value.
-            call: as of `call`.
-            timeout_ms: the time until the caller's deadline; 0 without one.
+            method: the method to call. Unless it is server-streaming, only the last answer with a value is yielded.
+            call: see the method `call`.
+            timeout_ms: returns the time until the caller's deadline, or 0 if there is none.
         """
         is_streaming = method.server_streaming
 
@@ -197,7 +197,7 @@ class Contracts:
             return await self._ask(method, request, call, timeout_ms=left_ms, stream=stream)
 
         actor, kind = method.containing_service.name, method.input_type
-        # Of a template the first request names the instance.
+        # A template cannot be called before the first request, because that request names the instance.
         is_early = not self.transcoding.actor_id(kind) and self._schemas.reads_requests(
             self._system, actor, method.name
         )
@@ -213,13 +213,13 @@ class Contracts:
         timeout_ms: int,
         stream: str = "",
     ) -> Answer:
-        """Calls the action; of an UNNAMED actor the message names the instance.
+        """Calls the action once. For an UNNAMED actor, the message names the instance.
 
         Args:
-            message: a request; None for no further one.
-            call: as of `call`.
-            timeout_ms: for this call alone.
-            stream: the step of a stream, as in `STREAM_METADATA`; empty for a call on its own.
+            message: a request, or None if there is none to pass.
+            call: see the method `call`.
+            timeout_ms: the timeout of this single call.
+            stream: the step of a stream, as in `STREAM_METADATA`; empty for a unary call.
         """
         kind = method.input_type
         actor = ActorAddress(self._system, method.containing_service.name)
@@ -236,7 +236,7 @@ class Contracts:
         except Unreadable as error:
             return Answer(failure=CallFailure(0, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, str(error)))
         metadata = {STREAM_METADATA: stream} if stream else {}
-        if not stream.startswith("next:"):  # whose stream has them already
+        if not stream.startswith("next:"):  # an open stream already has the headers
             metadata[HEADERS_METADATA] = call.received
             if call.traceparent:
                 metadata[TRACEPARENT] = call.traceparent
@@ -256,12 +256,12 @@ class Contracts:
         return Answer(failure=reply)
 
     def translate(self, actor: ActorAddress, action: str, type_url: str, payload: bytes) -> tuple[str, bytes]:
-        """The payload of a call as the actor's contract has it: JSON becomes the method's message.
+        """Converts a JSON payload to the input message that the contract declares for the action.
 
-        Everything else stays as it is, and so does JSON for an action that no contract has.
+        Other payloads are returned unchanged, and so is JSON for an action without a contract.
 
         Raises:
-            ValueError: the JSON doesn't fit the message.
+            ValueError: the JSON does not fit the message.
         """
         if not is_json(type_url) or actor.system != self._system:
             return type_url, payload
@@ -273,7 +273,7 @@ class Contracts:
         return _URL + kind.full_name, _bytes_of(message)
 
     def output(self, method: MethodDescriptor, answer: Answer) -> bytes | CallFailure:
-        """An answer as the contract's message, serialized; or the failure of the call, also for another type."""
+        """Serializes an answer as the method's output type. Returns a failure for a failed call or a wrong type."""
         type_url, value, failure = answer
         if failure is not None:
             return failure
@@ -293,7 +293,7 @@ class Contracts:
 
 
 def _bytes_of(message: Message) -> bytes:
-    """A message, serialized.
+    """Serializes a message.
 
     Raises:
         Unreadable: it lacks a field that proto2 requires.

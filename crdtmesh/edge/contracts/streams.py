@@ -1,11 +1,11 @@
-"""Streams of contracts: the answers of an action that yields, asked for one by one, some ahead of their reader.
+"""Streaming methods of contracts: pulls the answers of an action that yields, with limited prefetching.
 
-Each answer is a call of its own, to the node on which the actor runs: so a stream passes from node to node as calls do,
-the actor makes no more than its reader takes, and the changes of a step are on disk before its answer leaves. While
-answers come quickly, up to `AHEAD_MAX` are asked for at once; where a call brings several, one call.
+Each answer is fetched by an ordinary call to the actor. A stream is therefore forwarded between nodes like any call,
+the reader's pace limits the actor (backpressure), and a step's changes are on disk before its answer is sent. While
+answers arrive quickly, up to `AHEAD_MAX` calls are in flight. If a call returns several answers, only one is.
 
-An action that reads the stream of requests is called with each as it asks. Any other action is called for each request,
-one after the other.
+An action that consumes the stream of requests gets each request when it asks for it. Any other action is called once
+per request, in order.
 """
 
 from __future__ import annotations
@@ -24,27 +24,27 @@ from crdtmesh.runtime.errors import Outcome
 from crdtmesh.wire.payloads import is_nothing
 
 AHEAD_MAX: Final = 16
-# An answer that took longer waited for an event: asking for more ahead would fill the actor's queue.
+# A slower answer probably waited for an event. Prefetching more would then only fill the actor's mailbox.
 QUICK_S: Final = 0.01
 
 _closing: Final[set[asyncio.Future[Answer]]] = set()
 
 
 async def each_of(requests: Iterable[Message]) -> AsyncGenerator[Message, None]:
-    """Requests that have come already."""
+    """Yields requests that have already been received."""
     for request in requests:
         yield request
 
 
 def until(left_ms: int) -> Callable[[], int]:
-    """A function that tells the time until a caller's deadline, at least a millisecond; 0 where it has none."""
+    """Returns a function that gives the milliseconds left until a deadline: at least 1, or 0 if `left_ms` is 0."""
     now_s = asyncio.get_running_loop().time
     ends_s = now_s() + left_ms / 1_000
     return lambda: max(1, int((ends_s - now_s()) * 1_000)) if left_ms else 0
 
 
 async def _behind(first: Awaitable[Message | None], more: AsyncIterator[Message]) -> AsyncGenerator[Message, None]:
-    """All requests of a call, whose first one is on its way."""
+    """Yields all requests of a call whose first request is already being read."""
     request = await first
     while request is not None:
         yield request
@@ -52,22 +52,22 @@ async def _behind(first: Awaitable[Message | None], more: AsyncIterator[Message]
 
 
 class Ask(Protocol):
-    """Makes a call with this text for `STREAM_METADATA`, for a request or for no further one."""
+    """Calls the action with a value for `STREAM_METADATA` and an optional request."""
 
     def __call__(self, stream: str, request: Message | None = None, /) -> Awaitable[Answer]:
-        """The answer as it came."""
+        """Returns the raw answer."""
 
 
 def answers(
     ask: Ask, requests: AsyncIterator[Message], call: ContractCall, *, is_early: bool = False
 ) -> AsyncGenerator[Answer, None]:
-    """The answers to all requests of a call; a failure is the last of them.
+    """Yields the answers to all requests of a call. A failure ends them.
 
     Args:
         ask: makes the calls.
-        call: gets the headers, trailers and status of the action.
-        is_early: the action reads the requests itself, and is called without one if none comes at once: its client may
-            wait for its headers.
+        call: receives the headers, trailers and status of the action.
+        is_early: the action consumes the requests itself. It is started without a request if none arrives promptly,
+            because the client may be waiting for the action's headers.
     """
     return (_early if is_early else _one_by_one)(ask, requests, call)
 
@@ -81,7 +81,7 @@ async def _early(ask: Ask, requests: AsyncIterator[Message], call: ContractCall)
         if may_come or first.result() is None:
             async with contextlib.aclosing(_answers(ask, None, requests, call)) as found:
                 async for answer in found:
-                    # A host of the last release may have the actor: it wants a request, and has done nothing.
+                    # A host of the previous release needs a first request and has done nothing. Start again with one.
                     if may_come and _is_untouched(answer) and call.status is None:
                         break
                     yield answer
@@ -108,7 +108,7 @@ async def _one_by_one(ask: Ask, requests: AsyncIterator[Message], call: Contract
 
 
 async def last_of(found: AsyncGenerator[Answer, None]) -> AsyncGenerator[Answer, None]:
-    """The one answer of a call without a stream of them: a failure, or the last that has a value."""
+    """Reduces answers to a single response: the failure if there is one, or else the last answer with a value."""
     kept: Answer | None = None
     async with contextlib.aclosing(found):
         async for answer in found:
@@ -121,7 +121,7 @@ async def last_of(found: AsyncGenerator[Answer, None]) -> AsyncGenerator[Answer,
 async def _answers(
     ask: Ask, request: Message | None, more: AsyncIterator[Message], call: ContractCall
 ) -> AsyncGenerator[Answer, None]:
-    """The answers to one request, and to those that the action asks for; one of an action that doesn't yield."""
+    """Yields the answers of one invocation of the action, and passes it further requests if it asks for them."""
     name = secrets.token_hex(8)
     loop = asyncio.get_running_loop()
     answer = await ask(f"open:{name}", request)
@@ -174,6 +174,6 @@ def _is_untouched(answer: Answer) -> bool:
 
 
 def _later(answer: Answer) -> Answer:
-    """A later answer; its failure is never `not_applied`, since the changes of earlier steps stay."""
+    """Marks the failure of a later answer as `unknown`, because the changes of earlier steps remain."""
     failure = answer.failure
     return answer if failure is None else answer._replace(failure=failure._replace(outcome=Outcome.UNKNOWN))

@@ -1,6 +1,6 @@
-"""HTTP transcoding by `google.api.http`: requests with JSON for the methods of users' `.proto` files. No I/O.
+"""HTTP transcoding (`google.api.http`): maps HTTP requests with JSON to the methods in users' `.proto` files. No I/O.
 
-Finds the method of a request, makes its message, and writes the answer. Leaves out the call itself (`services`).
+This module finds the method for a request, builds its message, and serializes the answer. `services` makes the call.
 """
 
 from __future__ import annotations
@@ -31,25 +31,25 @@ from crdtmesh.wire.payloads import decode, is_json
 
 _HTTP: Final = "google.api.http"
 _ACTOR: Final = "spawn.actors.actor"
-# Spawn's name for it now, and that of its SDKs before 2.0.
+# Spawn's current name for the option, and the name in its SDKs before 2.0.
 _ACTOR_ID: Final = ("spawn.actors.actor_id", "eigr.functions.protocol.actors.actor_id")
-# Errors of protobuf for JSON and bytes that it can't take: for infinite integers, texts that are no Unicode, ...
+# What protobuf raises for invalid JSON or bytes, such as infinite integers or invalid Unicode.
 _REFUSALS: Final = (ArithmeticError, DecodeError, Error, RecursionError, SystemError, TypeError, ValueError)
-# Of a body and of an answer: each two bytes of them may become an object of a hundred.
+# The limit for JSON request bodies and answers. Every two bytes of input may become an object of a hundred bytes.
 SIZE_BYTES_MAX: Final = 1024 * 1024
-# A message that is any body, and its type: a page, an image.
+# The message type for a raw body with a content type, such as a web page or an image.
 _HTTP_BODY: Final = "google.api.HttpBody"
 _CONTENT_TYPE: Final = re.compile(r"[!-~](?:[ -~]{0,254}[!-~])?")
 JSON_TYPE: Final = "application/json"
 _OCTETS_TYPE: Final = "application/octet-stream"
-# A binding for every method gives way to one that names the method, and GET to HEAD.
+# Precedence among equal paths: HEAD first, then other named verbs, then the wildcard verb.
 _ANY_VERB: Final = "*"
 _ORDER: Final = {"HEAD": 0, _ANY_VERB: 2}
-# A field's group in a template's pattern: `/{id}` and `/*` take the same requests.
+# Matches a field's group in a template's pattern. Without the groups, `/{id}` and `/*` compare equal.
 _GROUP: Final = re.compile(r"(?<!\\)\((?!\?)([^()]*)\)")
 
 
-# Numbers between them are the largest `float`. Protobuf itself writes it as one of them, 3.4028235e38.
+# Numbers between these two round to the largest `float`. Protobuf itself prints that value as 3.4028235e38.
 _FLOAT_MAX: Final = float.fromhex("0x1.fffffep127")
 _FLOAT_END: Final = float.fromhex("0x1.ffffffp127")
 
@@ -65,7 +65,7 @@ OWN_PATHS: Final = {
     "/health/readiness": "GET",
     "/metrics": "GET",
 }
-"""These paths, and the method of each: no contract gets such a request."""
+"""The node's own paths and the HTTP method of each. Contracts never receive these requests."""
 
 
 class Unreadable(ValueError):
@@ -74,13 +74,13 @@ class Unreadable(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Binding:
-    """One way to call a method.
+    """One HTTP binding of a method.
 
     Attributes:
-        verb: such as GET; `*` for every one.
-        template: of the path.
-        body: the field that the request's body is; `*` for the whole message, empty for none.
-        response_body: the field that the answer's body is; empty for the whole message.
+        verb: the HTTP method, such as GET; `*` matches all.
+        template: the path template.
+        body: the field that the request body fills; `*` for the whole message, empty if there is no body.
+        response_body: the field that becomes the response body; empty for the whole message.
     """
 
     verb: str
@@ -91,46 +91,46 @@ class Binding:
 
     @property
     def is_nodes(self) -> bool:
-        """Whether the node itself answers all such requests."""
+        """Whether the binding collides with one of the node's own paths."""
         return OWN_PATHS.get(self.template.text.removeprefix(OWN_PREFIX)) == self.verb
 
     @property
     def takes_bytes(self) -> bool:
-        """Whether the request's body is the content of an `HttpBody`, and no JSON."""
+        """Whether the request body is the raw content of an `HttpBody` rather than JSON."""
         taken = self.method.input_type
         kind = taken if self.body in ("", "*") else taken.fields_by_name[self.body].message_type
         return bool(self.body) and kind is not None and kind.full_name == _HTTP_BODY
 
 
 class RouteMatch(NamedTuple):
-    """The binding that fits a request, and the texts of the fields in its path."""
+    """The binding that matches a request, and the values of the fields in its path."""
 
     binding: Binding
     values: tuple[str, ...]
 
 
 class HttpBody(NamedTuple):
-    """An answer for HTTP: a body and its type."""
+    """An HTTP response body and its content type."""
 
     content_type: str
     body: bytes
 
 
 class Transcoding:
-    """The services of some files, and the requests that call them.
+    """The services in a set of `.proto` files, and their HTTP bindings.
 
     Args:
-        files: their descriptors; each after those that it imports.
+        files: the descriptors, each after the files that it imports.
 
     Attributes:
-        pool: of all their types.
-        bindings: the ways to call them; those that fit fewer requests come first.
+        pool: the descriptor pool with all their types.
+        bindings: the HTTP bindings, most specific first.
         files: the serialized descriptors.
-        views: the SQL views that they declare.
-        unserved: methods of which a part is not served, and which part that is.
+        views: the SQL views that the files declare.
+        unserved: for each method that is only partly served, a description of the missing part.
 
     Raises:
-        ConfigError: the files contradict each other, or an option has an impossible field, path or query.
+        ConfigError: the files contradict each other, or an option has an invalid field, path or query.
     """
 
     def __init__(self, files: FileDescriptorSet) -> None:
@@ -162,11 +162,11 @@ class Transcoding:
         _check_paths(self.bindings)
 
     def find(self, verb: str, path: str) -> RouteMatch | None:
-        """The most precise binding that fits. O(bindings).
+        """Returns the most specific binding that matches a request, or None. O(bindings).
 
         Args:
-            verb: such as GET.
-            path: with its escapes: an escaped slash belongs to a field, and never parts a path.
+            verb: the HTTP method, such as GET.
+            path: the path with its percent-encoding, because an escaped slash is not a separator.
         """
         path = normalized(path)
         # HEAD is answered as GET would be.
@@ -177,12 +177,12 @@ class Transcoding:
         return None
 
     def verbs(self, path: str) -> set[str]:
-        """The methods that a path has, for a request with another one. O(bindings)."""
+        """Returns the HTTP methods that are bound to a path. O(bindings)."""
         path = normalized(path)
         return {binding.verb for binding in self.bindings if binding.template.match(path) is not None}
 
     def actor_id(self, kind: Descriptor) -> str:
-        """The field of a message that names an instance; empty if there is none. Asked at each call."""
+        """Returns the field of a message that names the instance; empty if there is none. The result is cached."""
         name = kind.full_name
         found = self._actor_ids.get(name)
         if found is None:
@@ -191,10 +191,10 @@ class Transcoding:
         return found
 
     def message(self, kind: Descriptor, document: Any) -> Message:
-        """The message of an object of JSON.
+        """Parses a JSON object as a message.
 
         Raises:
-            Unreadable: it doesn't fit.
+            Unreadable: the object does not fit the message.
         """
         message = GetMessageClass(kind)()
         try:
@@ -204,10 +204,10 @@ class Transcoding:
         return message
 
     def text(self, kind: Descriptor, value: bytes) -> bytes:
-        """The JSON of a serialized message.
+        """Converts a serialized message to JSON.
 
         Raises:
-            Unreadable: the bytes are no such message, or too many.
+            Unreadable: the bytes are not a message of this type, or exceed `SIZE_BYTES_MAX`.
         """
         if len(value) > SIZE_BYTES_MAX:
             raise Unreadable(
@@ -220,11 +220,11 @@ class Transcoding:
             raise Unreadable(f"the actor's answer is not a {kind.full_name}: {error}") from None
 
     def detail(self, message: AnyMessage) -> dict[str, Any]:
-        """A detail of an error as JSON; of a type that no file declares its bytes."""
+        """Converts an error detail to JSON. If no file declares its type, its bytes are given as base64."""
         try:
             return MessageToDict(message, descriptor_pool=self.pool)
         except _REFUSALS:
-            if message.type_url == ERROR_INFO:  # of a refusal: contracts don't have to declare it
+            if message.type_url == ERROR_INFO:  # the detail of a refusal, which contracts need not declare
                 info = actors_pb2.RefusalInfo.FromString(message.value)
                 return {"@type": ERROR_INFO, **MessageToDict(info)}
             return {"@type": message.type_url, "value": base64.b64encode(message.value).decode()}
@@ -232,15 +232,15 @@ class Transcoding:
     def read(
         self, wanted: RouteMatch, query: Iterable[tuple[str, str]], body: bytes, *, content_type: str = ""
     ) -> Message:
-        """The message that a request carries. As in Spawn, unknown fields are ignored.
+        """Builds the message of a request. As in Spawn, unknown fields are ignored.
 
         Args:
             wanted: the result of `find`.
-            query: names and values behind the path.
-            body: JSON, or any bytes for an `HttpBody`.
+            query: the query parameters.
+            body: JSON, or raw bytes for an `HttpBody`.
 
         Raises:
-            Unreadable: a value has another type than its field, or the body is too large.
+            Unreadable: a value has the wrong type for its field, or the body is too large.
         """
         binding = wanted.binding
         kind = binding.method.input_type
@@ -267,7 +267,7 @@ class Transcoding:
         return message
 
     def write(self, binding: Binding, type_url: str, value: bytes) -> HttpBody:
-        """An answer: the content of an `HttpBody` as it is, everything else as JSON.
+        """Serializes an answer: an `HttpBody` as its raw content, and everything else as JSON.
 
         Raises:
             Unreadable: the answer is not of the type that it names, or too large.
@@ -314,7 +314,7 @@ class Transcoding:
         field = kind.fields_by_name.get(binding.response_body)
         if field is None:
             return document
-        if field.json_name not in document:  # it is as it is by default, such as an empty list
+        if field.json_name not in document:  # the field has its default value, such as an empty list
             document = MessageToDict(message, always_print_fields_with_no_presence=True, descriptor_pool=self.pool)
         return document.get(field.json_name)
 
@@ -322,7 +322,7 @@ class Transcoding:
         if document == {}:
             return
         if message.DESCRIPTOR.full_name.startswith(GOOGLES):
-            # The JSON of a StringValue and its like is that of their one field.
+            # The JSON of a wrapper type such as StringValue is the JSON of its only field.
             if isinstance(document, dict) and [*message.DESCRIPTOR.fields_by_name] == ["value"]:
                 document = document.get("value")
         elif not isinstance(document, dict):
@@ -378,19 +378,19 @@ class Transcoding:
         return next((option for option in found if option is not None), None)
 
     def _option(self, of: ServiceDescriptor | MethodDescriptor | FieldDescriptor, name: str) -> Any:
-        """An option that the files declare themselves; None where it isn't set."""
+        """Returns a custom option that the user's files declare, or None if it is not set."""
         try:
             extension = self.pool.FindExtensionByName(name)
         except KeyError:
             return None
-        # The options that protobuf made know only extensions that are compiled into this process.
+        # Parse the options again, because protobuf's own object knows only extensions compiled into this process.
         extended: Any = extension.containing_type
         options: Any = GetMessageClass(extended).FromString(of.GetOptions().SerializeToString())
         return options.Extensions[extension] if options.HasExtension(extension) else None
 
 
 def _with_largest_floats(document: Any) -> Any:
-    """JSON with the largest `float` as text, which protobuf does not check: it takes its short form for too large."""
+    """Replaces the largest `float` by a string. Protobuf rejects its short form as too large, but not in a string."""
     if isinstance(document, dict):
         return {name: _with_largest_floats(value) for name, value in document.items()}
     if isinstance(document, list):
@@ -399,7 +399,7 @@ def _with_largest_floats(document: Any) -> Any:
 
 
 def _check_paths(bindings: Iterable[Binding]) -> None:
-    """Refuses two methods for the same requests: only one of them would ever be called."""
+    """Rejects two methods that match the same requests, because only one of them could ever be called."""
     methods: dict[tuple[str, str], str] = {}
     for binding in bindings:
         name = binding.method.full_name
@@ -411,7 +411,7 @@ def _check_paths(bindings: Iterable[Binding]) -> None:
 
 
 def _check_field(method: MethodDescriptor, of: Descriptor, path: str) -> None:
-    """Refuses a field of an option that its message doesn't have: its values in requests would be lost."""
+    """Rejects an option that names a nonexistent field, because its values in requests would be lost."""
     kind: Descriptor | None = of
     for name in path.split(".") if path not in ("", "*") else ():
         field = None if kind is None else kind.fields_by_name.get(name)

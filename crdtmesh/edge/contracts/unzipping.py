@@ -1,7 +1,7 @@
-"""Requests that their client has compressed: gzip, within a bound. No I/O.
+"""Decompresses gzip requests, with a size limit. No I/O.
 
-Connect's client for Python compresses each request by default. A small body may stand for a huge one, so all messages
-of a request together may become no larger than an uncompressed request may be. Answers are never compressed.
+Connect's Python client compresses every request by default. A small body can expand enormously, so the decompressed
+messages of a request together have the same limit as an uncompressed request. Responses are never compressed.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from crdtmesh.edge.contracts.web_protocols import Misframed
 
 GZIP: Final = "gzip"
 
-# The format is gzip's, with the largest window.
+# zlib's `wbits` value for the gzip format with the largest window.
 _WINDOW: Final = 16 + zlib.MAX_WBITS
 
 
@@ -27,12 +27,12 @@ class Unzipping:
         self._size_bytes_max = self._left = size_bytes_max
 
     def unzipped(self, data: bytes) -> bytes:
-        """Unpacks one message. Complexity: O(unpacked bytes), of which no more are made than the bound has left.
+        """Decompresses one message. O(output), and the output stops at the remaining limit.
 
         Raises:
-            Unreadable: the data is not gzip, or becomes too large.
+            Unreadable: the data is not gzip, or expands beyond the limit.
         """
-        if not data:  # clients leave an empty message as it is
+        if not data:  # clients do not compress an empty message
             return data
         unzip = zlib.decompressobj(_WINDOW)
         try:

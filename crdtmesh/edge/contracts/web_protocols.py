@@ -1,8 +1,8 @@
-"""Connect and gRPC-Web: how each writes messages, errors and ends of streams in HTTP/1.1. No I/O.
+"""The Connect and gRPC-Web protocols: how they encode messages, errors and the end of a stream in HTTP/1.1. No I/O.
 
-The content type of a request names its protocol, and the answer has the same one. Connect's unary calls have the bare
-message as their body, and a status; all other messages come in frames: a byte of flags, the length in four bytes, the
-message. The last frame of an answer has the status of the call.
+The content type of a request selects the protocol, and the response has the same type. A unary Connect call has the
+bare message as its body and uses the HTTP status. All other messages are framed: one byte of flags, four bytes of
+length, then the message. The last frame of a response has the status of the call.
 """
 
 from __future__ import annotations
@@ -23,17 +23,17 @@ from crdtmesh.edge.contracts.transcoding import JSON_TYPE, Unreadable
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
 HEAD: Final = struct.Struct(">BI")
-"""The first bytes of a frame, in front of its message: flags and length."""
+"""The header of a frame: flags and length."""
 
 _COMPRESSED: Final = 0x01
 _CONNECT_END: Final = 0x02
 _GRPC_WEB_END: Final = 0x80
-# Characters that a status message holds as they are; all others, and the sign that begins an escape, are escaped.
+# Characters that need no percent-encoding in `grpc-message`: printable ASCII except `%`.
 _PLAIN: Final = "".join(chr(code) for code in range(0x20, 0x7F) if chr(code) != "%")
 
 
 class Misframed(Unreadable):
-    """Frames that the protocols don't allow here; `status` is the one that they demand for it."""
+    """Frames that violate the protocol. `status` is the code that the protocol prescribes for this violation."""
 
     def __init__(self, status: grpc.StatusCode, message: str) -> None:
         super().__init__(message)
@@ -42,14 +42,14 @@ class Misframed(Unreadable):
 
 @dataclass(frozen=True, slots=True)
 class WireFormat:
-    """How the messages of a call are written.
+    """How the messages of a call are encoded.
 
     Attributes:
-        content_type: of the request, and of the answer.
-        is_json: whether messages are JSON, not protobuf's bytes.
+        content_type: the content type of the request and the response.
+        is_json: True for JSON, False for binary protobuf.
         is_framed: whether messages come in frames.
-        is_grpc: gRPC-Web, not Connect.
-        is_text: whether the body is base64, for clients that read no bytes.
+        is_grpc: True for gRPC-Web, False for Connect.
+        is_text: whether the body is base64, for clients that cannot read binary data.
     """
 
     content_type: str
@@ -60,14 +60,14 @@ class WireFormat:
 
     @property
     def encoding_fields(self) -> tuple[str, str]:
-        """The headers for the compression of messages, and for the accepted ones."""
+        """The names of the headers for the compression in use and for the accepted compressions."""
         if self.is_grpc:
             return "Grpc-Encoding", "Grpc-Accept-Encoding"
         prefix = "Connect-" if self.is_framed else ""
         return f"{prefix}Content-Encoding", f"{prefix}Accept-Encoding"
 
     def frame(self, message: bytes) -> bytes:
-        """A message as a part of a body."""
+        """Encodes a message as part of a response body."""
         return self._written(HEAD.pack(0, len(message)) + message) if self.is_framed else message
 
     def end(self, error: Error | None, trailers: Iterable[tuple[str, str]] = ()) -> bytes:
@@ -84,14 +84,13 @@ class WireFormat:
         return HEAD.pack(_CONNECT_END, len(block)) + block
 
     def messages(self, body: bytes, unzipped: Callable[[bytes], bytes] | None = None) -> Iterator[bytes]:
-        """The messages of a request.
+        """Yields the messages in a request body.
 
         Args:
-            body: of it.
-            unzipped: unpacks a message; None where the request names no compression.
+            unzipped: decompresses a message; None if the request names no compression.
 
         Raises:
-            Unreadable: the frames are none.
+            Unreadable: the frames are malformed.
         """
         if not self.is_framed:
             yield body if unzipped is None else unzipped(body)
@@ -129,9 +128,9 @@ class Error:
     """The failure of a call.
 
     Attributes:
-        status: of gRPC, whose names Connect has too.
-        trailers: with error code and outcome.
-        details: messages of the action that failed.
+        status: the gRPC status code. Connect uses the same names.
+        trailers: the trailers with the error code and the outcome.
+        details: the detail messages that the failed action attached.
     """
 
     status: grpc.StatusCode
@@ -141,7 +140,7 @@ class Error:
 
     @property
     def document(self) -> dict[str, Any]:
-        """The error as JSON, in the form of Connect."""
+        """The error in Connect's JSON format."""
         name = "canceled" if self.status is grpc.StatusCode.CANCELLED else self.status.name.lower()
         document: dict[str, Any] = {"code": name, "message": self.message}
         if self.details:
@@ -164,7 +163,7 @@ def _forms() -> Iterable[WireFormat]:
 
 
 FORMS: Final = {form.content_type: form for form in _forms()}
-"""By content type."""
+"""The supported formats, by content type."""
 
 
 def _grpc_status(error: Error | None) -> tuple[tuple[str, str], ...]:
@@ -183,10 +182,10 @@ def _unpadded(value: bytes) -> str:
 
 
 def timeout_ms(connect: str, grpc_timeout: str) -> int:
-    """The caller's deadline by `Connect-Timeout-Ms` or `Grpc-Timeout`; 0 without one.
+    """Returns the caller's timeout from `Connect-Timeout-Ms` or `Grpc-Timeout`, or 0 if there is none.
 
     Raises:
-        Unreadable: the header is no length of time.
+        Unreadable: the header is not a valid duration.
     """
     text, unit = (connect, "m") if connect else (grpc_timeout[:-1], grpc_timeout[-1:])
     if not text and not unit:

@@ -1,4 +1,4 @@
-"""Access to documents: the right to open or write one, by tickets, tokens, or as an operator on this machine."""
+"""Authorizes reading and writing documents: by access ticket, by token, or as a local operator."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ METHOD: Final = "documents"
 
 
 class DocumentAuthorizer:
-    """Judges one connection's requests for documents."""
+    """Authorizes one connection's requests for documents."""
 
     def __init__(self, access: Access, request: Request) -> None:
         self._access = access
@@ -32,18 +32,18 @@ class DocumentAuthorizer:
                 self._foreign = "Origin" if "Origin" in request.headers else "Host"
 
     def admit(self, name: Name, shown: str = "") -> bool:
-        """Lets somebody open a document; whether to write.
+        """Checks that the caller may open a document. Returns True if it may also write.
 
         Args:
-            shown: a ticket or a token; empty for the credentials of the request itself.
+            shown: a ticket or a token; if empty, the credentials of the HTTP request are used.
 
         Raises:
-            Forbidden: not at all.
+            Forbidden: the caller may not open the document.
         """
         if not (name.system and name.key) or SEPARATOR in name.key or len(name.key.encode()) > KEY_BYTES_MAX:
             raise Forbidden(f"a document is called SYSTEM/ROOM, got {'/'.join(name)[:64]!r}")
         shown = shown or self._request.query.get("ticket", "")
-        # A ticket counts on this machine too, so that an application can be tried where it is written.
+        # Tickets are enforced for local callers too, so that an application can be tested on a developer's machine.
         foreign = self._foreign or ("ticket" if is_ticket(shown) else "")
         try:
             guard.enter_as(self._access, METHOD, self._request, foreign=foreign, shown=shown)
@@ -68,5 +68,5 @@ class DocumentAuthorizer:
         return may_write
 
     def lasting(self, end: Callable[[], object]) -> AbstractContextManager[None]:
-        """While the document that was admitted last is open: `end` is called when its token counts no more."""
+        """Returns a context in which `end` is called if the token of the last `admit` becomes invalid."""
         return self._access.lasting(end)

@@ -1,6 +1,6 @@
-"""Presence as providers write it (y-protocols' awareness): for each client a clock and the state that it shows.
+"""The encoding of presence (the awareness protocol of y-protocols): a clock and a state for each client. No I/O.
 
-A client renews its own state every 15 seconds, and raises its clock with each change. No I/O.
+A client renews its own state every 15 seconds, and increments its clock with each change.
 """
 
 from __future__ import annotations
@@ -15,15 +15,15 @@ GONE: Final = "null"
 """The state of a client that has left."""
 
 STATE_CHARS_MAX: Final = 16 * 1024
-"""Longest state: a name, a colour and a selection have some 300 characters; a small picture of a face fits too."""
+"""The size limit of a state. A name, a colour and a selection take about 300 characters; a small avatar also fits."""
 
 
 class ClientState(NamedTuple):
-    """The state that one client shows.
+    """The presence state of one client.
 
     Attributes:
-        client: its id in the document.
-        clock: grows with each change.
+        client: the client's id in the document.
+        clock: increases with each change.
         text: a JSON object, or `GONE`.
     """
 
@@ -33,14 +33,15 @@ class ClientState(NamedTuple):
 
 
 def read_states(update: bytes, on_left_out: Callable[[str], object] | None = None) -> list[ClientState]:
-    """The states that a provider sent, without those that can't be shown to others.
+    """Parses the states that a provider sent, and drops those that are invalid or too large.
 
     Args:
         update: the provider's awareness update.
-        on_left_out: hears why a state was left out. Its sender goes on: people's edits are worth more.
+        on_left_out: called with the reason for each dropped state. The sender stays connected, because its edits matter
+            more than its presence.
 
     Raises:
-        Malformed: they are none.
+        Malformed: the update cannot be parsed.
     """
     reader = Reader(update)
     states = []
@@ -55,18 +56,18 @@ def read_states(update: bytes, on_left_out: Callable[[str], object] | None = Non
 
 
 def pack_states(states: Iterable[ClientState]) -> bytes:
-    """States as providers read them."""
+    """Encodes states as an awareness update."""
     packed = [*map(pack_state, states)]
     return pack_number(len(packed)) + b"".join(packed)
 
 
 def pack_state(state: ClientState) -> bytes:
-    """One of them."""
+    """Encodes one state of an awareness update."""
     return pack_number(state.client) + pack_number(state.clock) + pack_text(state.text)
 
 
 def _fault(text: str) -> str:
-    """Why other providers would fail at a state; empty for a good one."""
+    """Returns why a state must not be sent to other providers; empty if it is valid."""
     if text == GONE:
         return ""
     if len(text) > STATE_CHARS_MAX:
@@ -79,5 +80,5 @@ def _fault(text: str) -> str:
 
 
 def _refuse(name: str) -> NoReturn:
-    """Python reads `NaN`, and browsers don't."""
+    """Rejects `NaN` and the infinities, which Python's JSON parser accepts and browsers do not."""
     raise ValueError(f"{name} is not JSON")

@@ -1,7 +1,7 @@
-"""The WebSocket of an editor, once it is open: takes messages one after the other, and sends others within a bound.
+"""An editor's WebSocket after the handshake: processes messages in order, and sends through a bounded queue.
 
-asyncio calls it with the received bytes, and it calls the door. The tasks and queues of a general server between these
-would cost as much as the rest of a keystroke's way. A reader that is too slow is closed, and comes back.
+This is a plain asyncio protocol that calls the session directly. The tasks and queues of a general WebSocket server
+would double the cost of a keystroke. A reader that is too slow is disconnected, and its provider reconnects.
 """
 
 from __future__ import annotations
@@ -17,42 +17,44 @@ from crdtmesh.observability import logs
 
 _LOG: Final = logging.getLogger(__name__)
 
-# One message: a large picture in a document, or all that an editor wrote while it was away.
+# The size limit of a message. It fits a large picture, or everything that an editor wrote while it was offline.
 MESSAGE_BYTES_MAX: Final = 8 << 20
-# Up to here a longer one is read, so that its sender hears why it is refused; beyond, the connection just ends.
+# A message up to this size is read before it is refused, so that its sender receives the reason. A larger message just
+# ends the connection.
 READ_BYTES_MAX: Final = 2 * MESSAGE_BYTES_MAX
 
-# A reader's largest backlog, beside the message that it is taking: a minute of a busy document, or a large picture.
+# The limit of a reader's backlog, not counting the first queued message. It fits a minute of a busy document, or a
+# large picture.
 QUEUED_BYTES_MAX: Final = 16 << 20
 
-# Messages that are worked off before others get their turn.
+# The number of messages that are processed before yielding to the event loop.
 _BUSY_MAX: Final = 16
 
-# A connection that is cut is found out within two of these, so that its editor is gone everywhere within 30 s.
-# Providers take a node that has said nothing for 30 s for lost, and don't see the pings of WebSocket itself.
+# A dead connection is detected within two intervals, so its editor disappears on all nodes within 30 s. Providers also
+# consider a node dead after 30 s without a message, and they cannot see WebSocket pings.
 KEEPALIVE_INTERVAL_S: Final = 12.0
 
-# A client that is told to go has so long to take the remaining messages.
+# How long a client has to read the remaining messages after a close frame was queued.
 CLOSE_TIMEOUT_S: Final = 5.0
 
 _NO_TEXT: Final = 1003
 INTERNAL_ERROR: Final = 1011
 TRY_AGAIN: Final = 1013
-"""Close code: a provider connects again, and both sides bring each other up to date."""
+"""Close code after which a provider reconnects, and both sides synchronize again."""
 
 _PING: Final = frame_of(b"", PING)
 
 Wait: TypeAlias = Callable[[], Awaitable[object]]
-"""A step that has to be awaited before the next message is taken."""
+"""A step that must be awaited before the next message is processed."""
 
 
 class Connection(asyncio.Protocol):
-    """One connection.
+    """One WebSocket connection.
 
     Args:
-        transport: on which the handshake was answered.
-        server: the protocol that served the connection until then, and hears of its end.
-        still_here: a message that changes nothing, for when nothing else is to be said.
+        transport: the transport on which the handshake was completed.
+        server: the protocol that served the connection until then. It is notified when the connection ends.
+        still_here: a message without effect, which is sent as a keepalive on an idle connection.
     """
 
     def __init__(self, transport: asyncio.Transport, server: asyncio.BaseProtocol, *, still_here: bytes) -> None:
@@ -62,17 +64,18 @@ class Connection(asyncio.Protocol):
         self._loop = asyncio.get_running_loop()
         self._frames = FrameReader(READ_BYTES_MAX)
         self._take: Callable[[bytes], Wait | None] = _take_nothing
-        # Messages that were not taken. While it is held none is: something has to be done before the next one.
+        # Received messages that are not processed yet. Processing pauses while `_is_held` is set.
         self._unread: deque[tuple[int, bytes]] = deque()
         self._is_held = True
         self._is_paused = False
         self._waiting: asyncio.Task[None] | None = None
-        # Frames for which the transport has no room.
+        # Frames that wait because the transport's write buffer is full.
         self._unsent: deque[bytes] = deque()
         self._unsent_bytes = 0
         self._has_room = True
         self._is_closing = self._is_broken = False
-        # Since the last look: whether anything came and was said, and how much was still to be sent then.
+        # For the liveness check: whether anything was received since the last check, whether nothing was sent, and the
+        # size of the write buffer at that check.
         self._is_heard = True
         self._is_quiet = False
         self._was_unsent = 0
@@ -80,10 +83,10 @@ class Connection(asyncio.Protocol):
         self._timer = self._loop.call_later(KEEPALIVE_INTERVAL_S, self._check_liveness)
         transport.set_protocol(self)
 
-    # --- methods that the door calls
+    # --- methods that the session calls
 
     def read(self, take: Callable[[bytes], Wait | None]) -> None:
-        """Begins to take messages, those first that have come."""
+        """Starts passing messages to `take`, beginning with those already received."""
         self._take = take
         self._resume_processing()
 
@@ -95,7 +98,7 @@ class Connection(asyncio.Protocol):
         if self._has_room:
             self._transport.write(frame)
             return
-        # The first one may be a whole document, of any size.
+        # The first queued frame does not count, because it may be a whole document of any size.
         if self._unsent and self._unsent_bytes - len(self._unsent[0]) + len(frame) > QUEUED_BYTES_MAX:
             self._unsent.clear()
             self._unsent_bytes = 0
@@ -105,22 +108,22 @@ class Connection(asyncio.Protocol):
         self._unsent_bytes += len(frame)
 
     def close(self, code: int, reason: str) -> None:
-        """Ends the connection behind the queued messages; the first code and reason count."""
+        """Closes the connection after the queued messages. Only the first call has an effect."""
         if self._is_closing:
             return
-        # A close frame has 123 bytes for words.
+        # A close frame has 123 bytes for the reason.
         words = reason.encode()[:123].decode(errors="ignore").encode()
         self.write(frame_of(code.to_bytes(2, "big") + words, CLOSE))
         self._part()
 
     async def ended(self) -> None:
-        """Waits until it has ended."""
+        """Waits until the connection has ended."""
         await self._ended.wait()
 
     # --- methods that asyncio calls
 
     def data_received(self, data: bytes) -> None:
-        """Takes the messages that have come with this."""
+        """Parses received bytes, and processes the complete messages."""
         self._is_heard = True
         if self._is_broken:
             return
@@ -142,7 +145,7 @@ class Connection(asyncio.Protocol):
         self._has_room = False
 
     def resume_writing(self) -> None:
-        """It has read most of it."""
+        """Sends the queued frames, because the write buffer has drained."""
         self._has_room = True
         while self._unsent and self._has_room:
             frame = self._unsent.popleft()
@@ -150,7 +153,7 @@ class Connection(asyncio.Protocol):
             self._transport.write(frame)
 
     def connection_lost(self, error: Exception | None) -> None:
-        """Ends."""
+        """Stops the keepalive timer and any pending step, and notifies the server."""
         self._is_closing = True
         self._timer.cancel()
         if self._waiting is not None:
@@ -158,10 +161,10 @@ class Connection(asyncio.Protocol):
         self._ended.set()
         self._server.connection_lost(error)
 
-    # --- inside
+    # --- internals
 
     def _resume_processing(self) -> None:
-        """Takes messages again."""
+        """Resumes reading and processing messages."""
         self._is_held = False
         self._resume()
         self._work()
@@ -172,7 +175,7 @@ class Connection(asyncio.Protocol):
             self._transport.resume_reading()
 
     def _work(self) -> None:
-        """Takes messages until one has to be waited for, or others should get their turn."""
+        """Processes messages until one requires a wait, or until it is time to yield to the event loop."""
         try:
             for _ in range(_BUSY_MAX):
                 if not self._unread:
@@ -217,7 +220,7 @@ class Connection(asyncio.Protocol):
         self.close(INTERNAL_ERROR, "the node failed; see its log")
 
     def _part(self) -> None:
-        """Nothing more is said; a client that does not go by itself is cut off."""
+        """Stops sending, and aborts the connection if the client does not close it in time."""
         self._is_closing = True
         self._timer.cancel()
         self._loop.call_later(CLOSE_TIMEOUT_S, self._transport.abort)
@@ -225,13 +228,13 @@ class Connection(asyncio.Protocol):
         self._close_if_peer_closed()
 
     def _close_if_peer_closed(self) -> None:
-        """Ends when the client has closed, too. It sends its other unread messages again when it comes back."""
+        """Closes if the client sent a close frame. Drops its other messages, which it resends after reconnecting."""
         if any(kind == CLOSE for kind, _ in self._unread):
             self._transport.close()
         self._unread.clear()
 
     def _check_liveness(self) -> None:
-        """Ends a connection that is cut, and says on others that the node is still here."""
+        """Aborts a dead connection, or else sends a ping and, if the connection was idle, a keepalive."""
         unsent = self._transport.get_write_buffer_size()
         if not (self._is_heard or self._is_paused or unsent < self._was_unsent):
             self._transport.abort()
@@ -245,4 +248,4 @@ class Connection(asyncio.Protocol):
 
 
 def _take_nothing(_: bytes) -> None:
-    """Before it is read."""
+    """The placeholder handler until `Connection.read` is called."""

@@ -1,4 +1,4 @@
-"""The documents that are open at this node, each held once, and the presence at them."""
+"""The open documents of this node, with one shared copy of each, and the exchange of their presence."""
 
 from __future__ import annotations
 
@@ -22,25 +22,25 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.errors import RuntimeRefusal
 from crdtmesh.runtime.messages import CallerId, ChannelMessage
 
-# Each is a watch on the node, which has some for others too.
+# Each open document uses one of the node's watches, and other clients need watches too.
 DOCUMENTS_MAX: Final = 512
 
-# Of presence: about the delay that people take for at once.
+# How often presence changes are sent. People perceive this delay as instant.
 INTERVAL_S: Final = 0.05
 SWEEP_INTERVAL_S: Final = 2.0
 
 
 class NotOpened(MeshError):
-    """A document can't be opened here and now."""
+    """A document cannot be opened on this node at the moment."""
 
 
 class Documents:
     """All open documents of a node.
 
     Args:
-        pending: does updates.
-        level: how many nodes have a change before it is told as saved.
-        keeps_deleted: editors are given deleted text, too.
+        pending: makes the updates.
+        level: how many nodes must have a change before it is reported as saved.
+        keeps_deleted: whether editors also receive deleted text.
     """
 
     def __init__(
@@ -60,10 +60,10 @@ class Documents:
         self._sweeping: asyncio.TimerHandle | None = None
 
     async def join(self, name: Name, participant: Participant) -> OpenDocument:
-        """Opens a document for a provider, and brings both up to date.
+        """Adds a participant to a document, and waits until the document is loaded.
 
         Raises:
-            NotOpened: it can't be.
+            NotOpened: too many documents are open, or this one cannot be read.
         """
         self._listen()
         document = self._open.get(name)
@@ -85,12 +85,12 @@ class Documents:
         return document
 
     def leave(self, document: OpenDocument, participant: Participant) -> None:
-        """A provider has gone."""
+        """Removes a participant from a document."""
         document.leave(participant)
         self._tell_soon()
 
     def take_presence(self, document: OpenDocument, participant: Participant, update: bytes) -> None:
-        """Takes a provider's presence update.
+        """Applies a provider's presence update.
 
         Raises:
             Malformed: the update can't be read.
@@ -104,7 +104,7 @@ class Documents:
         self._tell_soon()
 
     def close(self) -> None:
-        """Ends all connections: the node is shutting down."""
+        """Closes all connections, because the node is shutting down."""
         for timer in (self._telling, self._sweeping):
             if timer is not None:
                 timer.cancel()
@@ -115,10 +115,10 @@ class Documents:
                 participant.close(GOING_AWAY, "the node is shutting down")
             document.close()
 
-    # --- a channel's listener
+    # --- subscriber of the presence topic
 
     def deliver_message(self, message: ChannelMessage) -> None:
-        """Takes a node's news of its editors."""
+        """Applies another node's presence updates."""
         try:
             node, told = read_news(message)
         except Malformed as error:
@@ -136,9 +136,9 @@ class Documents:
                 self._tell_soon()
 
     def end(self) -> None:
-        """No more presence comes: the node is shutting down."""
+        """Called when the subscription ends at shutdown. There is nothing to do."""
 
-    # --- inside
+    # --- internals
 
     def _opened(self, name: Name) -> OpenDocument:
         from crdtmesh.crdts.yjs.library.document import Document
@@ -162,9 +162,9 @@ class Documents:
         document.close()
 
     def _listen(self) -> None:
-        """From the first document on, hears of the editors of other nodes."""
+        """Subscribes to other nodes' presence and starts the sweep timer, if that has not happened yet."""
         if self._listening is None:
-            with contextlib.suppress(RuntimeRefusal):  # presence of others is no condition for editing
+            with contextlib.suppress(RuntimeRefusal):  # editing works without remote presence
                 self._listening = self._engine.open_subscriber(self, TOPIC)
         if self._sweeping is None:
             self._sweep()
@@ -177,7 +177,7 @@ class Documents:
             self._telling = asyncio.get_running_loop().call_later(INTERVAL_S, self._tell)
 
     def _tell(self) -> None:
-        """Tells the changes of presence, to editors here and to other nodes."""
+        """Sends the accumulated presence changes to local editors and to other nodes."""
         self._telling = None
         for name, document in self._open.items():
             self._gather(name, document)

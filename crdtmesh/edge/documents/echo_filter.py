@@ -1,6 +1,7 @@
-"""Updates that editors were told lately: some providers send back each one they hear, and an echo is not to be saved.
+"""Detects echoes: some providers send back every update that they receive, and an echo need not be saved.
 
-pycrdt's provider does so, which Jupyter and programs in Python use, and every page with two providers for one document.
+This applies to pycrdt's provider, which Jupyter and Python programs use, and to any web page with two providers for one
+document.
 """
 
 from __future__ import annotations
@@ -9,15 +10,15 @@ import hashlib
 from collections import OrderedDict
 from typing import Final
 
-# An echo comes within seconds: some seconds of a busy document.
+# An echo arrives within seconds, and this covers several seconds of a busy document.
 REMEMBERED_MAX: Final = 1_024
 
 _SHORT: Final = 64
-"""A keystroke has some 30 bytes."""
+"""Updates up to this size are stored without hashing. A keystroke has about 30 bytes."""
 
 
 class EchoFilter:
-    """The last updates: short ones as they are, others by their hashes."""
+    """The updates most recently sent to editors. Large updates are stored as hashes."""
 
     __slots__ = ("_hashes",)
 
@@ -28,7 +29,7 @@ class EchoFilter:
         return _hash(update) in self._hashes
 
     def add(self, update: bytes) -> None:
-        """Remembers one, and forgets the oldest for it."""
+        """Remembers an update, and evicts the oldest if the filter is full."""
         self._hashes[_hash(update)] = None
         if len(self._hashes) > REMEMBERED_MAX:
             self._hashes.popitem(last=False)

@@ -12,11 +12,11 @@ from crdtmesh.errors import MeshError
 __all__ = ["NUMBER_MAX", "Malformed", "Reader", "pack_bytes", "pack_number", "pack_text"]
 
 NUMBER_MAX: Final = (1 << 53) - 1
-"""Greatest number that a program in JavaScript writes."""
+"""The largest integer that JavaScript represents exactly."""
 
 
 class Malformed(MeshError):
-    """Bytes of an editor that are no message; nothing was done."""
+    """An editor sent bytes that are not a valid message. Nothing was done."""
 
 
 class Reader:
@@ -34,13 +34,13 @@ class Reader:
         return self._at == len(self._data)
 
     def number(self) -> int:
-        """A number: seven bits a byte, the low ones first.
+        """Reads a varint: seven bits per byte, lowest bits first.
 
         Raises:
-            Malformed: there is none, or a greater one than `NUMBER_MAX`.
+            Malformed: the number is truncated, or exceeds `NUMBER_MAX`.
         """
         at = self._at
-        if at < len(self._data) and self._data[at] < 0x80:  # nearly all
+        if at < len(self._data) and self._data[at] < 0x80:  # the common case
             self._at = at + 1
             return self._data[at]
         try:
@@ -52,10 +52,10 @@ class Reader:
         return number
 
     def binary(self) -> bytes:
-        """Bytes behind their length.
+        """Reads a length-prefixed byte string.
 
         Raises:
-            Malformed: there are fewer.
+            Malformed: the data is shorter than its length says.
         """
         size = self.number()
         if size > len(self._data) - self._at:
@@ -64,10 +64,10 @@ class Reader:
         return self._data[self._at - size : self._at]
 
     def text(self) -> str:
-        """A text behind the length of its UTF-8.
+        """Reads a length-prefixed UTF-8 string.
 
         Raises:
-            Malformed: it is none.
+            Malformed: the string is truncated, or is not valid UTF-8.
         """
         try:
             return self.binary().decode()
@@ -76,10 +76,10 @@ class Reader:
 
 
 def pack_bytes(data: bytes) -> bytes:
-    """Bytes behind their length."""
+    """Encodes a length-prefixed byte string."""
     return pack_number(len(data)) + data
 
 
 def pack_text(text: str) -> bytes:
-    """A text behind the length of its UTF-8."""
+    """Encodes a length-prefixed UTF-8 string."""
     return pack_bytes(text.encode(errors="replace"))

@@ -1,10 +1,10 @@
-"""The door for Yjs editors: WebSockets in the protocols of y-websocket and of Hocuspocus, on the same documents.
+"""The endpoint for Yjs editors: WebSockets in the y-websocket and Hocuspocus protocols, on the same documents.
 
-    /mesh/y/SYSTEM/ROOM     y-websocket: a document for each connection; a room may have slashes
-    /mesh/hocuspocus        Hocuspocus: documents called SYSTEM/ROOM, many on one connection
+    /mesh/y/SYSTEM/ROOM     y-websocket: one document per connection; a room may contain slashes
+    /mesh/hocuspocus        Hocuspocus: documents named SYSTEM/ROOM, many per connection
 
-Editors in browsers see nothing of an HTTP error. So each connection is taken, and one that may not stay is told why and
-closed with a code that providers know.
+A browser does not expose the HTTP error of a failed WebSocket handshake. A connection that must be refused is therefore
+accepted first, given the reason, and closed with a code that providers know.
 """
 
 from __future__ import annotations
@@ -32,20 +32,21 @@ from crdtmesh.edge.http_api.routes import Route, Routes, text
 Y_WEBSOCKET: Final = "/mesh/y/"
 HOCUSPOCUS: Final = "/mesh/hocuspocus"
 
-# Editors keep a connection each for as long as a page is open; the server takes others for SDKs beyond them.
+# An editor holds its connection while its web page is open. The server's remaining connections are left for SDKs.
 SOCKETS_MAX: Final = 512
 
-# Hocuspocus shows its ticket on the open connection. Until then it may hold a message of the greatest size.
+# A Hocuspocus provider presents its ticket only after the handshake. Until then, each connection can make the node
+# buffer a message of the maximum size.
 UNAUTHENTICATED_MAX: Final = 64
 
 
 class EditorEndpoint:
-    """Serves editors.
+    """Serves the WebSockets of editors.
 
     Args:
         access: decides which editor may read or write which document.
-        on_rejected: hears of messages that can't be read, by reason and detail.
-        others: routes of other paths.
+        on_rejected: called with a reason and a detail for each malformed message.
+        others: the routes of all other paths.
     """
 
     def __init__(self, documents: Documents, access: Access, *, on_rejected: OnRejected, others: Routes) -> None:
@@ -57,12 +58,12 @@ class EditorEndpoint:
         self._sessions: dict[EditorSession, None] = {}
 
     def routes(self, raw_path: str) -> Mapping[str, Route]:
-        """The routes of a path for a request that asks for no WebSocket: at ours a word on how to use it."""
+        """Returns the routes for a plain HTTP request. At the editors' paths, the response is a usage hint."""
         return {"GET": _HINT} if _is_ours(raw_path.partition("?")[0]) else self._others.routes(raw_path)
 
     @staticmethod
     def serves(request: web.BaseRequest) -> bool:
-        """Whether a request asks for a WebSocket at one of the paths."""
+        """Whether a request is a WebSocket upgrade at one of the editors' paths."""
         return _is_ours(request.path) and request.headers.get("Upgrade", "").lower() == "websocket"
 
     async def serve(self, request: web.BaseRequest) -> web.StreamResponse:
@@ -96,7 +97,7 @@ class EditorEndpoint:
         return handshake
 
     def _refusal(self, authorizer: DocumentAuthorizer, name: Name | None) -> web.Response | None:
-        """The answer to an editor that is not let in at all; providers wait the longer, the more often they get one."""
+        """Returns an HTTP error if the handshake itself is refused, or else None. Providers back off after it."""
         unauthenticated = 0 if name is not None else sum(each.is_unauthenticated for each in self._sessions)
         if len(self._sessions) >= SOCKETS_MAX or unauthenticated >= UNAUTHENTICATED_MAX:
             words = "too many editors are connected to this node; ask another one"

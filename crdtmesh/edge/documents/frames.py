@@ -1,4 +1,4 @@
-"""Frames of WebSocket (RFC 6455) as a server reads and writes them, without extensions. No I/O."""
+"""WebSocket frames (RFC 6455) for the server side, without extensions. No I/O."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ BINARY: Final = 2
 CLOSE: Final = 8
 PING: Final = 9
 PONG: Final = 10
-"""Kinds of messages; the last three are of the connection itself."""
+"""Opcodes. The last three are control frames."""
 
 PROTOCOL_ERROR: Final = 1002
 TOO_BIG: Final = 1009
 """Close codes."""
 
-# The first byte of a frame has its kind, and says whether it is the last one of its message; 0 goes on with the kind
-# of the frame before it. The second has its length: up to 125, or a mark that stands for two or eight bytes behind it.
+# The first byte of a frame has the opcode and the FIN bit; opcode 0 continues the previous frame's message. The second
+# byte has the length if it is at most 125, or else a marker for a length in the next two or eight bytes.
 _KIND: Final = 0x0F
 _OF_CONNECTION: Final = 0x08
 _RESERVED: Final = 0x70
@@ -31,14 +31,14 @@ _EIGHT_BYTES: Final = 127
 _MASK_BYTES: Final = 4
 
 _UNMASKED_AT_ONCE: Final = 16 * 1024
-"""Python's long numbers are slower for each byte the longer they are."""
+"""Unmasking works on chunks of this size, because Python's integers get slower per byte as they grow."""
 
 
 class BadFrame(MeshError):
-    """A frame that no client may send.
+    """A client sent an invalid frame.
 
     Attributes:
-        code: with which its connection is closed.
+        code: the close code for its connection.
     """
 
     def __init__(self, message: str, code: int = PROTOCOL_ERROR) -> None:
@@ -47,7 +47,7 @@ class BadFrame(MeshError):
 
 
 def frame_of(content: bytes, kind: int = BINARY) -> bytes:
-    """A message in one frame."""
+    """Encodes a message as one frame."""
     size, first = len(content), _LAST | kind
     if size <= _SHORT_MAX:
         return bytes((first, size)) + content
@@ -57,28 +57,28 @@ def frame_of(content: bytes, kind: int = BINARY) -> bytes:
 
 
 class FrameReader:
-    """Puts messages together from the bytes that come on one connection.
+    """Reassembles messages from the bytes of one connection.
 
     Args:
-        size_bytes_max: of a message; a longer one is refused before it is there.
+        size_bytes_max: the size limit of a message. A larger message is refused as soon as its header arrives.
     """
 
     __slots__ = ("_begun", "_kind", "_rest", "_size_bytes_max", "_wanted")
 
     def __init__(self, size_bytes_max: int) -> None:
         self._size_bytes_max = size_bytes_max
-        # The unread bytes, in one piece however they came, and the size at which the next frame is whole.
+        # The bytes that are not parsed yet, and the size that they must reach before parsing can continue.
         self._rest = bytearray()
         self._wanted = 0
-        # A message of which further frames are to come, and its kind.
+        # The fragments of an incomplete message, and its opcode.
         self._begun = bytearray()
         self._kind = 0
 
     def read(self, data: bytes) -> Iterator[tuple[int, bytes]]:
-        """The messages that end in this piece of data, each with its kind; to be read to the last one.
+        """Yields the opcode and content of each message that this data completes. The caller must exhaust it.
 
         Raises:
-            BadFrame: then nothing more can be read.
+            BadFrame: a frame is invalid. The reader cannot be used afterwards.
         """
         if self._rest:
             self._rest += data
@@ -102,7 +102,7 @@ class FrameReader:
                 break
             content = _unmasked(data[start:end], data[start - _MASK_BYTES : start])
             at = end
-            if first == _LAST | BINARY:  # nearly all
+            if first == _LAST | BINARY:  # the common case
                 yield BINARY, content
             else:
                 yield from self._joined(first, content)
@@ -122,7 +122,7 @@ class FrameReader:
             raise BadFrame(f"messages of at most {self._size_bytes_max} bytes expected", TOO_BIG)
 
     def _joined(self, first: int, content: bytes) -> Iterator[tuple[int, bytes]]:
-        """Takes a frame of the connection, or one of several of a message."""
+        """Handles a control frame or a fragment, and yields the message if it is complete."""
         kind = first & _KIND
         if kind & _OF_CONNECTION:
             yield kind, content
@@ -136,7 +136,7 @@ class FrameReader:
 
 
 def _unmasked(content: bytes, mask: bytes) -> bytes:
-    """The content of a frame: clients combine each of its bytes with one of four."""
+    """Unmasks the content of a frame, which clients XOR with a repeating four-byte key."""
     size = len(content)
     if size > _UNMASKED_AT_ONCE:
         starts = range(0, size, _UNMASKED_AT_ONCE)

@@ -1,15 +1,15 @@
-"""Messages between an editor's provider and a node: those of y-websocket, and those of Hocuspocus. No I/O.
+"""Messages between an editor's provider and a node, in the y-websocket and Hocuspocus protocols. No I/O.
 
-Both have the same messages about one document. In the protocol of y-websocket a connection is for one document, and a
-message may hold several of these; in that of Hocuspocus each has the document's key in front of it.
+Both protocols have the same messages about a document. With y-websocket, a connection serves one document, and a
+WebSocket message may contain several of these messages. With Hocuspocus, each is prefixed by the document's key.
 
-    0 sync        0 state vector: send me the changes that I lack; 1 the answer to that; 2 a change
+    0 sync        step 0: a state vector, requesting missing changes; 1: the response; 2: a change
     1 presence    the states of clients, see `awareness`
-    2 auth        a provider's token; the node's answer
-    3 query       send me all presence
+    2 auth        a provider's token, or the node's response
+    3 query       a request for all presence
     5 stateless   a text for the application
-    7 close       of one document
-    8 saved       1 for yes
+    7 close       closes one document
+    8 saved       1 if a change was saved
     9, 10         ping and pong, one byte without a key
 
 Source: y-protocols (`sync.js`, `auth.js`) and the providers of Hocuspocus 2 to 4 (`MessageReceiver.ts`).
@@ -61,29 +61,29 @@ class PresenceRequest:
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """The token or ticket that a provider of Hocuspocus shows to be let in; empty for none."""
+    """The token or ticket with which a Hocuspocus provider authenticates; empty if it has none."""
 
     text: str
 
 
 @dataclass(frozen=True, slots=True)
 class Stateless:
-    """A text between applications."""
+    """An application-defined message, which the node ignores."""
 
 
 @dataclass(frozen=True, slots=True)
 class Closed:
-    """A provider leaves the document, and not the connection."""
+    """A provider leaves the document but keeps the connection."""
 
 
 Message: TypeAlias = SyncRequest | Update | Presence | PresenceRequest | Token | Stateless | Closed
 
 
 def read_all(data: bytes) -> list[Message]:
-    """The messages that one WebSocket message of y-websocket holds.
+    """Parses the messages in one WebSocket message of y-websocket.
 
     Raises:
-        Malformed: the data is no such message.
+        Malformed: the data is not a valid message.
     """
     reader = Reader(data)
     messages = [_read(reader)]
@@ -93,10 +93,10 @@ def read_all(data: bytes) -> list[Message]:
 
 
 def read_keyed(data: bytes) -> tuple[str, Message] | None:
-    """The key and the content of a message of Hocuspocus; None for a ping or its answer.
+    """Parses a Hocuspocus message into its key and content. Returns None for a ping or a pong.
 
     Raises:
-        Malformed: it is none.
+        Malformed: the data is not a valid message.
     """
     if data in _PINGS:
         return None
@@ -132,7 +132,7 @@ def _read(reader: Reader) -> Message:
 
 
 def _checked(state_vector: bytes) -> bytes:
-    """A state vector that is one: a library makes room for as many clients as it names."""
+    """Validates a state vector, because the Yjs library allocates memory for as many clients as it claims."""
     reader = Reader(state_vector)
     for _ in range(reader.number()):
         reader.number()
@@ -143,47 +143,47 @@ def _checked(state_vector: bytes) -> bytes:
 
 
 def ask(state_vector: bytes) -> bytes:
-    """Asks for the changes that this node lacks."""
+    """Encodes a request for the changes that this node lacks."""
     return b"\x00\x00" + pack_bytes(state_vector)
 
 
 def answer(update: bytes) -> bytes:
-    """The changes that the provider lacks."""
+    """Encodes the response with the changes that the provider lacks."""
     return b"\x00\x01" + pack_bytes(update)
 
 
 def change(update: bytes) -> bytes:
-    """A change of the document."""
+    """Encodes a change of the document."""
     return b"\x00\x02" + pack_bytes(update)
 
 
 def presence(update: bytes) -> bytes:
-    """The states of clients."""
+    """Encodes the states of clients."""
     return b"\x01" + pack_bytes(update)
 
 
 def denied(reason: str, *, is_keyed: bool) -> bytes:
-    """The provider may not open the document: number 0 of y-protocols, which asks for a token in that of Hocuspocus."""
+    """Encodes a refusal. Its subtype is 0 in y-protocols, but 1 in Hocuspocus, where 0 requests a token."""
     return (b"\x02\x01" if is_keyed else b"\x02\x00") + pack_text(reason)
 
 
 def let_in(*, may_write: bool) -> bytes:
-    """The provider of Hocuspocus may open the document."""
+    """Encodes the message that admits a Hocuspocus provider to a document."""
     return b"\x02\x02" + pack_text("read-write" if may_write else "readonly")
 
 
 def saved(*, is_saved: bool) -> bytes:
-    """Whether a change is where it can't be lost: one answer for each change of a provider of Hocuspocus."""
+    """Encodes whether a change is stored durably. A Hocuspocus provider gets one such message per change."""
     return pack_number(_SAVED) + pack_number(int(is_saved))
 
 
 def closed(reason: str) -> bytes:
-    """The node has closed the document, and not the connection."""
+    """Encodes the message that closes one document but keeps the connection."""
     return pack_number(_CLOSE) + pack_text(reason)
 
 
 STILL_HERE: Final = pack_text("") + presence(b"\x00")
-"""Keeps a provider of Hocuspocus from taking a quiet node for a lost one: nobody's presence at a document with no name.
+"""The keepalive for Hocuspocus providers: an empty presence update for a document with an empty name.
 
-Not a ping of one byte, which only providers from version 4 on can read; others fail at it, and their program with them.
+The one-byte ping is not used, because providers before version 4 fail on it and crash their program.
 """

@@ -1,8 +1,8 @@
-"""One document that is open here: its copy for answers, its participants, and the way of their changes to the disk.
+"""An open document: its in-memory copy, its participants, and the path of their changes to the disk.
 
-A change is shown to the others when it is on this node's disk, and then told as saved to its writer (`saving`). The
-changes of other nodes and other clients come by a watch, as soon as they are on the disk of one node. So the copy holds
-nothing that a restart could lose.
+Once a change is on this node's disk, it is sent to the other participants and then reported to its writer as saved
+(`saving`). Changes from other nodes and clients arrive through a watch, as soon as they are on the disk of one node.
+The copy therefore contains nothing that a restart could lose.
 """
 
 from __future__ import annotations
@@ -49,13 +49,13 @@ _LOG: Final = logging.getLogger(__name__)
 DOCUMENT_TYPE: Final = "YDocument"
 
 GONE: Final = 4410
-"""Close code: the document was deleted. Providers of y-websocket don't connect again after codes from 4400 to 4499."""
+"""Close code for a deleted document. Providers of y-websocket do not reconnect after codes from 4400 to 4499."""
 
 GOING_AWAY: Final = 1001
 
-# Changes that wait for the disk: beyond these their senders wait.
+# The limit of the changes that wait for the disk. Above it, the node stops reading from their senders.
 UNSAVED_BYTES_MAX: Final = 16 << 20
-# Changes that the mesh takes as one event, which has 8 MiB at most.
+# Limits of a batch of changes. A batch becomes one replication event, which may have at most 8 MiB.
 BATCH_MAX: Final = 256
 BATCH_BYTES_MAX: Final = 1 << 20
 
@@ -66,12 +66,12 @@ class OpenDocument:
     """A document with participants.
 
     Args:
-        make_copy: makes an empty copy.
-        pending: carries out updates of states.
-        gathering: says when the changes of all documents are written.
-        level: how many nodes have a change before it is told as saved.
-        is_reached: whether another node can be heard.
-        on_idle: is called when the last participant has left and everything is saved.
+        make_copy: creates an empty copy.
+        pending: makes the updates that wait for the write level.
+        batcher: schedules the writes of all documents together.
+        level: how many nodes must have a change before it is reported as saved.
+        is_reached: returns whether another node is reachable.
+        on_idle: called when the last participant has left and everything is saved.
     """
 
     def __init__(
@@ -100,13 +100,14 @@ class OpenDocument:
         self._saving = Saving(key, pending, level=level, is_here=lambda each: each.number in self.participants)
         self._unsaved: deque[Change] = deque()
         self._unsaved_bytes = 0
-        # The changes that are on their way to the disk, and how many of the next ones go alone: one is at fault.
+        # The batch that is being written, and how many of the next changes are written singly. A rejected batch is
+        # retried singly to find the change that caused the rejection.
         self._writing: list[Change] = []
         self._alone = 0
         self._is_skipped = False
         self._may_be_lost = False
-        # While changes of ours are under way, a watch may not show them: they are on no disk, and their writers would
-        # take them for saved.
+        # Cleared during a write. The watch waits for it, because it could otherwise send changes that are not on disk
+        # yet, and their writers would consider them saved.
         self._is_written = asyncio.Event()
         self._is_written.set()
         self._has_room = asyncio.Event()
@@ -124,39 +125,40 @@ class OpenDocument:
         await asyncio.shield(self._is_read)
 
     def join(self, participant: Participant) -> None:
-        """A provider takes part."""
+        """Adds a participant."""
         self.participants[participant.number] = participant
 
     def leave(self, participant: Participant) -> None:
-        """A provider has gone."""
+        """Removes a participant and its presence."""
         if self.participants.pop(participant.number, None) is not None:
             self.presence.leave(participant.number)
             self._rest()
 
     def close(self) -> None:
-        """Ends the writes of the document, and the watch of it."""
+        """Stops waiting for write levels, and ends the document's watch."""
         self._saving.close()
         self._following.cancel()
 
     # --- providers
 
     def greet(self, participant: Participant) -> None:
-        """Asks a provider for the changes that this node lacks, and tells it which editors take part.
+        """Asks a provider for the changes that this node lacks, and sends it the presence of the other editors.
 
-        One of Hocuspocus that may only read is asked, too: it counts its own changes until it hears of them.
+        A read-only Hocuspocus provider is asked too, because it counts its changes as unsynced until it gets a
+        response.
         """
         if participant.may_write or participant.key is not None:
             participant.send(messages.ask(self._copy.state_vector()))
         self.show_presence(participant)
 
     def show_presence(self, participant: Participant) -> None:
-        """Tells a provider which editors take part."""
+        """Sends a provider the presence of all other editors."""
         states = [state for state in self.presence.states() if self.presence.owner(state.client) != participant.number]
         if states:
             participant.send(messages.presence(pack_states(states)))
 
     def tell_presence(self) -> None:
-        """Tells all providers which editors came, changed or left. Complexity: O(participants · changed clients)."""
+        """Sends all providers the presence changes since the last call. O(participants · changed clients)."""
         for owner, state in self.presence.take_own():
             if owner in self.participants:
                 self.participants[owner].send(messages.presence(pack_states([state])))
@@ -174,7 +176,7 @@ class OpenDocument:
                 participant.send(messages.presence(pack_number(len(others)) + b"".join(others)))
 
     def answer(self, participant: Participant, state_vector: bytes) -> Wait | None:
-        """Sends a provider the changes that it lacks; if they are many, the `Wait` that is returned does."""
+        """Sends a provider the changes that it lacks. If they are large, returns a `Wait` that sends them instead."""
         update = self._copy.missing(state_vector)
         if len(update) > PART_BYTES_MAX:
             return partial(self._answer_in_parts, participant, state_vector)
@@ -183,28 +185,28 @@ class OpenDocument:
         return None
 
     async def _answer_in_parts(self, participant: Participant, state_vector: bytes) -> None:
-        """Sends a long answer: changes first, since a provider takes itself for up to date with the answer."""
+        """Sends a large sync response in parts. The response type comes last, because it marks a provider as synced."""
         *parts, last = await self._parts.missing(self._copy, state_vector)
         for part in (*parts, last):
             self._told.add(part)
         participant.send(*map(messages.change, parts), messages.answer(last))
 
     def drop(self, participant: Participant, update: bytes) -> None:
-        """Tells a provider that may only read whether all that it has is in the document.
+        """Discards an update from a read-only provider, and reports whether the document already contains it.
 
         Raises:
-            CodecError: it is no change.
+            CodecError: the bytes are not a valid update.
         """
         if participant.key is not None:
             participant.send(messages.saved(is_saved=self._copy.has(update)))
 
     def write(self, participant: Participant, update: bytes) -> Wait | None:
-        """Takes a change; a `Wait` before the next one is taken, if too many changes wait for the disk.
+        """Queues a change for writing. Returns a `Wait` if too many changes are waiting for the disk.
 
         Raises:
-            CodecError: the bytes are no change.
+            CodecError: the bytes are not a valid update.
         """
-        # An echo brings nothing, and is answered when the change that it repeats is on this disk, too.
+        # An echo is not written again. It is queued empty, so that it is acknowledged in order after a commit.
         *parts, last = [b""] if update in self._told else split(update, BATCH_BYTES_MAX)
         if not (self._unsaved or self._writing):
             self._batcher.wake(self._save)
@@ -219,7 +221,7 @@ class OpenDocument:
     # --- the mesh
 
     def _save(self) -> None:
-        """Writes the next changes; those behind them follow when these are on the disk."""
+        """Writes the next batch of changes. The following batch starts when this one is on disk."""
         batch = self._writing = self._next_batch()
         self._is_written.clear()
         entry = self._engine.replica.read(self.key)
@@ -228,7 +230,7 @@ class OpenDocument:
         update = Update(self.key, operations, wants_value=False)
         self._batcher.update(update, self._written, by=batch[0].writer.principal)
         self._is_skipped = entry is not None and entry.version == version
-        if self._is_skipped and self._watch is not None:  # others hear of it below
+        if self._is_skipped and self._watch is not None:  # `_answer` sends this change to the other editors
             self._watch.skip(version)
 
     def _next_batch(self) -> list[Change]:
@@ -242,10 +244,10 @@ class OpenDocument:
         return batch
 
     def _written(self, failure: CallFailure | None) -> None:
-        """Changes are on the disk, or were refused."""
+        """Handles the result of a write: the batch is on disk, or it failed."""
         batch, self._writing = self._writing, []
         self._is_written.set()
-        if failure is not None and self._is_skipped:  # it was made, and will show if it gets to the disk after all
+        if failure is not None and self._is_skipped:  # it was applied, and must appear if it still reaches the disk
             self._may_be_lost = True
             self._engine.watches.changed(self.key)
             self._engine.wake()
@@ -271,23 +273,23 @@ class OpenDocument:
             for change in batch:
                 if change.update:
                     self._show(change.update, writer=change.writer)
-        except BaseException as error:  # a panic of the library is no `Exception`
+        except BaseException as error:  # a panic in the Rust library is not an `Exception`
             self._fail(error)
         else:
             self._saving.written(batch)
 
     def _show(self, update: bytes, writer: Participant | None = None) -> None:
-        """Takes a change that the mesh has, and passes its new parts on."""
+        """Applies a stored change to the copy, and sends its new parts to all participants except the writer."""
         made = self._copy.apply(update)
         if made is None:
             return
         if not self._is_read.done():
-            return  # a provider that waits for the copy asks for the whole
+            return  # providers that wait for the copy will request all of it
         self._told.add(made)
         send_all([each for each in self.participants.values() if each is not writer], messages.change(made))
 
     async def _follow(self) -> None:
-        """Takes the changes of other nodes and clients, until the document ends."""
+        """Applies the changes of other nodes and clients, until the document is closed."""
         selection = Selection(system=self.key.system, key=self.key.key, type_name=DOCUMENT_TYPE)
         stream = None
         try:
@@ -305,14 +307,14 @@ class OpenDocument:
                     self._is_read.set_result(None)
         except asyncio.CancelledError:
             raise
-        except BaseException as error:  # a panic of the library is no `Exception`
+        except BaseException as error:  # a panic in the Rust library is not an `Exception`
             self._fail(error)
         finally:
             if stream is not None:
                 stream.close()
 
     def _fail(self, error: BaseException) -> None:
-        """Has all editors come again, to a fresh copy."""
+        """Closes the document and disconnects all editors, so that they reconnect to a fresh copy."""
         is_known = isinstance(error, WatchEnded | WatchRefused)
         if not is_known:
             logs.event(_LOG, logging.ERROR, "document.failed", exc_info=error)
@@ -345,10 +347,10 @@ class OpenDocument:
 
 
 def _refuse(participant: Participant, failure: CallFailure) -> None:
-    """Ends the connection of a provider whose change is not saved: it comes again with it, where that is of use."""
+    """Disconnects a provider whose change was not saved. The close code requests a retry if one could succeed."""
     if failure.code not in _REFUSALS:
         participant.close(RESET, f"not saved: {failure.message}")
     elif failure.message.startswith(DOCUMENT_TYPE):
-        participant.close(FORBIDDEN, failure.message)  # in the words of the data type: it is no update, or a clash
+        participant.close(FORBIDDEN, failure.message)  # from the data type: an invalid update, or a client id clash
     else:
         participant.close(TOO_BIG, failure.message)

@@ -1,4 +1,4 @@
-"""One provider at one document: how a document speaks to an editor, whichever protocol that one has."""
+"""A participant is one provider at one document. It hides the differences between the two protocols."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ class Participant:
     """One provider at one document.
 
     Attributes:
-        connection: of this provider, and maybe of others.
-        key: stands in front of each message, in the protocol of Hocuspocus; None in that of y-websocket.
-        may_write: whether its changes count.
-        principal: the identity with which the provider was let in.
-        number: of this participant; no other one of this run has it.
+        connection: the provider's connection, which it may share with other providers.
+        key: the prefix of each Hocuspocus message; None for y-websocket.
+        may_write: whether the provider's changes are accepted.
+        principal: the identity with which the provider was admitted.
+        number: identifies the participant within this process.
     """
 
     connection: Connection
@@ -40,14 +40,14 @@ class Participant:
     number: int = field(default_factory=lambda: next(_NUMBERS))
 
     def send(self, *contents: bytes) -> None:
-        """Sends messages about the document, as one: a reader that is slow gets all of them or none."""
+        """Sends messages about the document in one write, so that a slow reader gets all of them or none."""
         key = b"" if self.key is None else pack_text(self.key)
         self.connection.write(b"".join(frame_of(key + each) for each in contents))
 
     def saved(self, update: bytes) -> None:
-        """Tells that a change of this provider is where it can't be lost.
+        """Reports that a change from this provider is stored durably.
 
-        Hocuspocus has a message for it. A provider of y-websocket takes a change for safe when it comes back.
+        Hocuspocus has a message for this. A y-websocket provider gets its own change back as the confirmation.
         """
         self.send(messages.change(update) if self.key is None else messages.saved(is_saved=True))
 
@@ -57,7 +57,7 @@ class Participant:
 
 
 def send_all(participants: Iterable[Participant], message: bytes) -> None:
-    """Sends a message about their document to some: for providers of y-websocket it is made once."""
+    """Sends a message to several participants of a document. The y-websocket frame is built only once."""
     frame = frame_of(message)
     for participant in participants:
         if participant.key is None:

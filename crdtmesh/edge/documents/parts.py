@@ -1,7 +1,7 @@
-"""A large document in parts, so that an editor that opens it over a slow line hears a whole message every few seconds.
+"""Splits a large document into parts, so that an editor on a slow network receives a message every few seconds.
 
-Providers take a node for lost that has said none for 30 s, and begin anew: 5 MB in one message never arrive over
-1 Mbit/s. A single value, such as a picture, is one part.
+A provider reconnects after 30 s without a complete message, so 5 MB in one message would never arrive at 1 Mbit/s. A
+single value, such as a picture, is not split.
 """
 
 from __future__ import annotations
@@ -15,14 +15,17 @@ if TYPE_CHECKING:
     from crdtmesh.crdts.yjs.library.document import Document
 
 PART_BYTES_MAX: Final = 512 * 1024
-"""About: 4 s over 1 Mbit/s, and 28 s over 150 kbit/s."""
+"""A part takes about 4 s at 1 Mbit/s, and 28 s at 150 kbit/s."""
 
 _NOTHING: Final = b"\x00"
 """The state vector of an empty document."""
 
 
 class Parts:
-    """Cuts the changes that providers lack. The parts for new ones are kept: cutting is slow and they come together."""
+    """Splits the changes that providers lack.
+
+    The parts of the whole document are cached, because splitting is slow and new editors often arrive together.
+    """
 
     __slots__ = ("_copy", "_state_vector", "_whole")
 
@@ -32,7 +35,7 @@ class Parts:
         self._whole: list[bytes] = []
 
     async def missing(self, copy: Document, state_vector: bytes) -> list[bytes]:
-        """The updates that a document of another state vector lacks. Complexity: O(their size), in a thread."""
+        """Returns the updates that a document with this state vector lacks. O(their size), in a thread."""
         if state_vector != _NOTHING:
             return await asyncio.to_thread(split, copy.missing(state_vector), PART_BYTES_MAX)
         since = copy.missing(self._state_vector) if copy is self._copy else None

@@ -1,18 +1,20 @@
-"""Presence at one document, on all nodes: the states of clients that count, and those that others are to hear of.
+"""Presence in one document, across all nodes: the current state of each client, and the changes to send. No I/O.
 
-Providers send back all that they hear of each other, also that somebody has gone. So a client id belongs to the owner
-that brought it first, a connection here or another node, for as long as that owner is there: states that others send
-for the id change nothing. A client may come again by another connection, also at another node, when its owner has gone.
+Providers echo everything they receive about each other, including that a client has left. Each client id therefore has
+an owner: the local connection or the other node that introduced it. While the owner is present, states that others send
+for the id are ignored. Once the owner is gone, the client may return on another connection or another node.
 
-A client is there for as long as its connection. Browsers let the timers of hidden pages rest, so the node renews for
-them the states that others forget after 30 s. It does so as well when somebody comes: a provider that loses a
-connection forgets the others and not their clocks, and takes later ones only.
+A client is present for as long as its connection is. Providers drop a state after 30 s without renewal, and browsers
+throttle the timers of hidden pages, so the node renews states on the clients' behalf by incrementing their clocks. It
+also renews them when a client joins: a provider that lost its connection forgets the other clients but keeps their
+clocks, and accepts only higher clocks.
 
-A renewed clock is one step ahead of the client's own, so the client is told its own state with it. It takes that if it
-has changed nothing meanwhile, and else is there already. Two steps would overwrite a change that is under way; so
-would another window of the same browser, which passes on the states that it hears. Hence one step at each `sweep`.
+After a renewal the node's clock is ahead of the client's own, so the node sends the client its own state with the next
+clock. The client adopts that clock if it has changed nothing meanwhile, and otherwise has already reached it. Advancing
+by two would overwrite a change in flight, either directly or through another window of the same browser, which forwards
+the states that it receives. The client's clock is therefore advanced by only one per `sweep`.
 
-Changes gather until they are taken, and only the last one of each client is told: a flood costs its sender. No I/O.
+Changes accumulate until they are taken, and only the last state of each client is sent, so a flood is not amplified.
 """
 
 from __future__ import annotations
@@ -26,20 +28,21 @@ from crdtmesh.edge.documents.awareness import GONE, ClientState
 Owner: TypeAlias = int | str
 """The source of a client id: the number of a connection of this node, or the name of another node."""
 
-# Editors forget a client of which they have heard nothing for 30 s.
+# How often a state is renewed. Editors drop a client after 30 s without an update.
 RENEWAL_NS: Final = 12_000_000_000
 
-# Of a client at another node. With a sweep every two seconds, one that vanished is gone within 30 s everywhere.
+# How long a client of another node may go without renewal. With a sweep every two seconds, a client that vanished is
+# gone everywhere within 30 s.
 SILENCE_NS_MAX: Final = 27_000_000_000
 
-# Longer than an echo is under way.
+# How long a client that has left is remembered. This is longer than any echo is in flight.
 REMEMBERED_NS: Final = 60_000_000_000
 
 CLIENTS_MAX: Final = 1_000
-"""Client ids of one document, those included that have gone a minute ago."""
+"""The limit of client ids in one document, including clients that left within the last minute."""
 
 OWN_CLIENTS_MAX: Final = 64
-"""Client ids of one connection. An editor has one; a server that speaks for its users has some."""
+"""The limit of client ids on one connection. An editor has one; a server that relays for its users has several."""
 
 
 @dataclass(slots=True)
@@ -47,12 +50,12 @@ class _Client:
     """The record of a client.
 
     Attributes:
-        state: the last one, with the clock that others hear.
-        heard: the last clock that its owner had for it.
-        owner: the connection or node that brought the client; the last one that did, for a client that has gone.
-        is_itself: whether it is the provider at the other end of its connection, which speaks of itself first.
-        seen_ns: when others heard of it last.
-        offered: the last clock with which it was told its own state.
+        state: the latest state, with the clock that is sent to others.
+        heard: the latest clock that the owner sent for this client.
+        owner: the connection or node that introduced the client. It is kept after the client has left.
+        is_itself: whether the client is the connection's own provider, which always sends its own state first.
+        seen_ns: when the state was last changed or renewed.
+        offered: the latest clock with which the client was sent its own state.
     """
 
     state: ClientState
@@ -68,15 +71,15 @@ class _Client:
 
     @property
     def is_behind(self) -> bool:
-        """Whether others hear a later clock than a provider has for itself."""
+        """Whether the clock that others see is ahead of the provider's own clock."""
         return self.is_itself and max(self.heard, self.offered) < self.state.clock
 
 
 class Presence:
-    """The presence at one document.
+    """The presence in one document.
 
     Args:
-        is_reached: whether another node can be heard. The clients of one that can't may go on here.
+        is_reached: returns whether another node is reachable. Clients of an unreachable node may reconnect here.
     """
 
     __slots__ = ("_clients", "_has_come", "_is_reached", "_own", "_untold", "_untold_elsewhere")
@@ -84,17 +87,17 @@ class Presence:
     def __init__(self, is_reached: Callable[[str], bool]) -> None:
         self._is_reached = is_reached
         self._clients: dict[int, _Client] = {}
-        # Clients whose last state is to be told to connections here, and to other nodes.
+        # Clients whose latest state must be sent to local connections, and to other nodes.
         self._untold: dict[int, None] = {}
         self._untold_elsewhere: dict[int, None] = {}
-        # Clients here that are to hear their own state, with the next clock.
+        # Local clients that must be sent their own state with the next clock.
         self._own: dict[int, None] = {}
         self._has_come = False
 
     def take(self, owner: Owner, states: Iterable[ClientState], *, now_ns: int) -> bool:
-        """Takes states from a connection or another node; whether a client has come by a connection.
+        """Applies states from a connection or another node. Returns True if a client joined on a local connection.
 
-        Complexity: O(states), and O(clients) for a client that comes.
+        Complexity: O(states), and O(clients) for each client that joins.
         """
         has_come = False
         for state in states:
@@ -104,7 +107,7 @@ class Presence:
                 if state.clock < known.heard or (state.clock == known.heard and state.text != GONE):
                     continue
                 if isinstance(owner, int) and state.text == known.state.text and state.clock <= known.state.clock:
-                    known.heard = state.clock  # it goes on from our clock
+                    known.heard = state.clock  # the client has adopted our clock
                     continue
             else:
                 if state.text == GONE or not self._may_come(owner, known):
@@ -113,7 +116,7 @@ class Presence:
                 has_come = has_come or isinstance(owner, int)
                 speaks = known is not None and known.is_there and isinstance(known.owner, int)
                 if known is not None and speaks and state.clock <= known.state.clock:
-                    # Another window passed on the state that this one sends a little later by itself.
+                    # Another window forwarded this state before the client itself sent it. Transfer the ownership.
                     known.owner, known.is_itself = owner, True
                     continue
             clock = state.clock if known is None else max(known.state.clock + 1, state.clock)
@@ -122,26 +125,26 @@ class Presence:
         return has_come
 
     def renew(self) -> None:
-        """A newcomer may have forgotten the clients of this node: with the next sweep all hear of them."""
+        """Makes the next sweep renew all local clients, because a provider that joined may have forgotten them."""
         self._has_come = True
 
     def tell_elsewhere(self) -> None:
-        """Has other nodes hear of the clients of this one: one of them wants to know."""
+        """Queues the states of all local clients for other nodes, because a node has requested them."""
         for number, client in self._clients.items():
             if client.is_there and isinstance(client.owner, int):
                 self._untold_elsewhere[number] = None
 
     def leave(self, owner: Owner) -> None:
-        """A connection has ended: its clients have gone, unless they come again."""
+        """Marks the clients of a closed connection as gone."""
         for client in self._clients.values():
             if client.owner == owner and client.is_there:
                 self._lose(client)
 
     def sweep(self, *, now_ns: int) -> None:
-        """Renews the clients of this node, lets those go that their node has forgotten, and forgets those long gone.
+        """Renews local clients, expires remote clients that were not renewed, and forgets clients that left long ago.
 
-        To be called every some seconds: a change that a client sends before it hears a state has to come before the
-        next sweep.
+        Call this every few seconds. The interval must be long enough that a change which a client sent before it
+        received its renewed state arrives before the next sweep.
         """
         has_come, self._has_come = self._has_come, False
         for number, client in list(self._clients.items()):
@@ -161,26 +164,26 @@ class Presence:
                 self._lose(client)
 
     def states(self) -> list[ClientState]:
-        """The states of all clients that are there."""
+        """Returns the states of all present clients."""
         return [client.state for client in self._clients.values() if client.is_there]
 
     def owner(self, number: int) -> Owner | None:
-        """The connection or node that brought a client; None for one that nobody knows."""
+        """Returns the connection or node that introduced a client, or None if the client is unknown."""
         client = self._clients.get(number)
         return None if client is None else client.owner
 
     def take_untold(self) -> list[ClientState]:
-        """The states that connections here are to hear, emptied; each but its own client's."""
+        """Returns and clears the states to send to local connections. Do not send a state to its own owner."""
         untold, self._untold = self._untold, {}
         return [self._clients[number].state for number in untold if number in self._clients]
 
     def take_untold_elsewhere(self) -> list[ClientState]:
-        """The states that other nodes are to hear, emptied: each node speaks for its own connections."""
+        """Returns and clears the states to send to other nodes. Each node sends only its own clients' states."""
         untold, self._untold_elsewhere = self._untold_elsewhere, {}
         return [self._clients[number].state for number in untold if number in self._clients]
 
     def take_own(self) -> list[tuple[int, ClientState]]:
-        """The states that connections are to hear of their own clients so that these go on from our clocks, emptied."""
+        """Returns and clears the states to send to their own connections, so that the clients adopt our clocks."""
         own, self._own = self._own, {}
         return [
             (client.owner, client.state._replace(clock=client.offered))
@@ -198,9 +201,9 @@ class Presence:
             self._untold_elsewhere[number] = None
 
     def _may_come(self, owner: Owner, known: _Client | None) -> bool:
-        """Whether somebody may bring a client: one that is new, has gone, or came by a node that is out of reach.
+        """Whether `owner` may introduce a client: one that is new, has left, or belongs to an unreachable node.
 
-        Another window of its browser may have heard of it first, and have spoken for it until now.
+        A provider may also claim its own id from another window of its browser, which forwarded its state first.
         """
         if known is not None and known.is_there:
             if isinstance(known.owner, str):
@@ -209,10 +212,10 @@ class Presence:
         if isinstance(owner, str):
             return known is not None or len(self._clients) < CLIENTS_MAX
         if known is not None:
-            return known.owner == owner or self._is_silent(owner)  # else it is an echo
+            return known.owner == owner or self._is_silent(owner)  # otherwise it is an echo
         own = sum(client.owner == owner for client in self._clients.values())
         return own < OWN_CLIENTS_MAX and len(self._clients) < CLIENTS_MAX
 
     def _is_silent(self, owner: Owner) -> bool:
-        """Whether somebody is a connection here that has brought no client yet."""
+        """Whether `owner` is a local connection that has not introduced any client yet."""
         return isinstance(owner, int) and all(client.owner != owner for client in self._clients.values())

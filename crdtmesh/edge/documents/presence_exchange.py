@@ -1,8 +1,8 @@
-"""Presence between nodes: the states of each node's own editors, as messages of a channel that are never stored.
+"""The exchange of presence between nodes, as messages on a topic. They are never stored.
 
-A node speaks for its own connections only. The changes within `INTERVAL_S` leave as one message, so a flood at one
-node costs the others some messages a second. A message that is lost is made good by the next one: a node renews its
-clients every 12 seconds. A node that opens a document asks for the states of the other nodes' editors.
+A node publishes only the states of its own editors. All changes within `documents.INTERVAL_S` are sent as one message,
+so a flood at one node causes about 20 messages per second. A lost message is repaired by a later one, because a node
+renews its clients every 12 seconds. A node that opens a document requests the states of the other nodes' editors.
 """
 
 from __future__ import annotations
@@ -18,28 +18,28 @@ from crdtmesh.runtime.messages import ChannelMessage
 from crdtmesh.runtime.messaging.subscribers import Topic
 
 TOPIC: Final = Topic(MESH_SYSTEM, "document presence")
-"""Nobody but nodes publishes in the mesh's own system."""
+"""The presence topic. Only nodes can publish in the mesh's own system."""
 
 MESSAGE_BYTES_SOFT: Final = 64 * 1024
-"""A message is closed at this size; the states of one document may make it larger."""
+"""A new message is started above this size. The states of a single document may exceed it."""
 
 _TYPE: Final = "crdtmesh/presence"
 _ASKS: Final = 1
 
 
 class Name(NamedTuple):
-    """Which document."""
+    """The name of a document."""
 
     system: str
     key: str
 
 
 class PresenceUpdate(NamedTuple):
-    """A node's news of presence at a document.
+    """A node's presence changes for one document.
 
     Attributes:
-        states: of its own editors, those that changed.
-        asks: the node wants to hear of all others.
+        states: the changed states of the node's own editors.
+        asks: whether the node requests the states of all other editors.
     """
 
     states: list[ClientState]
@@ -47,7 +47,7 @@ class PresenceUpdate(NamedTuple):
 
 
 def pack_news(node: str, news: Mapping[Name, PresenceUpdate]) -> Iterator[ChannelMessage]:
-    """The messages that say this."""
+    """Encodes a node's presence changes as one or more messages."""
     packed = bytearray()
     publisher = ActorAddress(MESH_SYSTEM, node)
     for name, (states, asks) in news.items():
@@ -61,7 +61,7 @@ def pack_news(node: str, news: Mapping[Name, PresenceUpdate]) -> Iterator[Channe
 
 
 def read_news(message: ChannelMessage) -> tuple[str, dict[Name, PresenceUpdate]]:
-    """The node that sent a message, and its news by document.
+    """Returns the node that sent a message, and its presence changes by document.
 
     Raises:
         Malformed: the message can't be read.

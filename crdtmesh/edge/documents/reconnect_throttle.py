@@ -1,7 +1,7 @@
-"""Refused editors: some are kept for a while, since their providers come back as soon as a connection ends.
+"""Throttles refused editors by holding their connections open, because providers reconnect as soon as one closes.
 
-Those of y-websocket before 3.1 do so eight times a second, regardless of the reason, and for ever. One whose connection
-is not even made waits up to 2.5 s. So the more there are, the less is done for each.
+Providers of y-websocket before 3.1 reconnect eight times a second, forever, whatever the reason. If the handshake
+itself fails, they wait up to 2.5 s. So the more editors are being refused, the less work is done for each.
 """
 
 from __future__ import annotations
@@ -10,17 +10,17 @@ import asyncio
 from typing import Final
 
 HOLD_S: Final = 5.0
-"""How long a connection is kept on which nothing is served."""
+"""How long a refused connection is held open."""
 
 HELD_MAX: Final = 64
-"""Pages with an old ticket that one application has open. Further ones are told the reason, and closed at once."""
+"""The limit of held connections: enough for one application's stale pages. Others get the reason and are closed."""
 
 NOTIFIED_MAX: Final = 4 * HELD_MAX
-"""Of those within `HOLD_S`, how many are told the reason at all; further connections are not made."""
+"""The limit of editors that get the reason within `HOLD_S`. Further editors are refused at the handshake."""
 
 
 class ReconnectThrottle:
-    """Those of the last seconds."""
+    """Counts the editors that were refused within the last `HOLD_S` seconds."""
 
     __slots__ = ("_count",)
 
@@ -29,11 +29,11 @@ class ReconnectThrottle:
 
     @property
     def are_many(self) -> bool:
-        """Whether an editor that is to be refused is better not let in before."""
+        """Whether further editors should be refused at the handshake."""
         return self._count >= NOTIFIED_MAX
 
     def add(self) -> float:
-        """Notes one; for how many seconds its connection is kept."""
+        """Records a refusal. Returns how many seconds to hold its connection open."""
         self._count += 1
         asyncio.get_running_loop().call_later(HOLD_S, self._forget)
         return HOLD_S if self._count <= HELD_MAX else 0.0

@@ -1,7 +1,7 @@
-"""Save notices: a change is saved when it is on this node's disk, or on as many nodes as the settings ask for.
+"""Save notices: a change is saved when it is on this node's disk, or on as many nodes as the settings require.
 
-A level that is not reached in time is asked for again for as long as the editor stays: its change is here and spreads,
-so there is nothing to send once more.
+If the level is not reached in time, the node keeps waiting for as long as the editor stays connected. The change is
+already stored here and is being replicated, so the editor need not resend it.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from crdtmesh.runtime.messages import CallFailure
 
 
 class Change(NamedTuple):
-    """An update on its way to the disk.
+    """An update that is being written to disk.
 
     Attributes:
         writer: the provider that sent it.
-        update: the update, or a part of it; empty for one that the document has.
-        whole: the update as the writer has sent it; None for a part that others follow.
+        update: the update, or a part of it; empty if the document already has it.
+        whole: the update as the writer sent it; None for every part except the last.
     """
 
     writer: Participant
@@ -34,12 +34,12 @@ class Change(NamedTuple):
 
 
 class Saving:
-    """Tells the writers of one document which changes are saved.
+    """Notifies the writers of one document when their changes are saved.
 
     Args:
-        pending: asks for the level.
-        level: how many nodes have to have a change.
-        is_here: whether a provider still waits.
+        pending: makes the update that waits for the level.
+        level: how many nodes must have a change.
+        is_here: returns whether a participant is still connected.
     """
 
     def __init__(
@@ -53,7 +53,7 @@ class Saving:
         self._task: asyncio.Task[None] | None = None
 
     def written(self, changes: list[Change]) -> None:
-        """These are on this node's disk."""
+        """Takes changes that are on this node's disk, and notifies their writers once the level is reached."""
         if self._level.is_local:
             _tell(changes)
             return
@@ -62,12 +62,12 @@ class Saving:
             self._task = asyncio.create_task(self._reach())
 
     def close(self) -> None:
-        """Nobody waits any more."""
+        """Stops waiting for the level."""
         if self._task is not None:
             self._task.cancel()
 
     async def _reach(self) -> None:
-        # Without operations the update waits until the others have the changes that it saw.
+        # An update without operations just waits until enough nodes have the entry's current state.
         update = Update(self._key, (), level=self._level, wants_value=False)
         while self._waiting:
             asked, self._waiting = self._waiting, []

@@ -1,4 +1,4 @@
-"""A visit: one editor's connection opens, writes and leaves documents, in the protocol of y-websocket or Hocuspocus."""
+"""An editor session: the documents that one connection opens, writes and leaves, by y-websocket or Hocuspocus."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ from crdtmesh.edge.documents.reconnect_throttle import ReconnectThrottle
 from crdtmesh.edge.grpc_api.call_guard import MALFORMED, OnRejected
 
 AUTH_TIMEOUT_S: Final = 15.0
-"""How long a provider of Hocuspocus may take to show its ticket."""
+"""How long a Hocuspocus provider may take to present its ticket."""
 
 PARTING_S: Final = 5.0
-"""An editor that has a document open answers the node's question within this time."""
+"""How long a document stays open after a close message. Another editor with the same key responds within this time."""
 
-# Documents of one connection, as Hocuspocus has it.
+# The limit of documents on one connection, as in Hocuspocus.
 DOCUMENTS_EACH_MAX: Final = 100
 
 NO_LIBRARY: Final = "this node lacks a library for documents: pip install 'crdtmesh[text]', then start it again"
@@ -51,13 +51,13 @@ class EditorSession:
         self._authorizer = authorizer
         self._connection = connection
         self._on_rejected = on_rejected
-        # By the key of Hocuspocus; the one document of y-websocket has None.
+        # Open documents by their Hocuspocus key. The single document of y-websocket has the key None.
         self._open: dict[str | None, tuple[Participant, OpenDocument]] = {}
-        # Keys of documents that were refused here; further messages for them don't identify the editor.
+        # Keys of refused documents. Further sync requests for them do not start another authentication.
         self._refused: set[str] = set()
-        # Keys of documents that one editor has left, each with the end of the time in which another one may speak.
+        # Keys of documents that an editor has closed, each with a timer that any further message for it cancels.
         self._parting: dict[str | None, asyncio.TimerHandle] = {}
-        # Keys of documents that are not open, for which a change has come.
+        # Keys of documents for which a change arrived while they were not open.
         self._early: set[str] = set()
         self._rights = contextlib.ExitStack()
         self._refusals = refusals
@@ -65,12 +65,12 @@ class EditorSession:
         self.is_unauthenticated = True
 
     def check_authenticated(self) -> None:
-        """The editor has had its time to identify itself."""
+        """Closes the connection unless the editor was admitted to a document. Called after `AUTH_TIMEOUT_S`."""
         if not self._is_admitted:
             self._connection.close(TOO_LATE, "a document expected on this connection")
 
     def end(self) -> None:
-        """The connection has ended."""
+        """Leaves all documents, because the connection has ended."""
         self._rights.close()
         for key in [*self._open]:
             self._leave(key)
@@ -82,9 +82,9 @@ class EditorSession:
             self._documents.leave(document, participant)
 
     def _part(self, key: str) -> None:
-        """An editor leaves a document. Another one may have it open under the same key, and is asked to say so.
+        """Handles a close message. The document stays open if another editor with the same key responds in time.
 
-        A page that makes its editor twice, as React does, sends the first one's farewell behind the second one's token.
+        If a page creates its editor twice, as React does, the first editor's close follows the second editor's token.
         """
         if key in self._open and key not in self._parting:
             participant, document = self._open[key]
@@ -97,7 +97,7 @@ class EditorSession:
             timer.cancel()
 
     async def enter(self, key: str | None, name: Name, token: str = "") -> bool:
-        """Opens a document, or tells why not; whether it is open."""
+        """Opens a document, or sends the reason for refusing it. Returns True if it is open."""
         try:
             self.is_unauthenticated = False
             may_write = self._authorizer.admit(name, token)
@@ -133,7 +133,7 @@ class EditorSession:
             asyncio.get_running_loop().call_later(self._refusals.add(), self._connection.close, code, reason)
 
     def take_plain(self, data: bytes) -> Wait | None:
-        """Takes a message of y-websocket."""
+        """Handles a y-websocket message."""
         wait = None
         try:
             for message in messages.read_all(data):
@@ -143,7 +143,7 @@ class EditorSession:
         return wait
 
     def take_keyed(self, data: bytes) -> Wait | None:
-        """Takes a message of Hocuspocus."""
+        """Handles a Hocuspocus message."""
         try:
             found = messages.read_keyed(data)
             return None if found is None else self._take_one(*found)
@@ -160,12 +160,12 @@ class EditorSession:
             return None
         self._stay(key)
         if isinstance(message, messages.SyncRequest) and not (key in self._open or key in self._refused):
-            # Providers before version 3 that have no token say nothing of it, and begin with their question.
+            # Providers before version 3 send no auth message if they have no token, and begin with the sync request.
             return self._begin(key, messages.Token(""), message)
         return self._take(key, message)
 
     def _begin(self, key: str, token: messages.Token, question: messages.SyncRequest | None = None) -> Wait | None:
-        """Opens a document of Hocuspocus, and answers the question that came with the opening."""
+        """Returns a step that opens a Hocuspocus document, and answers the sync request if one came with it."""
         if len(self._open) >= DOCUMENTS_EACH_MAX:
             self._refuse(key, FORBIDDEN, f"{DOCUMENTS_EACH_MAX} documents are open on this connection")
             return None
@@ -201,10 +201,11 @@ class EditorSession:
         return None
 
     def _take_early(self, key: str) -> None:
-        """A change has come for a document that is not open.
+        """Handles a change for a document that is not open.
 
-        A provider that is about to show its token says it again behind that, by the sync that it begins then. One that
-        takes the document for open is told to begin anew: its text would look saved, and be lost with the page.
+        If the provider is about to send its token, the sync that follows will resend the change. Otherwise it wrongly
+        believes that the document is open, and is made to reconnect: its text would look saved, but be lost when the
+        page closes.
         """
         if key not in self._refused and key not in self._early:
             self._early.add(key)

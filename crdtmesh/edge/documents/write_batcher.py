@@ -1,4 +1,4 @@
-"""Write timer of all documents. They write together, since one commit costs a node little less than ten."""
+"""Batches the writes of all documents (group commit), because one commit costs almost as much for one as for ten."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from crdtmesh.replication.update import Update
 from crdtmesh.runtime.messages import CallFailure, ReplyColumns
 
 INTERVAL_S: Final = 0.02
-"""Between two commits of all documents. A lone writer never waits; among many, 10 ms in the mean."""
+"""The minimum time between two batches. A lone writer never waits; with many writers the mean wait is 10 ms."""
 
 _Done: TypeAlias = Callable[[CallFailure | None], None]
 
 
 class WriteBatcher:
-    """Lets documents write at the same moments, and tells each when that is on the disk."""
+    """Lets all documents write at the same moments, and notifies each when its write is on disk."""
 
     __slots__ = ("_caller", "_calls", "_engine", "_last_s", "_loop", "_waiting", "_writing")
 
@@ -33,16 +33,16 @@ class WriteBatcher:
         self._last_s = 0.0
 
     def wake(self, write: Callable[[], None]) -> None:
-        """Has a document write: in this turn of the loop, or INTERVAL_S after the last ones, with all until then."""
+        """Schedules `write` for the next batch, which starts at once or `INTERVAL_S` after the previous batch."""
         self._waiting.append(write)
         if len(self._waiting) == 1:
             self._loop.call_at(self._last_s + INTERVAL_S, self._wake_all)
 
     def update(self, update: Update, done: _Done, *, by: Principal) -> None:
-        """Makes a change, at once unless an actor has to finish a turn before.
+        """Applies an update at once, unless an actor must first finish a turn.
 
         Args:
-            done: hears that it is on the disk, or why not.
+            done: called with None when the update is on disk, or with the failure.
             by: the principal that made the change.
         """
         call = next(self._calls)
@@ -52,7 +52,7 @@ class WriteBatcher:
         self._engine.woken().update(self._caller, call, update)
 
     def deliver_replies(self, columns: ReplyColumns) -> None:
-        """Takes the engine's replies; documents go on when the engine has done its turn."""
+        """Takes the engine's replies. The callbacks are deferred until the engine has finished its current pass."""
         self._loop.call_soon(self._tell, columns)
 
     def _wake_all(self) -> None:

@@ -1,4 +1,4 @@
-"""Schemas of actions that the hosts of this node have told, for clients that list actors."""
+"""The schemas of actions that this node's hosts have declared, for clients that list actors."""
 
 from __future__ import annotations
 
@@ -8,19 +8,19 @@ from typing import Final
 
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
-# Of all systems together. An action beyond the limit is called without a form of its own.
+# The limit for all systems together. A declaration that would exceed it is ignored; its actions can still be called.
 SIZE_BYTES_MAX: Final = 4 * 1024 * 1024
 
 
 class ActionSchemas:
-    """The schemas that hosts tell of their actions; the latest host of a system counts, also when it is gone."""
+    """The schemas of actions. For each system, the latest host's declaration is kept, even after that host has gone."""
 
     def __init__(self) -> None:
         self._by_system: dict[str, dict[str, list[actors_pb2.ActionSchema]]] = {}
         self._sizes: dict[str, int] = {}
 
     def tell(self, system: str, schemas: Iterable[actors_pb2.ActionSchema]) -> None:
-        """Takes those of a system from one of its hosts; one that tells nothing, an older one, changes nothing."""
+        """Replaces the schemas of a system. An empty declaration, as older hosts send it, changes nothing."""
         found: dict[str, list[actors_pb2.ActionSchema]] = {}
         for schema in filter(_is_readable, schemas):
             found.setdefault(schema.actor, []).append(schema)
@@ -30,11 +30,11 @@ class ActionSchemas:
             self._by_system[system], self._sizes[system] = found, size_bytes
 
     def of(self, system: str, actor: str) -> list[actors_pb2.ActionSchema]:
-        """Those of one actor's actions."""
+        """Returns the schemas of one actor's actions."""
         return self._by_system.get(system, {}).get(actor, [])
 
     def reads_requests(self, system: str, actor: str, action: str) -> bool:
-        """Whether an action may be called before its call has a request."""
+        """Whether an action consumes the request stream itself, so that it may start before the first request."""
         return any(each.reads_requests for each in self.of(system, actor) if each.action == action)
 
 

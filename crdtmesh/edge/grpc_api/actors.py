@@ -37,17 +37,17 @@ from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc
 from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
 
-# Of one request to delete or to stop; each takes a few milliseconds, one after the other.
+# The limit for one delete or stop request. The actors are handled sequentially, a few milliseconds each.
 ACTORS_MAX: Final = 1_000
-# Calls that are told of, where nobody says how many.
+# The default number of calls that `Calls` lists.
 OPEN_CALLS: Final = 100
-# The counterpart of `?revision=` in Spawn's HTTP.
+# The gRPC equivalent of `?revision=` in Spawn's HTTP API.
 REVISION_METADATA: Final = "crdtmesh-revision"
 
 
 @answering
 class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
-    """Calls to actors."""
+    """The `Actors` service: calls, manages and lists actors."""
 
     def __init__(
         self,
@@ -75,7 +75,7 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
         self._is_dismissed = False
 
     def dismiss(self) -> None:
-        """Has the callers of streams go on elsewhere, those that come later too."""
+        """Tells the clients of all current and future call streams to move to another node."""
         self._is_dismissed = True
         for caller in self._callers:
             caller.dismiss()
@@ -94,7 +94,7 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
     async def Invoke(  # noqa: N802
         self, request: protocol_pb2.InvocationRequest, context: CallerContext
     ) -> protocol_pb2.InvocationResponse:
-        """One call with Spawn's messages; the metadata `traceparent` of the request goes with it."""
+        """Makes one call with Spawn's messages, and passes on the request's `traceparent` header."""
         for name, value in context.invocation_metadata() or ():
             if name == tracing.TRACEPARENT and name not in request.metadata:
                 request.metadata[name] = str(value)
@@ -107,7 +107,7 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
     async def Spawn(  # noqa: N802
         self, request: protocol_pb2.SpawnRequest, context: CallerContext
     ) -> protocol_pb2.SpawnResponse:
-        """Instances of templates. A name that calls another actor is refused; Spawn's HTTP protocol takes it."""
+        """Creates instances of templates. Unlike Spawn's HTTP API, it refuses a name that another actor has."""
         spawned = self._spawn.name_taken(request, system=self._system)
         if spawned is None:
             revision = dict(context.invocation_metadata() or ()).get(REVISION_METADATA, "")
@@ -119,13 +119,13 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
     async def Watch(  # noqa: N802
         self, request: protocol_pb2.InvocationRequest, context: Context
     ) -> None:
-        """An action's answer, whenever it is another one."""
+        """Streams an action's result whenever it changes."""
         await self._watches.watch(request, context)
 
     async def Stop(  # noqa: N802
         self, request: actors_pb2.StopActorsRequest, context: Context
     ) -> actors_pb2.StopActorsResponse:
-        """Actors out of memory."""
+        """Passivates actors."""
         response = actors_pb2.StopActorsResponse()
         for actor in self._named(request.actors):
             reply = await self._pending.stop(actor)
@@ -138,13 +138,13 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
     async def Subscribe(  # noqa: N802
         self, request: actors_pb2.SubscribeRequest, context: Context
     ) -> None:
-        """The messages that are broadcast on a channel."""
+        """Streams the messages that are published on a topic."""
         await subscribe(self._engine, request, context, system=self._system)
 
     async def Publish(  # noqa: N802
         self, request: actors_pb2.PublishRequest, context: Context
     ) -> actors_pb2.PublishResponse:
-        """A message of a client. Whether all nodes keep messages is known when this one has looked for the others."""
+        """Publishes a message. A durable one waits for the node's start, which shows if all nodes support it."""
         if request.keep and self._node is not None:
             await started(self._node, context)
         await self._messages.publish(request)
@@ -153,7 +153,7 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
     async def Consume(  # noqa: N802
         self, request_iterator: AsyncIterator[actors_pb2.ConsumeBatch], context: Context
     ) -> None:
-        """One reader of a named subscription."""
+        """Serves one reader of a named subscription."""
         await self._messages.consume(request_iterator, context)
 
     async def CreateSubscription(  # noqa: N802
@@ -166,11 +166,11 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
     async def Unsubscribe(  # noqa: N802
         self, request: actors_pb2.UnsubscribeRequest, context: Context
     ) -> actors_pb2.UnsubscribeResponse:
-        """The end of a named subscription."""
+        """Deletes a named subscription."""
         return actors_pb2.UnsubscribeResponse(found=await self._messages.unsubscribe(request))
 
     def _named(self, ids: Sequence[actor_pb2.ActorId]) -> list[ActorAddress]:
-        """The actors that a request is about."""
+        """Validates the actor ids of a request and returns their addresses."""
         actors = [address_from(actor, self._system) for actor in ids]
         if not 0 < len(actors) <= ACTORS_MAX or not all(actor.system and actor.name for actor in actors):
             message = f"1 to {ACTORS_MAX} actors with system and name expected, got {len(actors)}"
@@ -180,7 +180,7 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
     async def Delete(  # noqa: N802
         self, request: actors_pb2.DeleteActorsRequest, context: Context
     ) -> actors_pb2.DeleteActorsResponse:
-        """Actors with all that is kept of them."""
+        """Deletes actors with all their stored data."""
         response = actors_pb2.DeleteActorsResponse()
         for actor in self._named(request.actors):
             found = await self._removal.delete(actor)
@@ -192,7 +192,7 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
     async def InvokeStream(  # noqa: N802
         self, request_iterator: AsyncIterator[actors_pb2.CallBatch], context: Context
     ) -> None:
-        """Many calls over one stream."""
+        """Serves many calls over one stream."""
         caller = CallStream(self._engine, context, self._access)
         self._callers.add(caller)
         if self._is_dismissed:
@@ -205,7 +205,7 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
     async def List(  # noqa: N802
         self, request: actors_pb2.ListActorsRequest, context: Context
     ) -> actors_pb2.ListActorsResponse:
-        """The actors that live nodes offer; while this one starts, its caller has half of the time for the answer."""
+        """Lists the actors that live nodes offer. Waits up to half the caller's timeout for a starting host."""
         await self._spawn.host_awaited(timeout_s=timeout_ms_of(context) / 2_000)
         times: dict[tuple[str, str], list[actors_pb2.ActionTimes]] = {}
         for (system, name, action), (calls, failed, seconds) in sorted(self._engine.action_times().items()):
@@ -231,7 +231,7 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
     async def History(  # noqa: N802
         self, request: actors_pb2.HistoryRequest, context: Context
     ) -> actors_pb2.HistoryResponse:
-        """One page of an actor's events."""
+        """Returns one page of an actor's events."""
         (named,) = self._named((request.actor,))
         return await history(
             self._engine, self._pending, request, self._engine.runtime.instances.resolve(named), context
@@ -251,13 +251,13 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
     async def Job(  # noqa: N802
         self, request: actors_pb2.JobRequest, context: Context
     ) -> actors_pb2.JobState:
-        """The state of a job."""
+        """Returns the state of a job."""
         return await job_state(self._engine, self._pending, self._access, request)
 
     async def Calls(  # noqa: N802
         self, request: actors_pb2.ListCallsRequest, context: Context
     ) -> actors_pb2.ListCallsResponse:
-        """The calls that have no reply yet."""
+        """Lists the calls in flight."""
         found, count = self._engine.woken().open_calls(request.limit or OPEN_CALLS)
         response = actors_pb2.ListCallsResponse(count=count)
         for call in found:
@@ -285,7 +285,7 @@ def _state_fields(definition: ActorDefinition | None) -> list[str]:
 
 
 class ActorHostServicer(actors_pb2_grpc.ActorHostServicer):
-    """Hosts of actors."""
+    """The `ActorHost` service, to which hosts connect."""
 
     def __init__(self, engine: Engine, schemas: ActionSchemas) -> None:
         self._engine = engine
@@ -294,5 +294,5 @@ class ActorHostServicer(actors_pb2_grpc.ActorHostServicer):
     async def Connect(  # noqa: N802
         self, request_iterator: AsyncIterator[actors_pb2.HostBatch], context: Context
     ) -> None:
-        """One host."""
+        """Serves one host until its stream ends."""
         await HostStream(self._engine, context, self._schemas).run(request_iterator)

@@ -1,11 +1,11 @@
-"""`Actors.Watch`: an action's answer, made anew whenever the actor's state changes.
+"""`Actors.Watch`: calls an action again whenever the actor's state changes, and streams the changed results.
 
-A change of the node's own copy of the state causes the call, and the actor's host makes the answer. So a watch works on
-any node, also for opaque states that live on another one. An answer is never older than the change that caused it: the
-call is made after the change.
+The trigger is a change of this node's replica of the state, and the result comes from an ordinary call. A watch
+therefore works on any node, even for an opaque actor that is active on another node. A result is never older than the
+change that triggered it, because the call is made after the change.
 
-A watch may begin and end with a change of the state, as a connection does that others should see: one action is called
-before the first answer, another one when the reader has gone, each once and with the watch's own payload.
+A watch may name two further actions, for example to show others who is connected. One is called before the first
+result, and the other when the reader has gone. Each is called once, with the watch's payload.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from crdtmesh.wire.gen.spawn.actors import protocol_pb2
 from crdtmesh.wire.tags import ON_CANCEL_METADATA, ON_OPEN_METADATA
 
 INTERVAL_MS: Final = 50
-"""Changes within so much time cause one call. It also bounds the cost of an action that changes its own state."""
+"""Changes within this interval cause only one call. This also limits the cost of an action that changes its state."""
 
 _MS_NS: Final = 1_000_000
 
@@ -36,25 +36,19 @@ _LOG: Final = logging.getLogger(__name__)
 
 
 class AnswerWatches:
-    """The watches of answers at one node.
-
-    Args:
-        api: makes the calls.
-        system: the actor system of ids that name none.
-    """
+    """The watches of action results on one node."""
 
     def __init__(self, engine: Engine, api: SpawnApi, *, system: str) -> None:
         self._engine = engine
         self._api = api
         self._system = system
-        # Calls that outlive their watch.
         self._last_calls: set[asyncio.Task[None]] = set()
 
     async def watch(self, request: protocol_pb2.InvocationRequest, context: Context) -> None:
-        """Serves one reader until it goes, a call fails, or the watch ends.
+        """Serves one reader until it disconnects, a call fails, or the watch ends.
 
         Args:
-            request: the call to make again and again.
+            request: the call to repeat.
         """
         if request.scheduled_to or getattr(request, "async"):
             message = "a watch waits for its answers; leave out async, scheduled_to"
@@ -70,7 +64,7 @@ class AnswerWatches:
                 await self._answer(_calling(request, on_open), context)
             await self._serve(stream, request, context)
         except asyncio.CancelledError:
-            # gRPC cancels the call when its client goes.
+            # gRPC cancels the call when its client disconnects.
             if on_cancel:
                 self._begin_last_call(_calling(request, on_cancel))
             raise
@@ -91,14 +85,14 @@ class AnswerWatches:
     async def _answer(
         self, request: protocol_pb2.InvocationRequest, context: Context
     ) -> protocol_pb2.InvocationResponse:
-        """The answer of one call; its failure ends the watch."""
+        """Makes one call and returns its response. A failure ends the watch."""
         invoked = await self._api.invoke(request, system=self._system)
         if invoked.failure is not None:
             raise Failed(invoked.failure.code, invoked.failure.message, invoked.failure.outcome)
         return invoked.response
 
     def _begin_last_call(self, request: protocol_pb2.InvocationRequest) -> None:
-        """Makes the last call of a watch, for which its reader does not wait."""
+        """Starts the `on_cancel` call in a background task, because the reader has gone."""
         task = asyncio.get_running_loop().create_task(self._call_last(request))
         self._last_calls.add(task)
         task.add_done_callback(self._last_calls.discard)
@@ -111,14 +105,14 @@ class AnswerWatches:
 
 
 def _taken(request: protocol_pb2.InvocationRequest, name: str) -> str:
-    """Takes an entry out of a request's metadata; empty when it is not there."""
+    """Removes and returns an entry of a request's metadata; empty if it is missing."""
     value = request.metadata.get(name, "")
     request.metadata.pop(name, None)
     return value
 
 
 def _calling(request: protocol_pb2.InvocationRequest, action: str) -> protocol_pb2.InvocationRequest:
-    """The same call to another action."""
+    """Returns a copy of a request that calls another action."""
     other = protocol_pb2.InvocationRequest()
     other.CopyFrom(request)
     other.action_name = action

@@ -1,8 +1,8 @@
-"""Guard of incoming gRPC calls: against callers that may not make them, and bytes that can't be parsed.
+"""Guards incoming gRPC calls: rejects unauthorized callers and unparsable messages.
 
-Unparsable bytes end their call as the client's mistake, and are counted. gRPC alone would report an error of the
-server, of unknown outcome, and log a traceback for each. Connections that don't speak HTTP/2 and messages above the
-limit are refused inside gRPC, and are not counted here.
+An unparsable message ends its call as a client error, and is counted. By itself, gRPC would report a server error with
+an unknown outcome, and log a traceback each time. Connections that are not HTTP/2 and messages above the size limit are
+refused inside gRPC, and are not counted here.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ from crdtmesh.wire.columns import MalformedBatch
 from crdtmesh.wire.framed import SHORTCUT_METADATA
 
 MALFORMED: Final = "malformed_message"
-# A proxy that translates for web pages passes their origin on.
+# Headers that mark a request from a web page or a proxy. A gRPC-Web proxy forwards the page's `origin`.
 _FOREIGN: Final = ("origin", *PROXY_FIELDS)
 _FOREIGN_NAMES: Final = frozenset(_FOREIGN)
 
-# (reason, detail): something that came in was refused.
+# Called with a reason and a detail when incoming data is rejected.
 OnRejected = Callable[[str, str], None]
 Behavior = Callable[[Any, Any], Awaitable[Any]]
 
@@ -39,15 +39,15 @@ class _Finder(grpc.GenericRpcHandler):  # type: ignore[misc]  # grpcio has no ty
         self._find = find
 
     def service(self, handler_call_details: Any) -> Any:
-        """The handler; None if there is none."""
+        """Returns the handler for a call, or None."""
         return self._find(handler_call_details.method)
 
 
 class ServerByPath:
-    """Stands in for a server while services are added to it: their methods are found by the path of a call.
+    """A stand-in for the server while services are added. It makes gRPC look up their methods by path.
 
-    gRPC can be told of each method too, and then awaits the next call of each by itself: every call costs it a look at
-    all of them, which was a tenth of the node's cost of an update.
+    gRPC can also register each method, but then it waits for each method's next call separately and scans all of them
+    on every call. That was a tenth of the node's cost of an update.
     """
 
     def __init__(self, server: grpc.aio.Server) -> None:
@@ -58,15 +58,15 @@ class ServerByPath:
         self._server.add_generic_rpc_handlers(handlers)
 
     def add_registered_method_handlers(self, service: str, handlers: Mapping[str, Any]) -> None:
-        """Ignored: the same handlers came by their paths right before."""
+        """Does nothing, because `add_generic_rpc_handlers` has just received the same handlers."""
 
 
 class GuardedServer:
-    """Stands in for a server while services are added to it; methods are found by path, as in `ServerByPath`.
+    """A stand-in for the server that guards each added method. Methods are looked up by path, as in `ServerByPath`.
 
     Attributes:
-        begun: calls with one answer so far.
-        under_way: how many of these have none yet.
+        begun: the number of unary calls that have started.
+        in_flight: the number of unary calls that have not finished.
     """
 
     def __init__(self, server: grpc.aio.Server, on_rejected: OnRejected, access: Access, shortcuts: Shortcuts) -> None:
@@ -76,30 +76,30 @@ class GuardedServer:
         self.begun = self.in_flight = 0
         self._handlers: dict[str, Any] = {}
         self._find_other: Callable[[str], Any] = lambda path: None
-        # One for all: gRPC asks one after the other at each call.
+        # One handler for all services, because gRPC tries its generic handlers in sequence on every call.
         server.add_generic_rpc_handlers((_Finder(self._find),))
 
     def add_generic_rpc_handlers(self, handlers: Any) -> None:
-        """Ignored: the same handlers come with their names right after."""
+        """Does nothing, because `add_registered_method_handlers` receives the same handlers next."""
 
     def add_registered_method_handlers(self, service: str, handlers: Mapping[str, Any]) -> None:
-        """Adds the methods of a service, each behind its guard."""
+        """Adds the methods of a service, each wrapped in its guard."""
         for name, each in handlers.items():
             self._handlers[f"/{service}/{name}"] = self.guarded(f"{service}/{name}", each)
 
     def set_finder(self, find: Callable[[str], Any]) -> None:
-        """Serves methods that may change: at a call the handler is asked for by its path, None for an unknown one."""
+        """Sets the lookup for methods that may change at runtime. It maps a path to a handler, or to None."""
         self._find_other = find
 
     def own(self, path: str) -> Any:
-        """The guarded handler of a method that does not change; None if there is none."""
+        """Returns the guarded handler of one of the node's own methods, or None."""
         return self._handlers.get(path)
 
     def _find(self, path: str) -> Any:
         return self.own(path) or self._find_other(path)
 
     def guarded(self, method: str, handler: Any) -> Any:
-        """A handler behind its guard; `method` decides which roles may use the handler."""
+        """Wraps a handler in its guard. `method` is a key of `access.METHODS`, and decides which roles may call it."""
         if handler.request_streaming and not handler.response_streaming:
             parse = _batch_reader(handler.request_deserializer)
             behavior = _forgetting(self._entered(method, handler.stream_unary))
@@ -109,7 +109,7 @@ class GuardedServer:
             behavior = self._shortcuts.passing(handler.stream_stream, parse, serialize)
             return grpc.stream_stream_rpc_method_handler(_forgetting(self._entered(method, behavior)), parse, serialize)
         if handler.response_streaming:
-            # The caller is judged before its message is parsed: a stranger's message is not worth reading.
+            # Authorize before parsing, so that no work is spent on an unauthenticated client's message.
             behavior = self._entered(method, self._unary(handler.unary_stream, handler.request_deserializer))
             return grpc.unary_stream_rpc_method_handler(_forgetting(behavior), None, handler.response_serializer)
         behavior = self._counted(self._entered(method, self._unary(handler.unary_unary, handler.request_deserializer)))
@@ -127,7 +127,7 @@ class GuardedServer:
         return serve
 
     def _entered(self, method: str, behavior: Behavior) -> Behavior:
-        """A behavior that only permitted callers reach; where everyone is permitted, the guard costs nothing."""
+        """Wraps a method so that only authorized callers reach it. On a public endpoint it is returned unwrapped."""
         is_open = self._access.is_open
         if is_open and self._access.is_public:
             return behavior
@@ -198,10 +198,10 @@ class GuardedServer:
 
 
 def _forgetting(behavior: Behavior) -> Behavior:
-    """A behavior that lets go of a refused request.
+    """Wraps a method so that a refused request is freed at once.
 
-    gRPC keeps the error that ends a call in a cycle, and its traceback would keep the request there: the collector
-    counts objects and not bytes, so a hundred refusals of 2 MB would stay as 400 MB.
+    gRPC keeps the error that ends a call in a reference cycle, and its traceback would keep the request alive. The
+    garbage collector counts objects, not bytes, so a hundred refused requests of 2 MB would retain 400 MB.
     """
 
     async def serve(request: Any, context: CallerContext) -> Any:
@@ -216,7 +216,7 @@ def _forgetting(behavior: Behavior) -> Behavior:
 
 
 def _batch_reader(parse: Callable[[bytes], Any]) -> Callable[[bytes], Any]:
-    """A parser that raises `MalformedBatch`, for which the servicers of streams end the stream."""
+    """Wraps a parser so that it raises `MalformedBatch`, on which the servicers end their stream."""
 
     def read(data: bytes) -> Any:
         try:

@@ -33,15 +33,15 @@ from crdtmesh.runtime.refusals import told
 from crdtmesh.wire.columns import BoundNames, MalformedBatch, NameBinder, bound, column, cuts
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
-# No call has this number. Refused as all that come behind it, it tells a client to go on elsewhere.
+# A number that no call has. A failure with this id tells the client to move to another node.
 LAST_ID: Final = 2**64 - 1
 
-# Beside its payload a reply costs a tuple and a few references.
+# The memory of a reply in addition to its payload: a tuple and a few references.
 REPLY_OVERHEAD_BYTES: Final = 100
 
 
 class CallStream:
-    """The node's side of one caller."""
+    """The node's side of one client's call stream."""
 
     def __init__(self, engine: Engine, context: Context, access: Access) -> None:
         self._engine = engine
@@ -54,9 +54,9 @@ class CallStream:
         self._spans = tracing.Spans() if tracing.is_on() else None
 
     async def run(self, requests: AsyncIterator[actors_pb2.CallBatch]) -> None:
-        """Serves the stream until the caller has ended its side and has all replies, or goes away.
+        """Serves the stream until the client has closed its side and has all replies, or until it disconnects.
 
-        The calls of one that goes away are cancelled.
+        The calls of a client that disconnects are cancelled.
         """
         caller = self._engine.open_caller(self)
         if (principal := current()) is not LOCAL:
@@ -96,7 +96,7 @@ class CallStream:
         self._replied.set()
 
     def dismiss(self) -> None:
-        """Tells the caller that the node takes no calls any more, so that it ends the stream by itself."""
+        """Tells the client that the node accepts no more calls, so that the client ends the stream itself."""
         refused = ReplyColumns()
         refused.failures.append(
             CallFailure(LAST_ID, ErrorCode.DRAINING, Outcome.NOT_APPLIED, "the node is shutting down")
@@ -104,7 +104,7 @@ class CallStream:
         self.deliver_replies(refused)
 
     def _permitted(self, calls: Iterable[tuple[Any, ...]]) -> Iterator[tuple[Any, ...]]:
-        """Those that policies let pass; the others are answered."""
+        """Yields the calls that pass the access check, and fails the others."""
         refused = ReplyColumns()
         template_of = self._engine.runtime.instances.template_of
         for call in calls:
@@ -125,7 +125,7 @@ class CallStream:
         ids = list(batch.id)
         count = len(ids)
         timeouts_ms: Sequence[int] = batch.timeout_ms
-        if ONE_WAY_TIMEOUT_MS in timeouts_ms:  # "for ever" to a client; further in, that nobody waits
+        if ONE_WAY_TIMEOUT_MS in timeouts_ms:  # to a client this means no timeout, but to the runtime a one-way call
             timeouts_ms = [min(timeout_ms, ONE_WAY_TIMEOUT_MS - 1) for timeout_ms in timeouts_ms]
         return zip(
             ids,
@@ -162,7 +162,7 @@ class CallStream:
 
 
 def _traced(calls: Iterable[tuple[Any, ...]], spans: tracing.Spans) -> Iterator[tuple[Any, ...]]:
-    """The same calls; those that belong to a trace have a span here."""
+    """Yields the calls, and starts a span for each one that belongs to a trace."""
     for call in calls:
         extra = call[6]
         if extra is None:

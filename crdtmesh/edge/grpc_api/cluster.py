@@ -17,19 +17,19 @@ from crdtmesh.wire.gen.crdtmesh.v1 import cluster_pb2, cluster_pb2_grpc, state_p
 
 
 class MemberAlive(RuntimeRefusal):
-    """A member that is not gone is removed by force only; nothing was changed."""
+    """The member is still alive, so it can only be removed by force. Nothing was changed."""
 
 
 class MajorityMissing(RuntimeRefusal):
-    """Too few voters answer to take another one off their list; nothing was changed."""
+    """Too few voters are reachable to remove a voter. Nothing was changed."""
 
 
 class TypeUnclear(RuntimeRefusal):
-    """A key without a type, under which there is no entry, or several."""
+    """The request names no type, and the key has either no entry or entries of several types."""
 
 
 class PeerSilent(RuntimeRefusal):
-    """A peer that has no link to this node, or did not answer in time."""
+    """The peer has no link to this node, or did not respond in time."""
 
     code = ErrorCode.TIMEOUT
 
@@ -45,43 +45,43 @@ class ClusterView(Protocol):
         """The membership table, this node included."""
 
     async def status(self, *, digests: bool) -> cluster_pb2.StatusResponse:
-        """Health, peers and lags; digests cost O(entries)."""
+        """Returns the node's health, peers and lags. Computing digests costs O(entries)."""
 
     async def remove_member(self, name: str, *, is_forced: bool = False) -> Sequence[str]:
-        """Takes a node that is gone off the voter lists; the systems of whose lists it was taken.
+        """Removes a node that is gone from the voter lists. Returns the systems whose lists contained it.
 
         Raises:
-            MemberAlive, MajorityMissing: it is not gone, or no majority answers; never when it is forced.
+            MemberAlive, MajorityMissing: the node is alive, or no majority is reachable. Never raised if forced.
             CommitLost: this node's disk failed.
         """
 
     async def explain(self, key: EntryKey, peer: str) -> tuple[Explanation, Explanation | None]:
-        """An entry as this node and, if one is named, a peer know it; without a type, the only entry under the key.
+        """Explains an entry on this node and, if one is named, on a peer. The type is optional if it is unique.
 
         Raises:
-            TypeUnclear: no type is named, and there is not one.
-            PeerSilent: the peer has no link, or did not answer in time.
+            TypeUnclear: no type is named, and the key does not have exactly one entry.
+            PeerSilent: the peer has no link, or did not respond in time.
             CommitLost: this node's disk failed.
         """
 
     async def changes(self, key: EntryKey, count: int) -> ChangesView:
-        """The last changes of an entry, at most so many; 0 for as many as is usual.
+        """Returns up to `count` recent changes of an entry; 0 selects the default count.
 
         Raises:
-            TypeUnclear: no type is named, and there is not one.
+            TypeUnclear: no type is named, and the key does not have exactly one entry.
             CommitLost: this node's disk failed.
         """
 
     async def leave(self) -> None:
-        """Announces the leave; the node stops afterwards."""
+        """Announces that this node leaves the mesh. The node stops afterwards."""
 
 
 @answering
 class ClusterServicer(cluster_pb2_grpc.ClusterServicer):
-    """Shows the mesh, and leaves it.
+    """The `Cluster` service: reports on the mesh, and removes members.
 
     Args:
-        node: done when the node has joined, and serves: before, it has not all of its parts.
+        node: completes when the node has joined and is serving. Until then some of its components do not exist.
     """
 
     def __init__(self, node: asyncio.Future[ClusterView]) -> None:
@@ -91,26 +91,26 @@ class ClusterServicer(cluster_pb2_grpc.ClusterServicer):
     async def Members(  # noqa: N802 - the name is the protocol's
         self, request: cluster_pb2.MembersRequest, context: Context
     ) -> cluster_pb2.MembersResponse:
-        """The membership table."""
+        """Returns the membership table."""
         return cluster_pb2.MembersResponse(members=(await self._node(context)).members())
 
     async def Status(  # noqa: N802
         self, request: cluster_pb2.StatusRequest, context: Context
     ) -> cluster_pb2.StatusResponse:
-        """This node's health."""
+        """Returns this node's health."""
         return await (await self._node(context)).status(digests=request.digests)
 
     async def RemoveMember(  # noqa: N802
         self, request: cluster_pb2.RemoveMemberRequest, context: Context
     ) -> cluster_pb2.RemoveMemberResponse:
-        """Takes a node that is gone off the voter lists."""
+        """Removes a node that is gone from the voter lists."""
         node = await self._node(context)
         return cluster_pb2.RemoveMemberResponse(systems=await node.remove_member(request.name, is_forced=request.force))
 
     async def Explain(  # noqa: N802
         self, request: cluster_pb2.ExplainRequest, context: Context
     ) -> cluster_pb2.ExplainResponse:
-        """One entry as this node knows it."""
+        """Explains one entry: its value and its writers."""
         key = request.key
         refuse_private(key.system, key.key)
         node = await self._node(context)
@@ -126,7 +126,7 @@ class ClusterServicer(cluster_pb2_grpc.ClusterServicer):
     async def Changes(  # noqa: N802
         self, request: cluster_pb2.ChangesRequest, context: Context
     ) -> cluster_pb2.ChangesResponse:
-        """The last changes of one entry."""
+        """Returns the recent changes of one entry."""
         key = request.key
         refuse_private(key.system, key.key)
         node = await self._node(context)
@@ -135,14 +135,14 @@ class ClusterServicer(cluster_pb2_grpc.ClusterServicer):
     async def Leave(  # noqa: N802
         self, request: cluster_pb2.LeaveRequest, context: Context
     ) -> cluster_pb2.LeaveResponse:
-        """Leaves the mesh; answers when that is announced. It goes on when the caller does not wait for so long."""
+        """Leaves the mesh, and responds once that is announced. Leaving continues if the caller stops waiting."""
         node = await self._node(context)
         if self._leaving is None:
             self._leaving = asyncio.create_task(node.leave(), name="leave")
         try:
             await asyncio.shield(self._leaving)
         except Exception:
-            self._leaving = None  # it may be asked for again
+            self._leaving = None  # allow a retry
             raise
         return cluster_pb2.LeaveResponse()
 
@@ -151,7 +151,7 @@ class ClusterServicer(cluster_pb2_grpc.ClusterServicer):
 
 
 async def started(whole: asyncio.Future[ClusterView], context: Context) -> ClusterView:
-    """Waits for the rest of the start, as long as the caller does: scripts start a node and ask it at once."""
+    """Waits up to the caller's timeout for the node to finish starting, because scripts query a new node at once."""
     if whole.done():
         return whole.result()
     try:

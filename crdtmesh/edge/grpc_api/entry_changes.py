@@ -1,4 +1,4 @@
-"""Changes of an entry, as the service `Cluster` tells them."""
+"""The recent changes of an entry, as the `Cluster` service reports them."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class ChangesView:
 
 
 def changes_to_proto(found: ChangesView) -> cluster_pb2.ChangesResponse:
-    """The answer."""
+    """Converts the changes to their response message."""
     system, key, type_name = found.key
     response = cluster_pb2.ChangesResponse(
         key=state_pb2.StateKey(system=system, key=key, type=type_name),

@@ -1,7 +1,7 @@
 """gRPC errors: the status and the trailing metadata of a failed call.
 
-Spawn's messages carry Spawn's status; everything else ends with a gRPC status. The trailers of both have code and
-outcome.
+Methods with Spawn's messages report a failure in Spawn's status field, and all others in the gRPC status. In both cases
+the trailers have the error code and the outcome.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, values_pb2
 ERROR_TRAILER: Final = "crdtmesh-error"
 OUTCOME_TRAILER: Final = "crdtmesh-outcome"
 REFUSAL_TRAILER: Final = "crdtmesh-refusal"
-TOKEN_TRAILER: Final = "crdtmesh-token"  # noqa: S105 - of a session
-"""Of a change whose outcome is unknown: the session token that a later read brings to see it."""
+TOKEN_TRAILER: Final = "crdtmesh-token"  # noqa: S105 - a session token is not a secret
+"""For a write with an unknown outcome: the session token with which a later read can wait for the write."""
 
 STATUS_SIZE_BYTES_MAX: Final = 4_096
-"""Longest status message, as it is encoded: half of the headers that a client takes."""
+"""The limit of an encoded status message: half of the header size that a client accepts."""
 
 STATUS: Final[Mapping[ErrorCode, grpc.StatusCode]] = {
     ErrorCode.UNKNOWN_ACTOR: grpc.StatusCode.NOT_FOUND,
@@ -45,13 +45,13 @@ STATUS: Final[Mapping[ErrorCode, grpc.StatusCode]] = {
 
 
 def trailers(code: ErrorCode, outcome: Outcome, refusal: str = "") -> tuple[tuple[str, str], ...]:
-    """The trailers that give the precise code, outcome and refusal, beside the text."""
+    """Returns the trailers with the error code, the outcome and, if there is one, the action's refusal."""
     found = ((ERROR_TRAILER, code.name.lower()), (OUTCOME_TRAILER, outcome.name.lower()))
     return (*found, (REFUSAL_TRAILER, refusal)) if refusal else found
 
 
 def failure_to_proto(failure: CallFailure) -> actors_pb2.CallFailure:
-    """A failed call as its stream tells it; codes and outcomes have the same numbers on both sides."""
+    """Converts a failure for a call stream. Codes and outcomes have the same numbers in the protocol."""
     return actors_pb2.CallFailure(
         id=failure.id,
         code=cast("values_pb2.ErrorCode", int(failure.code)),
@@ -62,9 +62,9 @@ def failure_to_proto(failure: CallFailure) -> actors_pb2.CallFailure:
 
 
 def shorten_status(message: str, room: int = STATUS_SIZE_BYTES_MAX) -> str:
-    """A status message that fits HTTP/2 headers, which hold three characters for each byte beyond ASCII.
+    """Truncates a status message to fit the HTTP/2 headers, in which each non-ASCII byte takes three characters.
 
-    A client drops headers of more than 8 KiB, and the outcome with them: a traceback in Chinese has four times that.
+    A client drops headers above 8 KiB, and with them the outcome. A traceback in Chinese can be four times that size.
     """
     for at, character in enumerate(message):
         room -= 1 if " " <= character <= "~" and character != "%" else 3 * len(character.encode(errors="replace"))
@@ -83,7 +83,7 @@ async def abort(
     token: str = "",
     status: grpc.StatusCode | None = None,
 ) -> NoReturn:
-    """Ends the call with the status that fits the code, or with another one."""
+    """Ends the call with `status`, or by default with the gRPC status for the error code."""
     fields = trailers(code, outcome, refusal) + (((TOKEN_TRAILER, token),) if token else ())
     await context.abort(status or STATUS[code], shorten_status(message), trailing_metadata=fields)
     raise AssertionError("abort returned")

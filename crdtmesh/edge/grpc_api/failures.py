@@ -1,4 +1,4 @@
-"""Failures of requests: servicers raise, as do the layers below, and `answering` makes a status of each error."""
+"""Converts exceptions to gRPC statuses: servicers and lower layers raise, and `answering` ends the call."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ S = TypeVar("S")
 
 Method = Callable[[Any, Any, Context], Awaitable[Any]]
 
-# The code that a client gets for an error that has none of its own; the first kind that fits counts.
+# The code that a client gets for an exception without one of its own. The first matching class applies.
 _CODES: Final[dict[type[Exception], ErrorCode]] = {
     LevelUnreached: ErrorCode.TIMEOUT,
     UnknownType: ErrorCode.INVALID_REQUEST,
@@ -44,7 +44,7 @@ _WATCH_ENDS: Final = {
 
 
 class Failed(Exception):
-    """A request that ends with a code; nothing was changed, unless the outcome says otherwise. See `errors.abort`."""
+    """Ends a request with an error code. Nothing was changed unless the outcome says otherwise. See `errors.abort`."""
 
     def __init__(
         self,
@@ -60,10 +60,10 @@ class Failed(Exception):
 
 
 def done(reply: Reply | CallFailure) -> Reply:
-    """The runtime's reply.
+    """Returns the runtime's reply if it is a success.
 
     Raises:
-        Failed: it is a failure.
+        Failed: the reply is a failure.
     """
     if isinstance(reply, CallFailure):
         raise Failed(reply.code, reply.message, reply.outcome, refusal=reply.refusal)
@@ -71,7 +71,7 @@ def done(reply: Reply | CallFailure) -> Reply:
 
 
 def answering(service: type[S]) -> type[S]:
-    """A servicer whose methods, when they raise, end their call with the status that fits the error."""
+    """A class decorator that makes a servicer's methods end their call with the matching status if they raise."""
     for name, method in list(vars(service).items()):
         if name[0].isupper():
             setattr(service, name, _answering(method))
@@ -83,7 +83,7 @@ def _answering(method: Method) -> Method:
     async def serve(servicer: Any, request: Any, context: Context) -> Any:
         try:
             return await method(servicer, request, context)
-        except Exception as error:  # a fault of the node goes on to gRPC
+        except Exception as error:  # an unexpected error is re-raised to gRPC
             if (failed := _failed(error)) is None:
                 raise
             await abort(context, failed.code, str(error), failed.outcome, refusal=failed.refusal, token=failed.token)
@@ -92,9 +92,9 @@ def _answering(method: Method) -> Method:
 
 
 def _failed(error: Exception) -> Failed | None:
-    """The code and the outcome of an error; None for one that no request may cause."""
+    """Returns the code and outcome for an exception, or None if it is a bug that no request should cause."""
     match error:
-        case Failed():  # a copy: in the frame that caught it, the error itself would be a cycle with the request in it
+        case Failed():  # copied, because the caught error would form a reference cycle that retains the request
             return Failed(error.code, "", error.outcome, refusal=error.refusal, token=error.token)
         case RuntimeRefusal():
             return Failed(error.code, "")

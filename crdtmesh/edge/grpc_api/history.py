@@ -1,4 +1,4 @@
-"""`Actors.History`: the events of an actor behind a place, as a majority has confirmed them."""
+"""`Actors.History`: the events of an actor after a sequence number, confirmed by a majority."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ from crdtmesh.runtime.state.linearizable_registers import current
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
 EVENTS_MAX: Final = 4_096
-# A node takes and gives messages of 16 MiB.
+# The size limit of a page, well below the 16 MiB limit of a gRPC message.
 EVENTS_BYTES_MAX: Final = 4 * 1024 * 1024
 WAIT_MS_MAX: Final = 60_000
 
-# Of the events in one call of the upcaster. Its result may be several times as large, and must fit into one reply.
+# The size of the events in one call to the upcaster. Its result may be several times as large, and must fit one reply.
 _UPCAST_BYTES_MAX: Final = 512 * 1024
 _PAGE_URL: Final = "type.googleapis.com/crdtmesh.v1.HistoryResponse"
 _NO_UPCASTER: Final = (ErrorCode.NO_HOST, ErrorCode.UNKNOWN_ACTOR, ErrorCode.UNKNOWN_ACTION)
@@ -41,7 +41,7 @@ _MS_NS: Final = 1_000_000
 async def history(
     engine: Engine, pending: PendingCalls, request: actors_pb2.HistoryRequest, actor: ActorAddress, context: Context
 ) -> actors_pb2.HistoryResponse:
-    """One page of events; where there is none yet, it is waited for as the request says."""
+    """Returns one page of events. If there are none yet, it waits for up to `request.wait_ms`."""
     key = EntryKey(actor.system, state_key(actor), OPAQUE_TYPE)
     most = min(request.limit or BLOCK, EVENTS_MAX)
     timeout_ms = timeout_ms_of(context) or _TIMEOUT_MS
@@ -63,7 +63,7 @@ async def history(
 async def _upcast(
     engine: Engine, pending: PendingCalls, actor: ActorAddress, response: actors_pb2.HistoryResponse, timeout_ms: int
 ) -> None:
-    """Has the actor's host convert events of evolved classes. Without a host they stay as they are stored."""
+    """Asks the actor's host to upcast events of older class versions. Without a host they are left as stored."""
     instances = engine.runtime.instances
     offer = instances.hosts.definition(actor) or instances.remote_offers.offer(actor)
     if offer is None or UPCAST_ACTION not in offer.actions:
@@ -120,10 +120,10 @@ def _response(
 async def _confirmed(
     engine: Engine, pending: PendingCalls, key: EntryKey, after: int, most: int, timeout_ms: int
 ) -> Page:
-    """A page of which all events count.
+    """Returns a page that contains only events which have taken effect.
 
     Raises:
-        CommitLost, LevelUnreached: nobody can say.
+        CommitLost, LevelUnreached: the events could not be confirmed.
     """
     while True:
         page = events_after(engine.replica, key, after, most=most)
@@ -147,7 +147,7 @@ async def _awaited(
     most: int,
     timeout_ms: int,
 ) -> Page:
-    """The next events, or an empty page when there were none in time."""
+    """Waits for the next events. Returns an empty page if none arrive in time."""
     selection = Selection(system=key.system, key=key.key, prefix="", type_name=key.type_name)
     stream = engine.watches.open(selection, interval_ns=0, token="")
     page = await _confirmed(engine, pending, key, request.after, most, timeout_ms)

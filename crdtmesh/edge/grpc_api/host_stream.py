@@ -37,12 +37,13 @@ from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 from crdtmesh.wire.gen.spawn.actors import actor_pb2
 
 TURN_OVERHEAD_BYTES: Final = 200
-# Two hosts that mean different things by one actor try to connect again and again.
+# How many notices are remembered to suppress repeats. A host with a conflicting definition causes one at each
+# reconnect.
 NOTICES_REMEMBERED: Final = 64
 # A traceback is stored with its job on every node. About 60 frames fit.
 TRACEBACK_CHARS_MAX: Final = 8_000
 
-# The largest message that a host reads, less the names of an actor and its action.
+# The largest message that a host accepts, minus space for the names of the actor and the action.
 TURN_SIZE_BYTES_MAX: Final = MESSAGE_SIZE_BYTES_MAX - 16 * 1024
 
 
@@ -58,7 +59,7 @@ class HostStream:
         self._host: HostId | None = None
         self._notices: list[str] = []
         self._told: deque[str] = deque(maxlen=NOTICES_REMEMBERED)
-        # The marker that comes behind the last turn, once the host wants to end.
+        # A marker that is queued after the last turn, once the host has asked to leave.
         self._last: TurnColumns | None = None
         self._is_shutdown_unsent = False
         self._pump: Pump[TurnColumns] = Pump(context.write, self._batches, passed=passed(context))
@@ -102,7 +103,7 @@ class HostStream:
         self._pump.put(columns, size + len(columns.turns) * TURN_OVERHEAD_BYTES, takes_long=takes_long)
 
     def _refuse_large(self, columns: TurnColumns) -> None:
-        """Fails turns that no message can carry: one would end the stream, and all turns on it."""
+        """Fails turns that exceed the message limit. Sending one would end the stream and all its turns."""
         extras = dict(columns.extras)
         sizes = [
             len(payload) + _metadata_size(extras.get(turn))
@@ -122,11 +123,11 @@ class HostStream:
             setattr(columns, name, list(itertools.compress(getattr(columns, name), fits)))
         columns.extras = [(turn, extra) for turn, extra in columns.extras if turn in columns.turns]
         assert self._host is not None, "turns come to hosts that are registered"
-        # The engine is in the middle of handing out turns.
+        # Deferred, because the engine is currently delivering turns.
         asyncio.get_running_loop().call_soon(self._engine.host_answered, self._host, (), failures)
 
     def deliver_notice(self, message: str) -> None:
-        """Queues words for the people behind the host; a notice that comes again and again is told once."""
+        """Queues a notice for the host's operator. A notice that was sent recently is not repeated."""
         if message in self._told:
             return
         self._told.append(message)
@@ -139,7 +140,7 @@ class HostStream:
         self._pump.put(TurnColumns(), 0)
 
     async def _let_go(self, host: HostId) -> None:
-        """Tells a host that wants to end when the last turn is on its way."""
+        """Stops assigning turns to a host that is leaving, and tells it when the last turn has been sent."""
         # Jobs that the host has just answered must be recorded first, or they would start again elsewhere.
         await self._engine.flushed()
         self._engine.woken().host_leaving(host)
@@ -198,9 +199,9 @@ class HostStream:
     async def _take_long(
         self, host: HostId, answers: Answers, failures: Sequence[TurnFailure], *, is_leaving: bool
     ) -> None:
-        """Takes answers that do much to their states, which is read and worked out in a thread.
+        """Handles results with large state updates, which are parsed and computed in a thread.
 
-        Those behind them wait, as their turns did while the host was busy with such a one.
+        Later results from this host wait meanwhile, just as their turns waited while the host produced the large one.
         """
         for answer in await asyncio.to_thread(list, answers):
             await self._engine.take_long(host, answer)
@@ -220,7 +221,8 @@ class HostStream:
         for columns in _merged(items):
             released = self._binder.actors.of_all(columns.released)
             for update in columns.states:
-                if update.copy is not None:  # written where it is to stand: to copy it takes as long, and in one go
+                # filled in place, because copying a large value takes as long and cannot be split
+                if update.copy is not None:
                     batch = actors_pb2.TurnBatch(released=released)
                     state = batch.states.add(actor=self._binder.actors.of(update.actor))
                     values.fill_value(state.value, update.type_name, update.read())
@@ -234,7 +236,7 @@ class HostStream:
             ]
             extras, cancelled = dict(columns.extras), columns.cancelled
             if len(states) > 1:
-                # The last of them go with the turns.
+                # The last group of states is sent with the turns.
                 *before, last = cuts_by_size([state.ByteSize() for state in states])
                 for cut in before:
                     yield actors_pb2.TurnBatch(bindings=self._binder.take_new(), released=released, states=states[cut])
@@ -264,7 +266,7 @@ class HostStream:
                     extras=[_extra(turn, extras[turn]) for turn in columns.turns[cut] if turn in extras]
                     if extras
                     else None,
-                    # Behind all turns: one of them may have been cancelled meanwhile.
+                    # Cancellations go in the last batch, because they may refer to any of these turns.
                     cancelled=cancelled if cancelled and cut is parts[-1] else None,
                 )
                 states, released = [], []
@@ -273,7 +275,7 @@ class HostStream:
 
 
 def _trace(columns: TurnColumns, spans: tracing.Spans) -> None:
-    """Gives the turns that belong to a trace a span of the node that has the host."""
+    """Starts a span on this node for each turn that belongs to a trace."""
     places = {turn: place for place, turn in enumerate(columns.turns)}
     for at, (turn, extra) in enumerate(columns.extras):
         actor = columns.actors[places[turn]]
@@ -282,7 +284,7 @@ def _trace(columns: TurnColumns, spans: tracing.Spans) -> None:
 
 
 def _merged(items: list[TurnColumns]) -> Iterator[TurnColumns]:
-    """Joins the items that gathered, as far as the order within a batch allows: releases, then states, then turns."""
+    """Merges queued items, as far as the order within a batch allows: releases, then states, then turns."""
     whole = items[0]
     for more in items[1:]:
         if (more.states and whole.turns) or (more.released and (whole.turns or whole.states)):
@@ -322,13 +324,13 @@ def _with_effects(
     state = effects.state
     opaque = OpaqueState(state.state.type_url, state.state.value, dict(state.tags))
     try:
-        asked = effects.HasField("workflow")  # most turns ask for nothing
+        asked = effects.HasField("workflow")  # most turns request no effects
         workflow = workflow_from(effects.workflow, system="", wall_ms=now_ms) if asked else None
         if effects.keeps_broadcast and workflow is not None and workflow.broadcast is not None:
             broadcast = workflow.broadcast._replace(is_kept=True, answers=effects.answers)
             workflow = workflow._replace(broadcast=broadcast)
     except BadAnswer as error:
-        # That turn is refused in its place among the answers; those of other actors are as good as before.
+        # Only this turn fails, in order with the other results. Turns of other actors are unaffected.
         return InvalidOperation(str(error))
     return TurnEffects(
         operations,
@@ -351,7 +353,7 @@ def _failure(failed: actors_pb2.TurnFailure) -> TurnFailure:
 
 
 def _operations(mutations: bytes) -> tuple[Operation, ...] | InvalidOperation:
-    """The operations of an answer, or why they can't be read: that turn ends, and the host is put right."""
+    """Parses the operations of a result, or returns the error. The turn then fails, and the host's state is reset."""
     try:
         return values.mutations_from_bytes(mutations)
     except InvalidOperation as error:
@@ -382,14 +384,14 @@ def _state_update(update: StateUpdate, actor: int) -> actors_pb2.StateUpdate:
 
 
 def _metadata_size(extra: CallExtra | None) -> int:
-    """The size of a turn's metadata in its message, in bytes at most."""
+    """Returns an upper bound for the size of a turn's metadata in its message, in bytes."""
     return 0 if extra is None else 4 * sum(len(name) + len(text) for name, text in extra.metadata.items())
 
 
 def _extra(turn: int, extra: Any) -> actors_pb2.TurnExtra:
     message = actors_pb2.TurnExtra(turn=turn)
     metadata = message.metadata
-    for name, text in extra.metadata.items():  # a third of the constructor's time for them
+    for name, text in extra.metadata.items():  # takes a third of the time of passing them to the constructor
         metadata[name] = text
     if extra.caller is not None:
         system, name, parent = extra.caller

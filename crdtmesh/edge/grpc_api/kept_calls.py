@@ -1,4 +1,4 @@
-"""Kept calls, of the service `Actors`: the methods by which operators list and manage them."""
+"""The methods of the `Actors` service that list and manage durable calls, schedules and dead letters."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from crdtmesh.runtime.state.durable_calls import CallKind
 from crdtmesh.wire.gen.crdtmesh.v1 import kept_calls_pb2
 from crdtmesh.wire.gen.spawn.actors import actor_pb2
 
-# Rows that are told where nobody says how many, and at most: some megabytes.
+# The default and the maximum number of listed rows. The maximum is a few megabytes.
 ROWS: Final = 1_000
 ROWS_MAX: Final = 10_000
 
@@ -39,7 +39,7 @@ _Change: TypeAlias = Callable[[CallCommands, CallerId, int, str], None]
 
 @answering
 class KeptCallsServicer:
-    """The methods about kept calls."""
+    """The methods of `ActorsServicer` for durable calls."""
 
     _engine: Engine
     _pending: PendingCalls
@@ -50,7 +50,7 @@ class KeptCallsServicer:
     async def KeptCalls(  # noqa: N802 - the name is the protocol's
         self, request: kept_calls_pb2.ListKeptCallsRequest, context: Context
     ) -> kept_calls_pb2.ListKeptCallsResponse:
-        """The list."""
+        """Lists durable calls. Only operators see their arguments."""
         count = min(request.limit or ROWS, ROWS_MAX)
         selection = Selection(request.phase, request.kind, request.actor, request.action, request.offset)
         reply = await self._ask(lambda calls, caller, call: calls.list(caller, call, count, selection))
@@ -69,13 +69,13 @@ class KeptCallsServicer:
     async def RetryCalls(  # noqa: N802
         self, request: kept_calls_pb2.KeptCallIds, context: Context
     ) -> kept_calls_pb2.KeptCallsChanged:
-        """Calls that were given up are made again."""
+        """Retries dead letters."""
         return await self._change(request, CallCommands.retry)
 
     async def DropCalls(  # noqa: N802
         self, request: kept_calls_pb2.KeptCallIds, context: Context
     ) -> kept_calls_pb2.KeptCallsChanged:
-        """Nobody makes these calls any more."""
+        """Drops calls, so that they are never attempted again."""
         return await self._change(request, CallCommands.drop)
 
     async def CancelCall(  # noqa: N802
@@ -84,7 +84,8 @@ class KeptCallsServicer:
         """Cancels a waiting call, if the client may call its action."""
         if not request.call_id:
             raise Failed(ErrorCode.INVALID_REQUEST, "expected the id of a call, got an empty text")
-        # The runtime asks later, outside this request's task, whose context says who the client is.
+        # The runtime runs this check later in another task, so it needs a copy of the context with the caller's
+        # identity.
         variables, template_of = contextvars.copy_context(), self._engine.runtime.instances.template_of
 
         def forbids(actor: ActorAddress, action: str) -> str:
@@ -100,7 +101,7 @@ class KeptCallsServicer:
     async def Schedule(  # noqa: N802
         self, request: kept_calls_pb2.ScheduleRequest, context: Context
     ) -> kept_calls_pb2.ScheduleResponse:
-        """A call that comes again at set times."""
+        """Creates or replaces a cron schedule for a call."""
         wall_ms = time.time_ns() // 1_000_000
         asked = invocation_from(request.call, system=self._system, wall_ms=wall_ms)
         instances = self._engine.runtime.instances

@@ -1,4 +1,4 @@
-"""Values that all voters agree on, for the service `State`: their changes, and their reads above `local`."""
+"""Linearizable registers for the `State` service: their writes, and their reads at levels above `local`."""
 
 from __future__ import annotations
 
@@ -27,10 +27,10 @@ _MS_NS: Final = 1_000_000
 
 
 def swap_of(key: EntryKey, request: SwapRequest, *, timeout_ms: int) -> Update:
-    """The write of a value: unconditional, or only if the present value is the one that the request expects.
+    """Returns the update for a swap, or for a compare-and-set against the request's expected value.
 
     Raises:
-        InvalidValue: a value is none that the mesh can hold.
+        InvalidValue: a value cannot be stored in the mesh.
     """
     new = values.plain_from_data(request.value)
     if isinstance(request, state_pb2.SwapRequest):
@@ -47,7 +47,7 @@ def swap_of(key: EntryKey, request: SwapRequest, *, timeout_ms: int) -> Update:
 
 
 def swapped(request: SwapRequest, kind: str, payload: bytes) -> state_pb2.SwapResponse:
-    """The response to such a write, of the runtime's reply."""
+    """Builds the response to a swap or a compare-and-set from the runtime's reply."""
     found = values_pb2.Value.FromString(payload[VERSION_BYTES:]).data
     response = state_pb2.SwapResponse(
         applied=kind != STATE_UNCHANGED,
@@ -62,13 +62,13 @@ def swapped(request: SwapRequest, kind: str, payload: bytes) -> state_pb2.SwapRe
 async def read_confirmed(
     engine: Engine, pending: PendingCalls, key: EntryKey, level: Level, *, timeout_ms: int
 ) -> PlainValue:
-    """The value of a register after it was joined from a level; None for nothing.
+    """Returns the value of a register after a quorum read at `level`, or None if it has none.
 
-    A value that was written under a ballot is told only if so many voters have promised no higher one: else another
-    node may write without it. Then the value is written again.
+    A value that was written under a ballot is returned only once enough voters confirm that they have promised no
+    higher ballot. Otherwise another node might write without building on it, so the value is first written again.
 
     Raises:
-        CommitLost, LevelUnreached: nothing can be told.
+        CommitLost, LevelUnreached: no value could be confirmed.
     """
     found, ballot = current(engine.replica.written(key))
     if ballot is None:
@@ -84,12 +84,12 @@ async def read_confirmed(
 async def written_again(
     engine: Engine, pending: PendingCalls, key: EntryKey, error: LevelUnreached, *, timeout_ms: int
 ) -> bytes:
-    """Has a value written again that was not confirmed since its ballot is overtaken; gives it as a `Value`.
+    """Rewrites a value whose ballot was preempted, and returns it as a serialized `Value`.
 
-    The owner of the value's actor writes it, else this node under a ballot of its own. This node has it afterwards.
+    The owner of the value's actor writes it, or else this node does under its own ballot. Afterwards this node has it.
 
     Raises:
-        CommitLost, LevelUnreached: nothing can be told.
+        CommitLost, LevelUnreached: no value could be confirmed.
     """
     if not error.is_overtaken:
         raise error
@@ -103,10 +103,10 @@ async def written_again(
 async def confirmed_page(
     engine: Engine, pending: PendingCalls, entries: Sequence[state_pb2.StateEntry], level: Level, *, timeout_ms: int
 ) -> list[state_pb2.StateEntry]:
-    """Entries that were just joined from a level; its registers are told as `read_confirmed` tells one.
+    """Returns the entries of a quorum read, with each register confirmed by `read_confirmed`.
 
     Raises:
-        CommitLost, LevelUnreached: nothing can be told.
+        CommitLost, LevelUnreached: a register could not be confirmed.
     """
 
     async def confirmed(entry: state_pb2.StateEntry) -> state_pb2.StateEntry | None:

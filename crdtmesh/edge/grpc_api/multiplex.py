@@ -1,7 +1,7 @@
-"""One `Multiplex.Unary`: unary calls that come by a stream, each served by the method that it names.
+"""`Multiplex.Unary`: carries unary calls over one stream, and dispatches each to the method that it names.
 
-A method sees no difference, and its guard judges each call: the caller's rights are checked there. Calls in columns may
-go past both, if they ask for a state and can be answered without a task (`state_fast_path`).
+The method sees an ordinary call, and its guard checks the caller's rights. Columnar calls to `State` that need no task
+may bypass both the method and its guard (`state_fast_path`).
 """
 
 from __future__ import annotations
@@ -24,25 +24,27 @@ from crdtmesh.wire.gen.crdtmesh.v1 import shortcuts_pb2 as pb
 from crdtmesh.wire.gen.crdtmesh.v1 import shortcuts_pb2_grpc
 
 IN_FLIGHT_MAX: Final = 1_024
-"""Calls of one stream that are served at one time, each with a task of some 5 KiB; the next ones are read later."""
+"""The limit of concurrent calls on one stream. Each has a task of about 5 KiB. Further calls are read later."""
 
 APART_CALLS_MIN: Final = 32
-"""Behind so many calls in columns, if they are half of those under way, the engine has its turn before more are taken.
-The disk writes the changes of these calls while the next ones are worked off, and their answers leave apart. Else all
-calls of a client would get into step: then client, node and disk wait for each other."""
+"""After this many columnar calls, if they are at least half of those in flight, reading yields to the engine.
+
+The disk then writes their changes while the next calls are processed, and their responses are sent separately.
+Otherwise all calls of a client would move in lockstep, and client, node and disk would wait for each other.
+"""
 
 PIECE_BYTES_MAX: Final = 1024 * 1024
-"""A longer response comes in several answers: it may be longer than a message, and others don't wait for all of it."""
+"""A larger response is sent in pieces, because it may exceed the message limit and should not block other calls."""
 
 Find = Callable[[str], Any]
 """Finds the handler of a method by its path; None if there is none."""
 
 OpenStates = Callable[[Callable[[Answers], None]], StateFastPath]
-"""Opens the quick way to states for a caller."""
+"""Creates the fast path for one stream, given the function that sends its responses."""
 
 
 class _Head(NamedTuple):
-    """The common beginning of calls in columns; see `Head` in the protocol."""
+    """The method and request prefix that columnar calls share; see `Head` in the protocol."""
 
     method: str
     request: bytes
@@ -56,9 +58,9 @@ class MultiplexServicer(shortcuts_pb2_grpc.MultiplexServicer):
     """Serves streams of unary calls.
 
     Args:
-        find: the guarded methods of the node's own services. Those of users' contracts may answer with headers, which
-            have no place here.
-        open_states: opens the quick way to states; None where there is none.
+        find: looks up the guarded methods of the node's own services. Users' contracts are excluded, because they may
+            send response headers, which this stream cannot carry.
+        open_states: creates the fast path for `State` requests; None disables it.
     """
 
     def __init__(self, find: Find, open_states: OpenStates | None) -> None:
@@ -68,7 +70,7 @@ class MultiplexServicer(shortcuts_pb2_grpc.MultiplexServicer):
     async def Unary(  # noqa: N802 - the name is the protocol's
         self, request_iterator: AsyncIterator[pb.UnaryCalls], context: CallerContext
     ) -> None:
-        """Serves the calls of one client until it ends its side and has all answers, or goes away."""
+        """Serves one client until it has closed its side and has all responses, or until it disconnects."""
         await _UnaryStream(self._find, context, self._open_states).run(request_iterator)
 
 
@@ -81,7 +83,7 @@ class _UnaryStream:
         self._answers: list[pb.UnaryAnswer] = []
         self._heads: dict[int, _Head] = {0: _NO_HEAD}
         self._heads_size = 0
-        self._taken = 0  # calls in columns since the last pause
+        self._taken = 0  # columnar calls since reading last yielded
         self._tasks: dict[int, asyncio.Task[None]] = {}
         self._is_done = asyncio.Event()
         self._states = None if open_states is None else open_states(self._send)
@@ -105,7 +107,7 @@ class _UnaryStream:
 
     @property
     def _count(self) -> int:
-        """How many calls are under way."""
+        """The number of calls in flight."""
         return len(self._tasks) + (0 if self._states is None else len(self._states))
 
     def _take(self, message: pb.UnaryCalls) -> Awaitable[None] | None:
@@ -164,7 +166,7 @@ class _UnaryStream:
         await self._settled(IN_FLIGHT_MAX - 1)
 
     async def _settled(self, count: int) -> None:
-        """Waits until so few calls are under way."""
+        """Waits until at most `count` calls are in flight."""
         while self._count > count:
             self._is_done.clear()
             await self._is_done.wait()
@@ -196,7 +198,7 @@ class _UnaryStream:
         self._tell(pb.UnaryAnswer(id=call.id, response=rest, trailers=context.trailers))
 
     def _tell(self, answer: pb.UnaryAnswer) -> None:
-        """Sends an answer with the others of this turn of the loop, at once if there can be none."""
+        """Sends a response together with the others of this loop iteration, or at once if no other call is open."""
         self._answers.append(answer)
         if self._count <= 1:
             self._flush()
@@ -215,7 +217,7 @@ class _UnaryStream:
 
 
 class _CallContext:
-    """The context that a method sees of such a call: the stream's, but for the parts that belong to one call."""
+    """The gRPC context of one multiplexed call. Anything that is not specific to the call comes from the stream."""
 
     def __init__(self, stream: CallerContext, call: pb.UnaryCall, metadata: Sequence[tuple[str, str | bytes]]) -> None:
         self._stream = stream
@@ -230,14 +232,14 @@ class _CallContext:
         return None if self._until_s is None else max(0.0, self._until_s - asyncio.get_running_loop().time())
 
     def invocation_metadata(self) -> Sequence[tuple[str, str | bytes]]:
-        """Of the stream, and of the call."""
+        """Returns the metadata of the stream, followed by that of the call."""
         return (*self._metadata, *self._call.metadata.items())
 
     async def send_initial_metadata(self, initial_metadata: Sequence[tuple[str, str | bytes]]) -> None:
-        """None of the node's own methods sends any that a caller needs."""
+        """Drops the headers. None of the node's own methods sends any that a caller needs."""
 
     def set_trailing_metadata(self, trailing_metadata: Sequence[tuple[str, str | bytes]]) -> None:
-        """Goes out with the answer."""
+        """Sets the trailers, which are sent with the response."""
         self.trailers = {name: str(value) for name, value in trailing_metadata}
 
     async def abort(
@@ -254,7 +256,7 @@ class _CallContext:
 
 
 def _messages(items: list[Answers]) -> Iterator[pb.UnaryAnswers]:
-    """Messages of some `PIECE_BYTES_MAX`, as no answer is longer."""
+    """Packs responses into messages of about `PIECE_BYTES_MAX`. No single response is larger."""
     ids, responses, others = items[0]
     for more in items[1:]:
         ids += more.ids

@@ -1,4 +1,4 @@
-"""Values of long entries: read in a thread, so that the node's loop goes on meanwhile."""
+"""Reads the values of large entries in a thread, so that they do not block the event loop."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ if TYPE_CHECKING:
 
 
 def is_large(view: EntryView | None) -> bool:
-    """Whether an entry is read in a thread."""
+    """Whether an entry is large enough to be read in a thread."""
     return view is not None and length_of(view) > OFFLOAD_BYTES_MIN
 
 
 async def read_into(message: values_pb2.Value, view: EntryView) -> None:
-    """Writes into an empty message the value of an entry at the moment of the call."""
+    """Fills an empty message with the value that an entry has when this is called."""
     if is_large(view):
         await asyncio.to_thread(_read, message, view.copied())
     else:
@@ -34,17 +34,17 @@ async def read_into(message: values_pb2.Value, view: EntryView) -> None:
 async def add_entries(
     entries: RepeatedEntries, views: Iterable[EntryView], *, count_max: int, size_bytes_max: int
 ) -> tuple[Sequence[int], bool]:
-    """Adds the first entries to those of a response, with their values at the moment of the call.
+    """Appends the first entries of `views` to a response, with the values that they have when this is called.
 
-    They are written where they are to stand: to copy a long one takes as long as to read it, and in one go.
+    Values are written in place, because copying a large message takes as long as building it and cannot be split.
 
     Args:
-        views: in order.
-        count_max: so many at most.
-        size_bytes_max: no more are taken once they are so large together.
+        views: the entries, in order.
+        count_max: the maximum number of entries to add.
+        size_bytes_max: no further entry is added once their total size exceeds this.
 
     Returns:
-        The size of each, and whether these are all.
+        The size of each added entry, and True if `views` ended before a limit was reached.
     """
     taken: list[EntryView] = []
     size_bytes, is_last = 0, True

@@ -59,7 +59,7 @@ async def rebuild_projection(
             raise Failed(failure.code, f"actor {actor}: {failure.message}", Outcome.UNKNOWN)
     progress = actors_pb2.RebuildProgress(is_projection=True, until_ms=until_ms)
     async for following, sources in _slices(engine, tracks.active(actor)):
-        # The projection may already have started again, but the first answer is to give the total.
+        # The projection may already have restarted, but the first response must report the total.
         places = standing_history(engine.replica.written(following.state)).places if request.until_ms else b""
         for source in sources:
             last = place_before(engine.replica, source, until_ms)

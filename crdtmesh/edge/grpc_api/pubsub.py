@@ -34,7 +34,7 @@ _BATCH_BYTES: Final = 256 << 10
 
 
 def subscription_of(system: str, topic: str, name: str) -> ActorAddress:
-    """Returns the actor that stands for a named subscription.
+    """Returns the actor that represents a named subscription.
 
     Raises:
         RegistrationRefused: one of the names is invalid.
@@ -47,11 +47,11 @@ def subscription_of(system: str, topic: str, name: str) -> ActorAddress:
 
 
 class Messages:
-    """The methods of one node.
+    """Publishing and named subscriptions on one node.
 
     Args:
-        pending: calls of clients.
-        access: knows which client may call which action.
+        pending: makes the requests to the runtime.
+        access: decides which client may call which action.
         system: the actor system if a request names none.
     """
 

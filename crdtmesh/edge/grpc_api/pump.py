@@ -1,6 +1,6 @@
-"""Batching writer of a stream: the items that gather during one write are the next message.
+"""The batching writer of a stream: items that accumulate during one write become the next message.
 
-An item that comes while nothing is written leaves at once where the stream has a connection of its own (`shortcuts`).
+If the stream has a shortcut connection (`shortcuts`), an item is sent at once while no write is in progress.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from crdtmesh.edge.grpc_api.shortcuts import PassedContext
 
 Item = TypeVar("Item")
 
-# The bytes that one stream may owe its reader. A reader that is slower than this is not read from until it catches up.
+# The limit of one stream's unsent bytes. Above it, the client's requests are not read until it has caught up.
 QUEUED_BYTES_MAX: Final = 16 * 1024 * 1024
 
 
@@ -21,9 +21,9 @@ class Pump(Generic[Item]):
     """The outgoing side of one stream.
 
     Args:
-        write: sends one message; the stream's own.
-        batches: turns the gathered items into messages.
-        passed: the stream's context, if messages can be sent there at once.
+        write: the stream's function for sending one message.
+        batches: converts the accumulated items to messages.
+        passed: the stream's context if it has a shortcut, on which messages can be sent synchronously.
     """
 
     def __init__(
@@ -36,7 +36,7 @@ class Pump(Generic[Item]):
         self._write = write
         self._batches = batches
         self._passed = passed
-        # The same, while `run` has nothing to write.
+        # Equal to `_passed` while `run` is idle, and None otherwise.
         self._direct: PassedContext | None = None
         self._failure: Exception | None = None
         self._items: list[Item] = []
@@ -48,12 +48,12 @@ class Pump(Generic[Item]):
         self._is_ended = False
 
     def put(self, item: Item, size_bytes: int, *, takes_long: bool = False) -> None:
-        """Sends an item, or queues it behind others; the message of one that takes long is made in a thread."""
+        """Sends an item, or queues it after others. With `takes_long`, its message is built in a thread."""
         if self._direct is not None and self._direct.has_room and not (self._items or takes_long):
             try:
                 for message in self._batches([item]):
                     self._direct.send(message)
-            except Exception as error:  # of this stream alone, and not of the sender of the item
+            except Exception as error:  # must fail this stream only, not the caller of `put`
                 self._failure, self._direct = error, None
                 self._ready.set()
             return
@@ -66,25 +66,25 @@ class Pump(Generic[Item]):
 
     @property
     def has_room(self) -> bool:
-        """Whether more may be caused at once."""
+        """Whether the queue is below its limit, so that more requests may be read."""
         return self._has_room.is_set()
 
     async def room(self) -> None:
-        """Waits until the reader has taken enough that more may be caused."""
+        """Waits until the queue is below its limit."""
         if not self._has_room.is_set():
             await self._has_room.wait()
 
     def end(self) -> None:
-        """No more items: `run` returns when the queued ones are written."""
+        """Signals that no more items follow. `run` returns once the queued items are written."""
         self._is_ended = True
         self._ready.set()
 
     async def run(self) -> None:
-        """Writes until `end`; cancelled when the stream is."""
+        """Writes messages until `end` is called. It is cancelled together with the stream."""
         try:
             await self._write_all()
         finally:
-            self._items = []  # a stream and its pump are a cycle, which may stay until a full collection
+            self._items = []  # a stream and its pump form a cycle, which may survive until a full collection
 
     async def _write_all(self) -> None:
         while True:

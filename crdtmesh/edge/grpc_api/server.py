@@ -1,7 +1,7 @@
-"""The gRPC server: ports, the Unix socket, health and reflection. Glue only; the work of a call is in the servicers.
+"""The gRPC server: the TCP port, the Unix socket, health checks and reflection. The servicers do the actual work.
 
-Driven from the node. A port that is taken is an error, never shared; a socket file left by a process that is gone is
-replaced.
+The node starts and stops it. A port that is in use is an error, and is never shared. A socket file that a dead process
+left behind is replaced.
 """
 
 from __future__ import annotations
@@ -34,41 +34,42 @@ from crdtmesh.wire.framed import MESSAGE_SIZE_BYTES_MAX
 from crdtmesh.wire.gen.crdtmesh.v1 import shortcuts_pb2_grpc
 from crdtmesh.wire.gen.spawn.actors import healthcheck_pb2_grpc
 
-# The metadata that an actor is given, 12 KiB, and a long token beside it.
+# Enough for the 12 KiB of metadata that an actor may receive, plus a long token.
 METADATA_SIZE_BYTES_MAX: Final = 16 * 1024
 
-# Calls that came in one moment and wait to be taken. gRPC refuses some by chance from 1,000 on, with no word of why: a
-# program that begins as many at once, which is an ordinary thing in asyncio, would take them for lost. Each has its
-# headers and some 5 KiB.
+# The limit of calls that have arrived and are not accepted yet. By default gRPC randomly refuses calls above 1,000,
+# without a reason. An asyncio program can easily start that many at once, and would consider them lost. Each waiting
+# call takes its headers plus about 5 KiB.
 CALLS_WAITING_MAX: Final = 16 * 1024
 
 _OPTIONS: Final = (
-    ("grpc.so_reuseport", 0),  # the default lets two nodes share a port in silence
+    ("grpc.so_reuseport", 0),  # the default would silently let two nodes share a port
     ("grpc.max_receive_message_length", MESSAGE_SIZE_BYTES_MAX),
-    # An entry that several nodes enlarged while they were apart is above its hard limit, and has to be read.
+    # An entry that several nodes enlarged during a partition can exceed its hard limit, and must still be readable.
     ("grpc.max_send_message_length", -1),
-    # From 8 KiB on gRPC would refuse some by chance.
+    # By default gRPC randomly refuses metadata above 8 KiB.
     ("grpc.max_metadata_size", METADATA_SIZE_BYTES_MAX),
     ("grpc.absolute_max_metadata_size", METADATA_SIZE_BYTES_MAX),
     ("grpc.server.max_pending_requests", CALLS_WAITING_MAX),
     ("grpc.server.max_pending_requests_hard_limit", CALLS_WAITING_MAX),
-    # Clients keep idle streams alive by pings; the server's default would close on those.
+    # Clients keep idle streams alive with pings. By default the server would close the connection for that.
     ("grpc.http2.min_ping_interval_without_data_ms", 5_000),
     ("grpc.keepalive_permit_without_calls", 1),
-    # A host or a client that froze, or whose machine is gone, never closes its connection: noticed after 15 s.
+    # A host or client that froze, or whose machine is gone, never closes its connection. This detects it in 15 s.
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.keepalive_timeout_ms", 5_000),
     ("grpc.http2.ping_timeout_ms", 5_000),
 )
 
 
-# When gRPC stops it cancels calls that have come and were not taken yet, and callers can't know that nothing was done.
-# So it stops when none came in so many looks, with so much between two, or after POLLS_MAX, as some ask for ever. These
-# are looks, and not seconds, since a busy machine lets the node run once in a while.
+# When gRPC stops, it cancels calls that have arrived but were not accepted yet, and their callers cannot know that
+# nothing was done. The server therefore stops only after QUIET_POLLS consecutive polls without a new call, or after
+# POLLS_MAX polls, because some clients never stop calling. It counts polls rather than seconds, because on a busy
+# machine the node may only run occasionally.
 QUIET_POLLS: Final = 5
 POLLS_MAX: Final = 40
 POLL_S: Final = 0.05
-# Then clients end their streams. Those that know no other node keep theirs.
+# How many polls clients then get to end their streams. Clients that know no other node keep theirs open.
 STREAM_POLLS: Final = 20
 
 
@@ -77,9 +78,9 @@ class Service:
     """One gRPC service.
 
     Attributes:
-        name: in full.
+        name: the service's full name.
         add: adds it to a server.
-        dismiss: has its clients go on elsewhere.
+        dismiss: tells its clients to move to another node.
     """
 
     name: str
@@ -88,34 +89,34 @@ class Service:
 
 
 class ChangingServices(Protocol):
-    """Services that may change while they are served: those of users' files."""
+    """Services that may change at runtime: those in users' `.proto` files."""
 
     @property
     def names(self) -> Sequence[str]:
-        """Of the services."""
+        """The full names of the services."""
 
     @property
     def pool(self) -> DescriptorPool:
-        """Where reflection finds them."""
+        """The descriptor pool in which reflection finds the services."""
 
     def add_to(self, server: GuardedServer) -> None:
-        """Serves them."""
+        """Adds the services to a server."""
 
 
 class _Health(health.aio.HealthServicer):  # type: ignore[misc]  # it has no types
-    """gRPC's health service, with the list of all that it knows, which the library leaves out."""
+    """gRPC's health service, extended with the `List` method, which the library lacks."""
 
     def __init__(self) -> None:
         super().__init__()
         self._names: dict[str, None] = {}
 
     async def set(self, service: str, status: Any) -> None:
-        """Tells of a service."""
+        """Sets the status of a service."""
         self._names[service] = None
         await super().set(service, status)
 
     async def List(self, request: Any, context: Any) -> Any:  # noqa: N802 - the protocol's name
-        """All services."""
+        """Returns the status of all services."""
         asked = {name: health_pb2.HealthCheckRequest(service=name) for name in self._names}
         return health_pb2.HealthListResponse(
             statuses={name: await self.Check(each, context) for name, each in asked.items()}
@@ -123,17 +124,17 @@ class _Health(health.aio.HealthServicer):  # type: ignore[misc]  # it has no typ
 
 
 class _Reflection(reflection_pb2_grpc.ServerReflectionServicer):  # type: ignore[misc]  # it has no types
-    """Reflection of the services that are served now."""
+    """Reflection for the services that are currently served."""
 
     current: reflection.aio.ReflectionServicer
 
     async def ServerReflectionInfo(self, request_iterator: Any, context: Any) -> Any:  # noqa: N802 - the protocol's name
-        """Answers as the present one does."""
+        """Delegates to the current reflection servicer."""
         async for response in self.current.ServerReflectionInfo(request_iterator, context):
             yield response
 
     def version_1(self) -> Any:
-        """The same under its later name: the messages stayed as they were, and some clients ask by that one alone."""
+        """Returns a handler for the service's `v1` name. The messages are the same, and some clients try only `v1`."""
         serve = grpc.stream_stream_rpc_method_handler(
             self.ServerReflectionInfo,
             reflection_pb2.ServerReflectionRequest.FromString,
@@ -145,13 +146,13 @@ class _Reflection(reflection_pb2_grpc.ServerReflectionServicer):  # type: ignore
 
 
 class _Pools:
-    """Several descriptor pools as the one that reflection asks: the first that knows something answers."""
+    """Presents several descriptor pools as one for reflection. The first pool that knows a name is used."""
 
     def __init__(self, *pools: DescriptorPool) -> None:
         self._pools = pools
 
     def FindFileContainingSymbol(self, name: str) -> Any:  # noqa: N802 - the name is protobuf's
-        """Also for a method, which grpcurl describes and protobuf doesn't find.
+        """Finds the file of a symbol. Unlike protobuf, this also finds methods, which grpcurl asks for.
 
         Raises:
             KeyError: nothing has this name.
@@ -177,11 +178,11 @@ class GrpcServer:
     """Serves the given services on one TCP port and one Unix socket.
 
     Args:
-        services: to be served, beside health and reflection.
-        on_rejected: called with reason and detail for each message that could not be read.
+        services: the services to serve, in addition to health and reflection.
+        on_rejected: called with a reason and a detail for each message that could not be parsed.
         access: decides which caller may use which method.
-        changing: further services; None without.
-        open_states: opens the quick way to states for a stream; None without.
+        changing: the services in users' files, if any.
+        open_states: creates the fast path for `State` requests on a stream; None disables it.
     """
 
     def __init__(
@@ -227,16 +228,16 @@ class GrpcServer:
 
         Args:
             host: an IP address.
-            port: 0 takes a free one; see `port` afterwards.
-            socket_path: in a folder of mode 0700, which is made if absent.
-            credentials: of gRPC, for TLS on the port; None for plain TCP.
-            has_http: plain HTTP is served on the port too, once `serve_http` was called; not beside TLS.
+            port: 0 selects a free port, which is then in the attribute `port`.
+            socket_path: the Unix socket. Its folder is created with mode 0700 if it is missing.
+            credentials: gRPC's credentials for TLS on the port; None for plain TCP.
+            has_http: whether the port also serves plain HTTP, once `serve_http` is called. Ignored with TLS.
 
         Raises:
-            StartError: an address can't be had; nothing is served.
+            StartError: an address is unavailable. Nothing is served.
         """
         try:
-            # gRPC says why a port can't be had in a log of its own.
+            # Test the port first, because gRPC reports why binding failed only in its own log.
             listening(host, port).close()
             if credentials is None and has_http:
                 near = host if is_loopback(host) else "127.0.0.1"
@@ -270,12 +271,12 @@ class GrpcServer:
         await self.set_serving(serving=True)
 
     def serve_http(self, make_connection: Callable[[], asyncio.Protocol]) -> None:
-        """Serves plain HTTP on the port, if `start` was told so."""
+        """Serves plain HTTP on the port, if `start` was called with `has_http`."""
         if self._shared is not None:
             self._shared.make_http = make_connection
 
     async def services_changed(self) -> None:
-        """Has reflection and health know the changing services as they are now."""
+        """Updates reflection and health checks after users' services have changed."""
         self._reflect()
         await self.set_serving(serving=self._is_serving)
 
@@ -288,24 +289,24 @@ class GrpcServer:
         self._reflection.current = reflection.aio.ReflectionServicer(names, pool=_Pools(*pools))
 
     async def set_serving(self, *, serving: bool) -> None:
-        """Tells health checks whether calls are welcome."""
+        """Sets whether health checks report the node as serving."""
         self._spawn_health.is_serving = self._is_serving = serving
         status = health_pb2.HealthCheckResponse.SERVING if serving else health_pb2.HealthCheckResponse.NOT_SERVING
         for name in ("", *self._names, *(() if self._changing is None else self._changing.names)):
             await self._health.set(name, status)
 
     def dismiss(self) -> None:
-        """Has clients go on elsewhere."""
+        """Tells clients to move to another node."""
         for service in self._services:
             service.dismiss()
 
     async def stop(self, *, grace_s: float) -> None:
-        """Has clients go on elsewhere, and closes when they have, or ask for nothing any more.
+        """Tells clients to move to another node, and stops once they have done so or have stopped calling.
 
-        Streams would last for ever, so their end is not waited for.
+        Streams get only a short time to end, because they could last forever.
 
         Args:
-            grace_s: how long calls under way may take, in seconds.
+            grace_s: how long calls in flight may take, in seconds.
         """
         await self._health.enter_graceful_shutdown()
         self.dismiss()
@@ -325,19 +326,19 @@ class GrpcServer:
         if self._shared is not None:
             self._shared.stop()
         if self._socket is not None:
-            with contextlib.suppress(OSError):  # gone, or on a disk that is read-only: the next start removes it
+            with contextlib.suppress(OSError):  # already gone, or on a read-only disk; the next start removes it
                 self._socket.unlink()
             self._socket = None
 
 
 def prepare_socket(path: Path, flag: str) -> None:
-    """Makes the folder, and removes the socket of a process that is gone.
+    """Creates the socket's folder, and removes a socket file that a dead process left behind.
 
     Args:
-        flag: the option that sets another path, for messages.
+        flag: the option that sets another path, for error messages.
 
     Raises:
-        StartError: the path can't be had.
+        StartError: the path is in use, or its folder cannot be created.
     """
     try:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -1,4 +1,4 @@
-"""The mesh's own gRPC services, together."""
+"""Assembles the mesh's own gRPC services."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def services_of(
     access: Access,
     schemas: ActionSchemas,
 ) -> list[Service]:
-    """The services of a node, which is done when it is whole; `system` is that of requests without one."""
+    """Returns a node's services. `node` completes once it has started, and `system` is the default actor system."""
     actors = ActorsServicer(engine, pending, announcements, system=system, access=access, schemas=schemas, node=node)
     hosts, state = ActorHostServicer(engine, schemas), StateServicer(engine, pending, system=system)
     return [

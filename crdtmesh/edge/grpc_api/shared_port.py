@@ -1,8 +1,8 @@
-"""Shared port: gRPC and HTTP/1.1 on one TCP port, as Spawn's proxy has them for `.proto` services.
+"""Serves gRPC and HTTP/1.1 on one TCP port, as Spawn's proxy does for `.proto` services.
 
-The first bytes of a connection decide. HTTP/2 begins with `PRI `, a method that no HTTP/1.1 request has: such a
-connection is relayed to the gRPC server, which listens on a port of its own on loopback. The HTTP server takes any
-other connection over. Only for plain TCP: with TLS the first bytes say nothing.
+The first bytes of a connection select the server. HTTP/2 begins with `PRI `, which is not an HTTP/1.1 method. Such a
+connection is relayed to the gRPC server, which listens on a separate loopback port. The HTTP server takes over any
+other connection. This works only for plain TCP, because TLS hides the first bytes.
 """
 
 from __future__ import annotations
@@ -15,15 +15,15 @@ from typing import Final, cast
 from crdtmesh.common.networks import listening
 
 _HTTP_2: Final = b"PRI "
-# A client of either protocol speaks first, and at once.
+# In both protocols the client sends first, right after connecting.
 FIRST_BYTES_TIMEOUT_S: Final = 30.0
 
 
 class SharedPort:
-    """The port.
+    """A TCP port that dispatches each connection to the gRPC or the HTTP server.
 
     Attributes:
-        make_http: makes the protocol that serves an HTTP connection; None until there is an HTTP server.
+        make_http: creates the protocol for an HTTP connection; None until there is an HTTP server.
     """
 
     def __init__(self, grpc_host: str, grpc_port: int) -> None:
@@ -33,10 +33,10 @@ class SharedPort:
         self._connecting: set[asyncio.Task[None]] = set()
 
     async def start(self, host: str, port: int) -> int:
-        """Listens; returns the port.
+        """Starts listening, and returns the port.
 
         Raises:
-            OSError: the address can't be had.
+            OSError: the address is unavailable.
         """
         loop = asyncio.get_running_loop()
         self._server = await loop.create_server(lambda: _Newcomer(self), sock=listening(host, port))
@@ -44,14 +44,14 @@ class SharedPort:
         return bound
 
     def stop(self) -> None:
-        """Takes no more connections. Those that there are end with their servers."""
+        """Stops accepting connections. Existing connections end when their servers stop."""
         if self._server is not None:
             self._server.close()
         for task in self._connecting:
             task.cancel()
 
     def decide(self, transport: asyncio.Transport, seen: bytes) -> None:
-        """Gives a connection to the server that its first bytes are for."""
+        """Passes a connection to the server that matches its first bytes."""
         if seen.startswith(_HTTP_2):
             transport.pause_reading()
             task = asyncio.get_running_loop().create_task(self._relay(transport, seen))
@@ -70,13 +70,13 @@ class SharedPort:
         near.other, far.other = far, near
         near.connection_made(transport)
         try:
-            # The server may speak before this returns.
+            # The server may send data before this returns.
             await asyncio.get_running_loop().create_connection(lambda: far, *self._grpc)
         except OSError:
             transport.abort()
             return
         transport.set_protocol(near)
-        if transport.is_closing():  # the client went away meanwhile, and the new protocol would not hear of it
+        if transport.is_closing():  # the client left meanwhile, and the new protocol would not be notified
             far.transport.abort()
             return
         far.transport.write(seen)
@@ -107,7 +107,7 @@ class _Newcomer(asyncio.Protocol):
 
 
 class _End(asyncio.Protocol):
-    """One of the two connections of a relay: bytes that come here leave at the other, no faster than they are read."""
+    """One of the two connections of a relay. It forwards its bytes to the other, with backpressure."""
 
     transport: asyncio.Transport
     other: _End
@@ -125,7 +125,7 @@ class _End(asyncio.Protocol):
         self.other.transport.resume_reading()
 
     def eof_received(self) -> bool:
-        with contextlib.suppress(OSError, RuntimeError):  # it ends too
+        with contextlib.suppress(OSError, RuntimeError):  # the other connection is closing too
             self.other.transport.write_eof()
         return True
 

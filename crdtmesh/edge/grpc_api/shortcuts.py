@@ -1,7 +1,7 @@
-"""Shortcut sockets: streams of programs on this machine carry their messages past gRPC.
+"""Shortcuts: Unix sockets on which streams of local programs send their messages, bypassing gRPC's transport.
 
-`proto/crdtmesh/v1/shortcuts.proto` has the protocol. A stream with a shortcut is still a gRPC call: gRPC decides which
-caller may make it and when it ends, and the connection of its messages ends with the call. Servicers see no difference.
+The protocol is in `proto/crdtmesh/v1/shortcuts.proto`. A stream with a shortcut is still a gRPC call: gRPC authorizes
+it and decides when it ends, and the shortcut connection closes with the call. Servicers see no difference.
 """
 
 from __future__ import annotations
@@ -24,21 +24,21 @@ from crdtmesh.wire.gen.crdtmesh.v1 import shortcuts_pb2, shortcuts_pb2_grpc
 
 _LOG: Final = logging.getLogger(__name__)
 
-# Between the answer to Open and the stream lie a few milliseconds; a program that has died meanwhile is forgotten then.
+# How long a key is valid. A stream follows `Open` within milliseconds, so only keys of dead programs expire.
 KEY_VALID_S: Final = 10.0
-# Keys that are good at one time: as many programs may connect at once. Each takes 200 bytes.
+# The limit of valid keys, and thus of programs that are connecting at the same time. Each takes 200 bytes.
 KEYS_MAX: Final = 4_096
 
 Behavior = Callable[[Any, Any], Awaitable[Any]]
 
 
 def passed(context: object) -> PassedContext | None:
-    """The context of a call, if its messages go past gRPC."""
+    """Returns the context if its call uses a shortcut, or else None."""
     return context if isinstance(context, PassedContext) else None
 
 
 async def each(requests: AsyncIterator[Any], take: Callable[[Any], Awaitable[None] | None]) -> None:
-    """Hands on each message of a stream until that ends; the result of `take` is awaited before the next one."""
+    """Passes each message of a stream to `take`. If `take` returns an awaitable, the next message waits for it."""
     if isinstance(requests, _Messages):
         await requests.each(take)
         return
@@ -48,17 +48,17 @@ async def each(requests: AsyncIterator[Any], take: Callable[[Any], Awaitable[Non
 
 
 class Shortcuts(shortcuts_pb2_grpc.ShortcutsServicer):
-    """Gives keys out, and each stream the connection that showed its key."""
+    """Issues keys, and matches each stream with the connection that presented the same key."""
 
     def __init__(self) -> None:
         self._path = ""
         self._server: asyncio.AbstractServer | None = None
-        # By key; None until somebody has connected with it.
+        # Connections by key. The value is None until a client has connected with that key.
         self._connections: dict[str, FramedConnection | None] = {}
         self._arrivals: set[asyncio.Task[None]] = set()
 
     async def start(self, path: Path) -> None:
-        """Listens on a Unix socket, in a folder of mode 0700. Where that can't be, streams stay with gRPC."""
+        """Listens on a Unix socket, in a folder of mode 0700. If that fails, streams use gRPC's transport."""
         try:
             path.unlink(missing_ok=True)
             self._server = await asyncio.get_running_loop().create_unix_server(self._accept, path)
@@ -69,10 +69,10 @@ class Shortcuts(shortcuts_pb2_grpc.ShortcutsServicer):
             self._path = os.fspath(path)
 
     def stop(self) -> None:
-        """Takes no more connections. Those of streams end with their calls."""
+        """Stops accepting connections. The connections of streams end with their calls."""
         if self._server is not None:
             self._server.close()
-            with contextlib.suppress(OSError):  # gone, or on a disk that is read-only
+            with contextlib.suppress(OSError):  # already gone, or on a read-only disk
                 Path(self._path).unlink()
         for task in self._arrivals:
             task.cancel()
@@ -80,7 +80,7 @@ class Shortcuts(shortcuts_pb2_grpc.ShortcutsServicer):
     async def Open(  # noqa: N802 - the name is the protocol's
         self, request: shortcuts_pb2.OpenShortcutRequest, context: CallerContext
     ) -> shortcuts_pb2.OpenShortcutResponse:
-        """A socket and a key; neither for programs on other machines, nor when too many are about to connect."""
+        """Returns the socket path and a key. Both are empty for a remote client, or if too many keys are valid."""
         del request
         is_near = context.peer().startswith(("unix:", "ipv4:127.", "ipv6:[::1]", "ipv6:%5B::1%5D"))
         if not self._path or not is_near or len(self._connections) >= KEYS_MAX:
@@ -91,7 +91,7 @@ class Shortcuts(shortcuts_pb2_grpc.ShortcutsServicer):
         return shortcuts_pb2.OpenShortcutResponse(path=self._path, key=key)
 
     def passing(self, behavior: Behavior, parse: Callable[[bytes], Any], serialize: Callable[[Any], bytes]) -> Behavior:
-        """The behavior of a method with streams both ways, for calls by shortcut and for others."""
+        """Wraps a bidirectional streaming method so that it uses a shortcut if the call's metadata has a key."""
 
         async def serve(requests: AsyncIterator[Any], context: CallerContext) -> None:
             key = dict(context.invocation_metadata() or ()).get(SHORTCUT_METADATA)
@@ -118,7 +118,7 @@ class Shortcuts(shortcuts_pb2_grpc.ShortcutsServicer):
         return connection
 
     async def _introduce(self, connection: FramedConnection) -> None:
-        """Takes the key that a connection shows; one without a good key is closed."""
+        """Reads the key that a connection presents, and closes the connection unless the key is valid."""
         try:
             async with asyncio.timeout(KEY_VALID_S):
                 key = (await connection.read() or b"").decode(errors="replace")
@@ -131,14 +131,14 @@ class Shortcuts(shortcuts_pb2_grpc.ShortcutsServicer):
         await connection.write(b"")
 
     def forget(self, key: str) -> None:
-        """No stream will come for a key: closes its connection, so that the client that waits there learns of it."""
+        """Invalidates a key and closes its connection, so that a client which waits there notices."""
         connection = self._connections.pop(key, None)
         if connection is not None:
             connection.abort()
 
 
 class PassedContext:
-    """The context of a call whose messages go by its connection."""
+    """The context of a call whose messages use a shortcut connection."""
 
     def __init__(self, context: Context, connection: FramedConnection, serialize: Callable[[Any], bytes]) -> None:
         self._context = context
@@ -155,7 +155,7 @@ class PassedContext:
         self._connection.send(self._serialize(message))
 
     async def write(self, message: Any) -> None:
-        """Sends a message, and waits while the caller takes none."""
+        """Sends a message, and waits while the connection's write buffer is full."""
         await self._connection.write(self._serialize(message))
 
     def __getattr__(self, name: str) -> Any:
@@ -163,7 +163,7 @@ class PassedContext:
 
 
 class _Messages:
-    """The messages of a caller that come by its connection."""
+    """The incoming messages of a call on a shortcut connection."""
 
     def __init__(self, connection: FramedConnection, parse: Callable[[bytes], Any]) -> None:
         self._connection = connection
@@ -179,6 +179,6 @@ class _Messages:
         return self._parse(data)
 
     async def each(self, take: Callable[[Any], Awaitable[None] | None]) -> None:
-        """See `each`."""
+        """Implements the function `each` for a shortcut connection."""
         parse = self._parse
         await self._connection.each(lambda data: take(parse(data)))

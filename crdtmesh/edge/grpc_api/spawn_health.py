@@ -1,4 +1,4 @@
-"""Spawn's `HealthCheckActor`: the node answers it itself, beside the health service of gRPC."""
+"""Spawn's `HealthCheckActor` service, which the node serves itself in addition to gRPC's health service."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ SERVICE_NAME: Final = "spawn.actors.healthcheck.HealthCheckActor"
 
 
 class SpawnHealth(healthcheck_pb2_grpc.HealthCheckActorServicer):
-    """The service.
+    """Spawn's health checks.
 
     Attributes:
-        is_serving: whether calls are welcome.
+        is_serving: whether the node accepts calls.
     """
 
     def __init__(self) -> None:
@@ -25,13 +25,13 @@ class SpawnHealth(healthcheck_pb2_grpc.HealthCheckActorServicer):
     async def Liveness(  # noqa: N802 - the name is the protocol's
         self, request: Any, context: Context
     ) -> healthcheck_pb2.HealthCheckReply:
-        """Whether the node runs."""
+        """Succeeds while the node is running."""
         return _ok("the node runs")
 
     async def Readiness(  # noqa: N802
         self, request: Any, context: Context
     ) -> healthcheck_pb2.HealthCheckReply:
-        """Whether calls are welcome."""
+        """Succeeds while the node accepts calls."""
         if not self.is_serving:
             await context.abort(grpc.StatusCode.UNAVAILABLE, "the node is shutting down")
         return _ok("the node accepts calls")

@@ -1,6 +1,6 @@
 """gRPC service `State`: reads, updates, lists and watches replicated entries by key.
 
-An answer leaves when everything that it shows is on this node's disk.
+A response is sent only when everything that it shows is on this node's disk.
 """
 
 from __future__ import annotations
@@ -44,10 +44,10 @@ from crdtmesh.wire.levels import level_from_proto
 PAGE_SIZE_DEFAULT: Final = 100
 PAGE_SIZE_MAX: Final = 1_000
 
-# A page ends before it is larger, unless it is one entry: clients take 4 MiB when they are told nothing else.
+# The size limit of a page, unless it has only one entry. By default gRPC clients accept messages up to 4 MiB.
 PAGE_BYTES_MAX: Final = 1024 * 1024
 
-# How long a read at a level may take when its caller names no deadline.
+# The timeout of a quorum read if the caller sets no deadline.
 TIMEOUT_DEFAULT_MS: Final = 10_000
 
 MS_NS: Final = 1_000_000
@@ -67,7 +67,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
     async def Get(  # noqa: N802 - the name is the protocol's
         self, request: state_pb2.GetStateRequest, context: Context
     ) -> state_pb2.GetStateResponse:
-        """One entry."""
+        """Returns one entry."""
         system, key = request.key.system or self._system, request.key.key
         refuse_private(system, key)
         level = level_from_proto(request.level, request.level_options)
@@ -95,7 +95,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
     async def _get_at(
         self, request: state_pb2.GetStateRequest, key: EntryKey, level: Level, context: Context
     ) -> state_pb2.GetStateResponse:
-        """One entry, as so many voters have it."""
+        """Returns one entry by a quorum read at `level`."""
         if not key.type_name:
             raise Failed(ErrorCode.INVALID_REQUEST, f"type is empty; name it for a read at level {level}")
         registry.get(key.type_name)
@@ -124,7 +124,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
     async def List(  # noqa: N802
         self, request: state_pb2.ListStateRequest, context: Context
     ) -> state_pb2.ListStateResponse:
-        """Entries of a system in order of their keys, by pages."""
+        """Returns a page of a system's entries, ordered by key."""
         size = min(request.page_size or PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX)
         after = _page_of(request.page_token)
         level = level_from_proto(request.level, request.level_options)
@@ -139,7 +139,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
         has_more = await self._add_page(response, system, request.prefix, after, size)
         last = response.entries[-1].key if has_more else None
         if asked is not None:
-            # Of the agreed values those that a majority has confirmed.
+            # Linearizable registers are listed only with a confirmed value.
             confirmed = await confirmed_page(
                 self._engine, self._pending, response.entries, asked, timeout_ms=timeout_ms
             )
@@ -152,15 +152,15 @@ class StateServicer(state_pb2_grpc.StateServicer):
     async def Update(  # noqa: N802
         self, request: state_pb2.UpdateStateRequest, context: Context
     ) -> state_pb2.UpdateStateResponse:
-        """Operations on one entry, or on several of a shard: all of them, or none."""
+        """Applies operations atomically to one entry, or to several entries of one shard."""
         level = level_from_proto(request.level, request.level_options)
-        # To add this up takes a long request some 10 ms.
+        # `ByteSize` takes about 10 ms for a large request.
         is_much = request.ByteSize() > OFFLOAD_BYTES_MIN
         named = [(request.key, request.mutations), *((other.key, other.mutations) for other in request.others)]
         updates = [await self._entry_update(name, did, is_large=is_much) for name, did in named]
         (key, operations), *others = updates
         takes_long = is_much or self._engine.replica.takes_long(updates)
-        # The value of a long entry after the update is not worked out in the turn of the update.
+        # The new value of a large entry is read afterwards, so that the update itself does not block the loop.
         is_read_apart = takes_long or is_large(self._engine.replica.read(key))
         update = Update(
             key,
@@ -188,11 +188,11 @@ class StateServicer(state_pb2_grpc.StateServicer):
                 await self._read_into(response.other_values.add(), other)
         response.token = self._token(request, key.system, key.key)
         if response.token or response.other_values or is_read_apart:
-            await self._engine.committed()  # the data in the reply itself was on disk when it came
+            await self._engine.committed()  # the reply's own data was already on disk
         return response
 
     async def _read_into(self, message: values_pb2.Value, key: EntryKey) -> None:
-        """Writes into an empty message the value of an entry; nothing is there after a removal."""
+        """Fills an empty message with the value of an entry, or with its type's empty value if it was removed."""
         view = self._engine.replica.read(key)
         if view is not None:
             await read_into(message, view)
@@ -233,13 +233,13 @@ class StateServicer(state_pb2_grpc.StateServicer):
     async def CompareAndSet(  # noqa: N802
         self, request: state_pb2.CompareAndSetRequest, context: Context
     ) -> state_pb2.SwapResponse:
-        """Writes a value that all voters agree on, if the present value is the one that the caller expects."""
+        """Writes a linearizable register if its current value is the one that the caller expects."""
         return await self._swap(request, context)
 
     async def Swap(  # noqa: N802
         self, request: state_pb2.SwapRequest, context: Context
     ) -> state_pb2.SwapResponse:
-        """Writes a value that all voters agree on, and tells the previous value."""
+        """Writes a linearizable register, and returns the previous value."""
         return await self._swap(request, context)
 
     async def _swap(self, request: SwapRequest, context: Context) -> state_pb2.SwapResponse:
@@ -261,7 +261,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
     async def _entry_update(
         self, name: state_pb2.StateKey, mutations: values_pb2.Mutations, *, is_large: bool = False
     ) -> tuple[EntryKey, tuple[Operation, ...]]:
-        """One entry of an update, with its operations."""
+        """Validates one entry of an update, and returns its key and its operations."""
         system, key, type_name = name.system or self._system, name.key, name.type
         if system == MESH_SYSTEM:
             message = f"system {MESH_SYSTEM!r} is the mesh's own and can only be read; name another"
@@ -279,13 +279,13 @@ class StateServicer(state_pb2_grpc.StateServicer):
         return EntryKey(system, key, type_name), await operations_of(mutations, is_large=is_large)
 
     def _token(self, request: _Tokened, system: str, key: str) -> str:
-        """The session token of a key's shard as it is now, as text; nothing when none is wanted."""
+        """Returns the current session token of a key's shard; empty if the request wants none."""
         if request.without_token:
             return ""
         return self._engine.replica.session_token(EntryKey(system, key, ""))
 
     async def _fail(self, failure: CallFailure, request: _Tokened, key: EntryKey) -> NoReturn:
-        """Ends a change that failed; one that may count brings a token, so that a read elsewhere can wait for it."""
+        """Raises for a failed write. If it may still take effect, the error has a token that reads can wait for."""
         token = ""
         if failure.outcome is Outcome.UNKNOWN and not request.without_token:
             token = self._engine.replica.unsure_token(key)
@@ -293,7 +293,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
         raise Failed(failure.code, failure.message, failure.outcome, refusal=failure.refusal, token=token)
 
     async def _await_tokens(self, tokens: Sequence[str], context: Context) -> None:
-        """Waits until this node has the updates that session tokens stand for."""
+        """Waits until this node has the updates that the session tokens cover."""
         if not tokens:
             return
         timeout_ms = timeout_ms_of(context) or TIMEOUT_DEFAULT_MS
@@ -310,7 +310,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
             raise Failed(ErrorCode.TIMEOUT, message) from None
 
     async def Watch(self, request: state_pb2.WatchStateRequest, context: Context) -> None:  # noqa: N802
-        """A snapshot, then changes, until the client goes."""
+        """Streams a snapshot and then changes, until the client disconnects."""
         await watch(self._engine, request, context, system=self._system)
 
     def _types_of(self, system: str, key: str) -> list[EntryView]:
@@ -321,7 +321,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
     async def _add_page(
         self, response: state_pb2.ListStateResponse, system: str, prefix: str, after: tuple[str, str], size: int
     ) -> bool:
-        """Adds the first entries behind one, as many as fit a page; whether there are more."""
+        """Adds the entries that follow `after`, as many as fit a page. Returns True if there are more."""
         entries, room_bytes, is_last = response.entries, PAGE_BYTES_MAX, False
         while not is_last:
             count = len(entries)
@@ -341,19 +341,19 @@ class StateServicer(state_pb2_grpc.StateServicer):
 
 
 async def operations_of(mutations: values_pb2.Mutations, *, is_large: bool) -> tuple[Operation, ...]:
-    """The operations of an update; the loop goes on while those of a long one are read."""
+    """Parses the operations of an update, in a thread if it is large."""
     if not is_large:
         return values.operations_from_mutations(mutations)
     return await asyncio.to_thread(lambda: sized(values.operations_from_mutations(mutations)))
 
 
 def _bytes_of(token: str) -> bytes:
-    """The bytes of a token; by itself `base64` skips unknown characters, and reads another token from the rest."""
+    """Decodes a token strictly. By default `base64` skips invalid characters, which would yield a different token."""
     return base64.b64decode(token.encode(), altchars=b"-_", validate=True)
 
 
 def _page_of(token: str) -> tuple[str, str]:
-    """Key and type of the last entry that the caller has."""
+    """Parses a page token into the key and type of the previous page's last entry."""
     if not token:
         return "", ""
     try:

@@ -1,8 +1,8 @@
-"""Requests to `State` that come in columns: served where they are read, without a task for each.
+"""The fast path for columnar `State` requests: serves them where they are read, without a task for each.
 
-A task with a context of its own costs as much as an update itself. So a request that asks for nothing that has to be
-waited for in between goes without one: one entry, no session, nothing long. All other requests, also unreadable ones
-and those that their caller may not make, take the way of all unary calls, which judges and answers in the same words.
+A task with its own context costs as much as the update itself. Requests that need no intermediate wait are therefore
+served inline: they name one entry, use no session token, and involve no large value. All other requests, including
+malformed and forbidden ones, take the ordinary unary path, so that their errors are the same.
 """
 
 from __future__ import annotations
@@ -40,19 +40,21 @@ from crdtmesh.wire.levels import level_from_proto
 from crdtmesh.wire.payloads import field
 
 REST_BYTES_MAX: Final = 1_024
-"""A request of so many bytes behind its head is read in some 10 µs."""
+"""The limit for the part of a request after its head. This much is parsed in about 10 µs."""
 
 _REMEMBERED_MAX: Final = 2_048
 _REMEMBERED_BYTES_MAX: Final = 96
-"""Short requests' operations are remembered, as by `values.mutations_from_bytes`: many repeat for different keys."""
+"""Operations of small requests are cached, as in `values.mutations_from_bytes`, because many keys repeat them."""
 
 Take = Callable[[int, bytes, int], bool]
-"""Takes a call: its number, the rest of its request behind the head, and its timeout in milliseconds. False if the call
-is none for here; then nothing was done."""
+"""Serves a call, given its number, the part of its request after the head, and its timeout in milliseconds.
+
+Returns False, without doing anything, if the call does not qualify for the fast path.
+"""
 
 
 class Answers(NamedTuple):
-    """Answers that go out together: numbers of calls with the responses to them, and those that stand by themselves."""
+    """Responses that are sent together: the columns `ids` and `responses`, and `others` as separate messages."""
 
     ids: list[int]
     responses: list[bytes]
@@ -63,7 +65,7 @@ Asked = tuple[Sequence[Operation], str]
 """The operations of a request, and its operation id."""
 
 Finish = Callable[[str, bytes], bytes]
-"""Makes the response to a call of the runtime's reply: its kind, and the entry's value."""
+"""Builds the response to a call from the runtime's reply, which is a kind and the entry's value."""
 
 _GET: Final = "crdtmesh.v1.State/Get"
 _UPDATE: Final = "crdtmesh.v1.State/Update"
@@ -76,7 +78,7 @@ _SWAPS: Final[dict[str, Any]] = {
 
 
 class StateFastPath:
-    """The short requests of one stream: a caller towards the runtime."""
+    """The fast path of one stream. The runtime sees it as one caller."""
 
     def __init__(self, engine: Engine, access: Access, system: str, tell: Callable[[Answers], None]) -> None:
         self._engine = engine
@@ -87,7 +89,7 @@ class StateFastPath:
         self._caller = engine.open_caller(self)
         if (principal := current()) is not LOCAL:
             engine.caller_names.note(self._caller, str(principal))
-        # By number; reads that wait for the disk have a response already.
+        # The calls in flight, by number. Reads that wait for the disk are included, but already have their response.
         self._waiting: dict[int, Finish] = {}
         self._read = Answers([], [], [])
         self._reads: set[asyncio.Task[None]] = set()
@@ -100,11 +102,11 @@ class StateFastPath:
         return number in self._waiting
 
     def begin(self, path: str, request: bytes) -> Take | None:
-        """The function that takes the calls with this head; None if none of them is for here.
+        """Returns the function that serves calls with this head, or None if they cannot use the fast path.
 
         Args:
-            path: of the method, as gRPC has it.
-            request: the common beginning of their requests.
+            path: the gRPC path of the method.
+            request: the prefix that the serialized requests share.
         """
         method = path.removeprefix("/")
         try:
@@ -121,7 +123,7 @@ class StateFastPath:
         return None
 
     def _key(self, name: state_pb2.StateKey, type_name: str = "") -> EntryKey | None:
-        """The entry that requests are for; None if they have to be refused, or its type to be found."""
+        """Returns the entry's key, or None if the ordinary path must refuse the request or look up the type."""
         key = EntryKey(name.system or self._system, name.key, name.type or type_name)
         if key.system == MESH_SYSTEM or not key.key or SEPARATOR in key.key or not key.type_name:
             return None
@@ -153,7 +155,7 @@ class StateFastPath:
         return True
 
     def settle(self) -> None:
-        """Answers the reads since the last time, together, when all that they saw is on disk."""
+        """Sends the responses of all reads since the last call, once everything that they saw is on disk."""
         read = self._read
         if not read.ids:
             return
@@ -265,7 +267,7 @@ class StateFastPath:
         return True
 
     def _asked(self, rest: bytes) -> Asked | None:
-        """The operations and operation id behind a request's head; None if it says more than is done here."""
+        """Parses the operations and the operation id after a head. Returns None if it is large or has other fields."""
         if len(rest) > REST_BYTES_MAX:
             return None
         try:
@@ -283,19 +285,19 @@ class StateFastPath:
         return asked
 
     def cancel(self, number: int) -> None:
-        """Nobody waits for the answer any more."""
+        """Cancels a call whose client no longer waits for it."""
         if self._waiting.pop(number, None) is not None:
             self._engine.woken().cancel(self._caller, (number,))
 
     def close(self) -> None:
-        """The stream has ended."""
+        """Cancels all calls, because the stream has ended."""
         self._waiting.clear()
         for task in self._reads:
             task.cancel()
         self._engine.close_caller(self._caller)
 
     def deliver_replies(self, columns: ReplyColumns) -> None:
-        """Answers the calls that are done."""
+        """Sends the responses for the runtime's replies."""
         answers = Answers([], [], [])
         for number, kind, payload in zip(columns.ids, columns.type_urls, columns.payloads, strict=True):
             finish = self._waiting.pop(number, None)
@@ -309,7 +311,7 @@ class StateFastPath:
 
 
 def _changed(kind: str, payload: bytes) -> bytes:
-    """`UpdateStateResponse` without a value, and `DeleteStateResponse`: whether there was something to do."""
+    """Returns a serialized `UpdateStateResponse` without a value. It is also a valid `DeleteStateResponse`."""
     del payload
     return _YES if kind == STATE_CHANGED else b""
 
@@ -319,7 +321,7 @@ def _updated(kind: str, payload: bytes) -> bytes:
 
 
 def _no_finish(kind: str, payload: bytes) -> bytes:
-    raise AssertionError((kind, payload))  # a read is no call of the runtime's
+    raise AssertionError((kind, payload))  # the runtime never replies to a read
 
 
 def _failed(failure: CallFailure) -> shortcuts_pb2.UnaryAnswer:

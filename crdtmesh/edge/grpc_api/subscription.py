@@ -1,4 +1,4 @@
-"""`Actors.Subscribe`: one client that listens to a channel."""
+"""`Actors.Subscribe`: streams the messages of a topic to one client."""
 
 from __future__ import annotations
 
@@ -13,17 +13,17 @@ from crdtmesh.runtime.messages import NOOP_URL, ChannelMessage
 from crdtmesh.runtime.messaging.subscribers import Topic
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
-# A listener's largest backlog: a second of a busy channel, and the size that its largest messages may have. Further
-# messages are left out and counted, since a publisher must not wait for a listener.
+# The limits of a subscriber's backlog: one second of a busy topic, and the size of the largest message. Further
+# messages are dropped and counted, because a publisher must not wait for a subscriber.
 QUEUED_MAX: Final = 1_024
 QUEUED_BYTES_MAX: Final = 4 << 20
 
 
 class Subscription:
-    """The messages that wait to be sent to one listener.
+    """The queue of messages for one subscriber.
 
     Attributes:
-        lagged: messages that were left out since the last one that was taken.
+        lagged: the number of messages that were dropped since the last one was queued.
     """
 
     def __init__(self) -> None:
@@ -34,7 +34,7 @@ class Subscription:
         self._is_ended = False
 
     def deliver_message(self, message: ChannelMessage) -> None:
-        """Queues a message, or leaves it out when the listener is too far behind."""
+        """Queues a message, or drops it if the queue is full."""
         size = len(message.payload)
         if len(self._waiting) >= QUEUED_MAX or self._bytes + size > QUEUED_BYTES_MAX:
             self.lagged += 1
@@ -45,15 +45,15 @@ class Subscription:
         self._ready.set()
 
     def end(self) -> None:
-        """Nothing more comes."""
+        """Signals that no more messages follow."""
         self._is_ended = True
         self._ready.set()
 
     async def next(self) -> tuple[int, ChannelMessage]:
-        """The next message, and how many were left out before it; waits for one.
+        """Waits for the next message. Returns the number of messages dropped before it, and the message.
 
         Raises:
-            ShuttingDown: there is none, and will be none.
+            ShuttingDown: the queue is empty, and the subscription has ended.
         """
         while not self._waiting:
             if self._is_ended:
@@ -66,13 +66,13 @@ class Subscription:
 
 
 async def subscribe(engine: Engine, request: actors_pb2.SubscribeRequest, context: Context, *, system: str) -> None:
-    """Serves one listener until it goes.
+    """Serves one subscriber until it disconnects.
 
-    The initial metadata leave when this node has announced on its disk that somebody listens here.
+    The initial metadata is sent once this node's announcement of the subscription is on its disk.
 
     Args:
-        request: names the topic to listen to.
-        system: the actor system when the request names none.
+        request: names the topic.
+        system: the actor system if the request names none.
     """
     subscription = Subscription()
     subscriber = engine.open_subscriber(subscription, Topic(request.system or system, request.topic))
@@ -82,7 +82,7 @@ async def subscribe(engine: Engine, request: actors_pb2.SubscribeRequest, contex
         while True:
             await context.write(_to_proto(*await subscription.next()))
     finally:
-        # gRPC cancels the call when its client goes.
+        # gRPC cancels the call when its client disconnects.
         engine.close_subscriber(subscriber)
 
 

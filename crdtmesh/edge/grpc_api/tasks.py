@@ -1,4 +1,4 @@
-"""Companion tasks: a task beside a block of code, which ends with the block and whose failure ends the block."""
+"""Companion tasks: a task that runs alongside a block of code, ends with it, and fails it if the task fails."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from typing import Any
 
 @contextlib.asynccontextmanager
 async def companion(work: Coroutine[Any, Any, None]) -> AsyncIterator[asyncio.Task[None]]:
-    """Runs `work` beside the block and cancels it at the block's end.
+    """Runs `work` concurrently with the block, and cancels it when the block ends.
 
-    If `work` fails first the block is cancelled and the failure raised in its place.
+    If `work` fails first, the block is cancelled and the failure is raised instead of the cancellation.
     """
     owner = asyncio.current_task()
     assert owner is not None

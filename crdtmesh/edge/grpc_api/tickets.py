@@ -1,4 +1,4 @@
-"""The service `Tickets`: the rights that an application gives to web pages."""
+"""The `Tickets` service: issues access tickets, with which an application grants rights to its web pages."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from crdtmesh.wire.gen.crdtmesh.v1 import tickets_pb2, tickets_pb2_grpc
 
 TTL_S_DEFAULT: Final = 300
 
-# For each right, the method that the caller itself must be allowed to use to have a ticket with that right.
+# For each right, the method that a caller must be allowed to use in order to grant that right.
 _NEEDS: Final[dict[Right, str]] = {
     "call": "crdtmesh.v1.Actors/Invoke",
     "read": "crdtmesh.v1.State/Get",
@@ -32,7 +32,7 @@ class TicketsServicer(tickets_pb2_grpc.TicketsServicer):
     async def Issue(  # noqa: N802 - the name is the protocol's
         self, request: tickets_pb2.IssueTicketRequest, context: Context
     ) -> tickets_pb2.IssueTicketResponse:
-        """One ticket."""
+        """Issues one ticket."""
         caller = current()
         rights: frozenset[Right] = frozenset(right for right in get_args(Right) if getattr(request, right))
         for right in rights:

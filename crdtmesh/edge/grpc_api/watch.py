@@ -22,7 +22,7 @@ _MS_NS: Final = 1_000_000
 
 
 async def watch(engine: Engine, request: state_pb2.WatchStateRequest, context: Context, *, system: str) -> None:
-    """Serves one reader until it goes, or its watch ends.
+    """Serves one reader until it disconnects, or its watch ends.
 
     Args:
         request: selects the entries to watch.
@@ -34,17 +34,17 @@ async def watch(engine: Engine, request: state_pb2.WatchStateRequest, context: C
     try:
         await _serve(stream, context)
     finally:
-        # gRPC cancels the call when its client goes.
+        # gRPC cancels the call when its client disconnects.
         stream.close()
 
 
 async def _serve(stream: WatchStream, context: Context) -> None:
     while True:
         batch, token = await stream.next()
-        # Returns when flow control has room for it: a slow reader holds up its own watch only.
+        # `context.write` below waits for flow control, so a slow reader delays only its own watch.
         is_large = batch.size_bytes > OFFLOAD_BYTES_MIN and not any(
             isinstance(event.difference, DocumentDifference)
-            for event in batch.events  # it looks at the entry itself
+            for event in batch.events  # a document's difference reads the live entry, so it must stay on the loop
         )
         message = await asyncio.to_thread(_batch_to_proto, batch, token) if is_large else _batch_to_proto(batch, token)
         if message.changes or batch.begins or batch.completes or not batch.events:
@@ -78,7 +78,7 @@ def _batch_to_proto(batch: WatchBatch, token: str) -> state_pb2.WatchStateRespon
 
 
 def _add_event(response: state_pb2.WatchStateResponse, event: WatchEvent) -> None:
-    """Writes an event where it is to stand: to copy a long value takes long, and in one go."""
+    """Adds an event to a response in place, because copying a large value is slow and cannot be split."""
     key = event.key
     change = response.changes.add()
     change.kind = cast("state_pb2.StateChange.Kind", int(event.kind))

@@ -1,7 +1,8 @@
-"""HTTP routes: Spawn's protocol for its SDKs, health and metrics.
+"""HTTP routes: Spawn's protocol for its SDKs, health checks and metrics.
 
-Paths are those of Spawn's proxy, with and without `/api/v1`. Names in a path are not read: the body has them too, and
-SDKs escape them in paths differently. Each error has a body that SDKs decode, since some take an empty one for success.
+The paths are those of Spawn's proxy, with and without `/api/v1`. Names in a path are ignored, because the body has them
+too and SDKs escape them differently. Every error has a body that SDKs can decode, because some treat an empty body as
+success.
 """
 
 from __future__ import annotations
@@ -47,9 +48,9 @@ NOT_CREATED: Final = "Error on create Actors. Details:"
 
 _OCTETS: Final = (("Content-Type", "application/octet-stream; charset=utf-8"), ("Connection", "keep-alive"))
 _JSON: Final = (("Content-Type", "application/json; charset=utf-8"),)
-# JSON, as the released SDKs that call by HTTP know it.
+# The type URL for JSON that the released HTTP SDKs recognise.
 _SDK_JSON: Final = "type.googleapis.com/eigr.functions.protocol.JSONType"
-# nginx and its kind gather an answer before they pass it on; a stream has no end to wait for.
+# Disables response buffering in nginx and similar proxies, which would delay a stream indefinitely.
 _AT_ONCE: Final = ("X-Accel-Buffering", "no")
 _STATUSES: Final = {ErrorCode.FORBIDDEN: 403, ErrorCode.LIMIT_REACHED: 429}
 _CONTENT_TYPES: Final = frozenset({"", "application/octet-stream", "application/protobuf", "application/x-protobuf"})
@@ -60,11 +61,11 @@ class HttpView(Protocol):
 
     @property
     def is_ready(self) -> bool:
-        """Whether calls are welcome."""
+        """Whether the node accepts calls."""
 
     @property
     def store_problem(self) -> str:
-        """Why the store takes no writes now; empty if it does."""
+        """Why the store currently accepts no writes; empty if it does."""
 
     @property
     def is_draining(self) -> bool:
@@ -79,15 +80,15 @@ _NOTHING: Final[Mapping[str, Route]] = {}
 
 
 class HttpApi:
-    """Answers requests, read by `connection` or by aiohttp.
+    """Routes and answers the requests that `connection` or aiohttp has parsed.
 
     Args:
-        api: does the calls.
-        hosts: takes registrations.
-        on_rejected: hears of requests that can't be read, by reason and detail.
+        api: makes the calls.
+        hosts: receives registrations.
+        on_rejected: called with a reason and a detail for each rejected request.
         access: decides which caller may use which method.
-        contracts: services of the user's files; None without such files.
-        page: of the mesh.
+        contracts: the services in the user's `.proto` files, if any.
+        page: the routes of the web UI, if any.
     """
 
     def __init__(
@@ -131,15 +132,15 @@ class HttpApi:
 
     @property
     def is_open(self) -> bool:
-        """Whether everyone may enter."""
+        """Whether the endpoint treats every direct client as local."""
         return self._access.is_open
 
     def is_certified(self, request: Request) -> bool:
-        """Whether a client has shown the certificate that it needs for more than health."""
+        """Whether a client has presented a certificate, or needs none. Health checks never need one."""
         return is_certified(self._access, request)
 
     async def answer(self, request: Request) -> Reply:
-        """The answer to a request; cancelled when its connection ends."""
+        """Returns the response to a request. It is cancelled if the connection ends."""
         began_s = time.perf_counter()
         route = self._route(request)
         for_page = self._other_pages.fields(request) if route.is_for_pages else ()
@@ -170,10 +171,10 @@ class HttpApi:
         return reply
 
     def _judge(self, route: Route, request: Request, *, is_page: bool) -> None:
-        """Checks that a request may be served: a page that the settings name sent it, or surely no foreign page.
+        """Authorizes a request. It must come from an allowed origin, or demonstrably not from a foreign web page.
 
         Raises:
-            Forbidden, Refused: nothing may be done.
+            Forbidden, Refused: the request must not be served.
             ConnectionError: the connection has ended.
         """
         if not route.is_for_all and not self.is_certified(request):
@@ -195,7 +196,7 @@ class HttpApi:
         found = None if self._contracts is None else contract_route(self._contracts, request, routes)
         if found is not None:
             return found
-        # Last, so that a user's own service may have any path.
+        # The web UI comes last, so that a user's own service may use any path.
         routes = routes or self._page.routes(request.raw_path.partition("?")[0])
         if not routes:
             return PREFLIGHT if is_preflight(request) else self._unknown
@@ -232,14 +233,14 @@ class HttpApi:
         invoked = await self._api.invoke(message, json_type_url=_SDK_JSON)
         if invoked.failure is None:
             return _message(200, invoked.response)
-        # Spawn means to say 403 where a policy forbids a call.
+        # 403 is the status that Spawn intends for a call that a policy forbids.
         return _message(_STATUSES.get(invoked.failure.code, 500), invoked.response)
 
     async def _read(self, request: Request, kind: type[M]) -> M:
-        """The body as a message.
+        """Parses the body as a protobuf message.
 
         Raises:
-            Unusable: it is no such message.
+            Unusable: the body has the wrong content type or encoding, or cannot be parsed.
         """
         content_type = request.headers.get("Content-Type", "").partition(";")[0].strip().lower()
         if content_type not in _CONTENT_TYPES:
@@ -256,7 +257,7 @@ class HttpApi:
                 reason=MALFORMED,
             ) from None
 
-    # --- the rest
+    # --- health and metrics
 
     async def _serve_live(self, _: Request) -> Reply:
         return Reply(200, _JSON, b'{"status":"up"}')
@@ -277,7 +278,7 @@ class HttpApi:
 
 
 def _preferred(accepted: str) -> str:
-    """An `Accept` header with its best item first and without those that are refused."""
+    """Returns an `Accept` header sorted by preference, without the items of quality 0."""
     items = sorted(parse_accepted(accepted), key=lambda item: -item[2])
     return ",".join(item for _, item, quality in items if quality > 0.0)
 
@@ -287,10 +288,11 @@ def _message(status: int, message: Message) -> Reply:
 
 
 def _accepted(request: Request) -> Reply:
-    """The answer to a registration, compressed if the client takes that, as all answers of Spawn's proxy are.
+    """Returns the response to an accepted registration, compressed if the client allows it, as in Spawn's proxy.
 
-    Spawn's SDK for Java reads this one answer twice. Its HTTP client lets it do so only if the answer was compressed;
-    else the SDK takes the registration for failed. A refusal is never compressed, so that it does take that for failed.
+    Spawn's Java SDK reads this response twice, which its HTTP client allows only for a compressed response. Otherwise
+    the SDK considers the registration failed. A refusal is never compressed, so that the SDK does treat it as a
+    failure.
     """
     reply = _message(200, registration.accepted())
     if not accepts_coding(request.headers.get("Accept-Encoding", ""), "gzip"):

@@ -1,8 +1,8 @@
-"""Server connection of the HTTP endpoint: answers usual requests itself, and hands over to aiohttp at the first other.
+"""An HTTP server connection that serves ordinary requests itself, and hands over to aiohttp at the first other one.
 
-A general server spends more on a request than the node on the call in it
-(`docs/decisions/edge/http-requests.md`). Requests are answered one after the other, in the order in which
-they came. While a request is under way, or its client does not read, at most `UNREAD_SIZE_BYTES_MAX` are read ahead.
+A general server spends more time on a request than the node spends on the call in it
+(`docs/decisions/edge/http-requests.md`). Requests are answered sequentially, in order. While a request is in flight, or
+the client is not reading, at most `UNREAD_SIZE_BYTES_MAX` are read ahead.
 """
 
 from __future__ import annotations
@@ -19,12 +19,14 @@ from crdtmesh.observability import logs
 
 _LOG: Final = logging.getLogger(__name__)
 
-# Bytes that a client sent beyond the request that is served; reading goes on when that has its answer.
+# The limit of bytes that are buffered beyond the current request. Reading resumes when that request is answered.
 UNREAD_SIZE_BYTES_MAX: Final = 64 * 1024
 
 GONE_AFTER_S: Final = 120
-"""For so long a client may take nothing that is sent to it, or be out of reach. Phones and laptops leave a network
-without a word, and a stream that says little would keep its connection for ever."""
+"""How long a client may be unreachable, or accept no data, before its connection is closed.
+
+Phones and laptops leave a network without notice, and a quiet stream would otherwise keep its connection forever.
+"""
 
 _KEEPALIVE_PROBES: Final = 4
 
@@ -35,32 +37,32 @@ class ConnectionOwner(Protocol):
     """The server that a connection belongs to."""
 
     def answer(self, request: Request, /) -> Awaitable[Reply]:
-        """The answer to a request; cancelled when its connection ends.
+        """Returns the response to a request. It is cancelled if the connection ends.
 
         Raises:
             ConnectionError: the connection has ended.
         """
 
     def successor(self) -> asyncio.Protocol:
-        """The protocol that takes a connection over, with all unanswered bytes."""
+        """Returns the protocol that takes over a connection, together with its unprocessed bytes."""
 
     def began(self, connection: Connection) -> None:
-        """A connection was made."""
+        """Called when a connection was made."""
 
     def ended(self, connection: Connection) -> None:
-        """A connection has ended, or was taken over."""
+        """Called when a connection has ended, or was handed over."""
 
 
 class Connection(asyncio.Protocol):
     """One HTTP connection.
 
     Args:
-        keeper: its server.
-        body_size_bytes_max: longest body that is read here.
+        server: the server that owns the connection.
+        body_size_bytes_max: the largest body that is read here. A larger one is left to aiohttp.
 
     Attributes:
-        serving: the request that is being answered, if any.
-        waits_since_s: when it began to wait for the next one, on the loop's clock.
+        serving: the task that answers the current request, if any.
+        waits_since_s: when the connection began to wait for the next request, on the loop's clock.
     """
 
     def __init__(self, server: ConnectionOwner, *, body_size_bytes_max: int) -> None:
@@ -69,27 +71,27 @@ class Connection(asyncio.Protocol):
         self._loop = asyncio.get_running_loop()
         self._transport: asyncio.Transport
         self.serving: asyncio.Task[None] | None = None
-        # The bytes that were not served yet, their size, and the size at which the next request is whole.
+        # The unprocessed bytes, their total size, and the size at which the next request is complete.
         self._pieces: list[bytes] = []
         self._unread = 0
         self._wanted = 0
         self._is_writable = True
         self._is_held_back = False
-        # Done when the client has read the written bytes, for an answer in pieces.
+        # Completes when the write buffer has drained, during a streamed response.
         self._room: asyncio.Future[None] | None = None
         self.waits_since_s = self._loop.time()
 
     # --- methods that asyncio calls
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Begins."""
+        """Registers the connection with its server, and enables TCP keepalive."""
         self._transport = cast("asyncio.Transport", transport)
         if self.is_by_network:
             _enable_keepalive(transport.get_extra_info("socket"))
         self._server.began(self)
 
     def data_received(self, data: bytes) -> None:
-        """Takes bytes, and serves the next request if it is whole."""
+        """Buffers bytes, and serves the next request if it is complete."""
         self._pieces.append(data)
         self._unread += len(data)
         if self.serving is None and self._is_writable:
@@ -99,11 +101,11 @@ class Connection(asyncio.Protocol):
             self._transport.pause_reading()
 
     def pause_writing(self) -> None:
-        """The client does not read its answers."""
+        """Stops serving requests, because the client is not reading its responses."""
         self._is_writable = False
 
     def resume_writing(self) -> None:
-        """The client has read its answers."""
+        """Resumes serving, because the write buffer has drained."""
         self._is_writable = True
         if self._room is not None and not self._room.done():
             self._room.set_result(None)
@@ -111,7 +113,7 @@ class Connection(asyncio.Protocol):
             self._go_on()
 
     def connection_lost(self, error: Exception | None) -> None:
-        """The client is gone: cancels the request that is served."""
+        """Cancels the current request, because the client is gone."""
         if self.serving is not None:
             self.serving.cancel()
         self._server.ended(self)
@@ -119,7 +121,7 @@ class Connection(asyncio.Protocol):
     # --- methods that the server calls
 
     def hand_over(self) -> None:
-        """Has the successor go on, unless the connection has ended, which the successor would not learn."""
+        """Passes the connection to aiohttp, unless it is already closing, which aiohttp would never notice."""
         if self._transport.is_closing():
             return
         self._server.ended(self)
@@ -130,7 +132,7 @@ class Connection(asyncio.Protocol):
             successor.data_received(b"".join(self._pieces))
 
     def close(self) -> None:
-        """Ends the connection, after the written bytes if its client reads them."""
+        """Closes the connection. Buffered data is sent first, unless the client has stopped reading."""
         if self._is_writable:
             self._transport.close()
         else:
@@ -138,7 +140,7 @@ class Connection(asyncio.Protocol):
 
     @property
     def is_by_network(self) -> bool:
-        """Whether the connection came in at an address, not at a Unix socket."""
+        """Whether the connection uses TCP rather than a Unix socket."""
         return isinstance(self._transport.get_extra_info("sockname"), tuple)
 
     @property
@@ -170,7 +172,7 @@ class Connection(asyncio.Protocol):
         self.serving = self._loop.create_task(self._serve(request))
 
     async def _write_pieces(self, pieces: AsyncGenerator[bytes, None]) -> bool:
-        """Writes a body in chunks, no faster than its client reads; whether it was written to its end."""
+        """Writes a chunked body with backpressure. Returns True if the body was written completely."""
         try:
             async with contextlib.aclosing(pieces):
                 async for piece in pieces:
@@ -192,10 +194,10 @@ class Connection(asyncio.Protocol):
             self._transport.abort()
             return
         except Exception:
-            # The outermost edge of a request: its client is to hear of a fault of ours.
+            # The last handler for this request: its client must get an error even if the node has a bug.
             logs.event(_LOG, logging.ERROR, "http.failed", exc_info=True)
             reply = _FAILED
-        if self._transport.is_closing():  # uvloop refuses writes from then on, a loop turn before `connection_lost`
+        if self._transport.is_closing():  # uvloop refuses writes from here on, one iteration before `connection_lost`
             return
         self._transport.write(write_reply(reply))
         if reply.pieces is not None and not await self._write_pieces(reply.pieces):
@@ -208,7 +210,7 @@ class Connection(asyncio.Protocol):
 
 
 def _enable_keepalive(client: socket.socket | None) -> None:
-    """Has the kernel end the connection to a client that has gone, also after `hand_over`."""
+    """Makes the kernel close the connection if the client disappears. This still applies after `hand_over`."""
     if client is None:
         return
     client.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)

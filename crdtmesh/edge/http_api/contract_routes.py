@@ -1,4 +1,4 @@
-"""Routes of contracts: a request calls one by a path of `google.api.http`, or by that of a method."""
+"""Routes of contracts: a request reaches a method by a `google.api.http` path, or by the method's gRPC path."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from crdtmesh.edge.http_api.routes import Route, only, text
 
 
 def contract_route(contracts: Contracts, request: Request, others: Collection[str]) -> Route | None:
-    """The route of a request; None for a path that no contract has.
+    """Returns the route of a request, or None if no contract has its path.
 
     Args:
-        request: for none of the node's own routes.
-        others: the methods that the node itself serves at this path.
+        request: a request that matched none of the node's own routes.
+        others: the HTTP methods that the node itself serves at this path.
     """
     path = request.raw_path.partition("?")[0]
     called = contracts.method(path)
@@ -26,7 +26,7 @@ def contract_route(contracts: Contracts, request: Request, others: Collection[st
         return PREFLIGHT
     wanted = contracts.transcoding.find(request.method, path)
     form = None if called is None else web_calls.form_of(called, request)
-    # A path of google.api.http may be that of a method too, and has its requests with JSON.
+    # A `google.api.http` path may equal a method's gRPC path. It then takes precedence for JSON requests.
     if called is not None and form is not None and (wanted is None or not form.is_json):
         call = functools.partial(web_calls.serve, contracts, called, form)
         return Route(path, call, method="contract", tell=functools.partial(web_calls.tell, form), is_for_pages=True)

@@ -1,4 +1,4 @@
-"""HTTP answers of users' `.proto` services: the status, the headers and the body for each outcome of a call."""
+"""Serves users' `.proto` services as HTTP with JSON: the status, headers and body for each outcome of a call."""
 
 from __future__ import annotations
 
@@ -34,15 +34,15 @@ from crdtmesh.wire.payloads import is_nothing
 _JSON: Final = (("Content-Type", JSON_TYPE),)
 _LINES: Final = "application/x-ndjson"
 _EVENTS: Final = "text/event-stream"
-# An answer that is written faster than a thread begins.
+# Up to this size, converting an answer is faster than passing it to a thread.
 _SIZE_AT_ONCE_BYTES_MAX: Final = 16 * 1024
-# A page that an actor answers with has the node's own origin, and may hold a stranger's text: its scripts run, and
-# reach neither the node nor its actors.
+# A web page that an actor returns has the node's own origin, and may contain untrusted text. The sandbox lets its
+# scripts run, but keeps them from reaching the node or its actors.
 _SANDBOX: Final = (
     ("Content-Security-Policy", "sandbox allow-scripts allow-forms allow-popups allow-modals allow-downloads"),
     ("X-Content-Type-Options", "nosniff"),
 )
-# Google's, by which gateways answer.
+# Google's mapping from gRPC codes to HTTP statuses, as gateways use it.
 HTTP_STATUS: Final[Mapping[grpc.StatusCode, int]] = {
     grpc.StatusCode.INVALID_ARGUMENT: 400,
     grpc.StatusCode.UNAUTHENTICATED: 401,
@@ -58,7 +58,7 @@ HTTP_STATUS: Final[Mapping[grpc.StatusCode, int]] = {
     grpc.StatusCode.UNAVAILABLE: 503,
     grpc.StatusCode.DEADLINE_EXCEEDED: 504,
 }
-# Of requests that are refused before a call is made.
+# The gRPC code for the HTTP status of a request that is refused before a call is made.
 REFUSED: Final[Mapping[int, grpc.StatusCode]] = {
     401: grpc.StatusCode.UNAUTHENTICATED,
     403: grpc.StatusCode.PERMISSION_DENIED,
@@ -69,7 +69,7 @@ REFUSED: Final[Mapping[int, grpc.StatusCode]] = {
 
 
 async def serve(contracts: Contracts, wanted: RouteMatch, request: Request) -> Reply:
-    """The answer of the actor; JSON is read and written in a thread, since it may take a second."""
+    """Calls the actor and returns its response. JSON is converted in a thread, because that may take a second."""
     transcoding, binding = contracts.transcoding, wanted.binding
     if not binding.takes_bytes and (request.content_length or 0) > SIZE_BYTES_MAX:
         return tell(413, f"JSON of at most {SIZE_BYTES_MAX} bytes expected, got {request.content_length}; call by gRPC")
@@ -100,7 +100,7 @@ async def serve(contracts: Contracts, wanted: RouteMatch, request: Request) -> R
 
 
 async def _written(transcoding: Transcoding, binding: Binding, answer: Answer) -> HttpBody:
-    """An answer for HTTP.
+    """Converts an answer to an HTTP body.
 
     Raises:
         Unreadable: the answer is not of the type that it names, or too large.
@@ -118,7 +118,7 @@ def _fields(content_type: str) -> Fields:
 
 
 def tell(status: int, message: str) -> Reply:
-    """The answer for a request that is refused, or can't be read."""
+    """Returns the error response for a request that is refused or malformed."""
     return _error(status, REFUSED.get(status, grpc.StatusCode.INVALID_ARGUMENT), message)
 
 
@@ -127,12 +127,12 @@ def _unreadable(error: Unreadable) -> CallFailure:
 
 
 def trailing(call: ContractCall) -> Fields:
-    """The trailers of an action as headers, under Connect's names for them: here all headers precede the body."""
+    """Returns an action's trailers as headers with Connect's prefix, because this response has no real trailers."""
     return tuple((f"trailer-{name}", value) for name, value in call.trailers.items())
 
 
 def _failed(failure: CallFailure, transcoding: Transcoding | None = None, call: ContractCall | None = None) -> Reply:
-    """The answer for a call that failed; headers tell its outcome, as trailers do by gRPC."""
+    """Returns the response for a failed call. Headers have its outcome, as trailers do in gRPC."""
     status = STATUS[failure.code]
     said: Fields = ()
     document: dict[str, Any] = {}
@@ -149,7 +149,7 @@ def _details(transcoding: Transcoding, call: ContractCall) -> dict[str, Any]:
 
 
 def _error(http: int, status: grpc.StatusCode, message: str, more: Mapping[str, Any] = MappingProxyType({})) -> Reply:
-    """An error in the form of Google's gateways."""
+    """Returns an error response in the format of Google's gateways."""
     number, _ = status.value
     return Reply(http, _JSON, json.dumps({"code": number, "message": message, **more}).encode())
 
@@ -165,10 +165,10 @@ async def _serve_stream(
     request: Request,
     left_ms: Callable[[], int],
 ) -> Reply:
-    """The answers of an action that yields: lines of JSON, server-sent events, or the content of each `HttpBody`.
+    """Streams the answers of an action that yields: as JSON lines, server-sent events, or raw `HttpBody` content.
 
-    A failure of the first answer has a status. A later one is the last line, or an event `error`, and the body's end is
-    missing.
+    If the first answer fails, the response has an error status. A later failure is sent as the last line or as an
+    `error` event, and the chunked body is left unterminated.
     """
     accepted = {name for name, _, quality in parse_accepted(request.headers.get("Accept", "")) if quality > 0.0}
     form = _EVENTS if _EVENTS in accepted else _LINES

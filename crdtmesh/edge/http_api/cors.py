@@ -1,6 +1,6 @@
-"""Web pages of other origins: which may call contracts, and the headers by which a browser lets them (CORS).
+"""CORS: which other origins may call contracts from a browser, and the headers that allow it.
 
-Only routes that say so are for pages; the node's own paths are none of them.
+This applies only to routes with `is_for_pages`, which excludes the node's own paths.
 """
 
 from __future__ import annotations
@@ -12,23 +12,23 @@ from typing import Final
 from crdtmesh.edge.http_api.request import Fields, Reply, Request
 from crdtmesh.edge.http_api.routes import Route
 
-# Browsers take two hours at most.
+# How long a browser may cache a preflight response. Browsers cap this at two hours.
 _MAX_AGE_S: Final = 7_200
-# All headers: actions have their own, and a page that may call gets the answer anyhow.
+# All headers are exposed, because actions define their own, and an allowed page can read the body anyway.
 _EXPOSED: Final = "*"
 
 _OWN_PORT: Final = re.compile(r"^(http://.*):80$|^(https://.*):443$")
 
 
 class CorsPolicy:
-    """The pages that may call."""
+    """The origins that may call contracts."""
 
     def __init__(self, origins: Collection[str] = ()) -> None:
-        # Browsers leave a port out that goes without saying.
+        # Browsers omit the default port from an origin.
         self._origins = frozenset(_OWN_PORT.sub(r"\1\2", origin) for origin in origins)
 
     def fields(self, request: Request) -> Fields:
-        """The headers for the browser of a page that may call; none for every other request."""
+        """Returns the CORS headers for a request from an allowed origin, and none for any other request."""
         origin = request.headers.get("Origin")
         if origin is None or origin not in self._origins:
             return ()
@@ -36,12 +36,12 @@ class CorsPolicy:
 
 
 def is_preflight(request: Request) -> bool:
-    """Whether a browser asks if a page may send a request."""
+    """Whether a request is a CORS preflight."""
     return request.method == "OPTIONS" and "Access-Control-Request-Method" in request.headers
 
 
 async def _serve_preflight(request: Request) -> Reply:
-    """The answer to a browser that asks for a page that may call."""
+    """Answers the preflight request of an allowed origin."""
     fields = [
         ("Access-Control-Allow-Methods", request.headers["Access-Control-Request-Method"]),
         ("Access-Control-Allow-Headers", request.headers.get("Access-Control-Request-Headers", "")),
@@ -53,4 +53,4 @@ async def _serve_preflight(request: Request) -> Reply:
 
 
 PREFLIGHT: Final = Route("preflight", _serve_preflight, is_for_pages=True)
-"""For every path that is not the node's own: else a page could not read that there is no such method."""
+"""Serves all paths except the node's own. Otherwise a page could not read the error for an unknown method."""

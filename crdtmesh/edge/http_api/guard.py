@@ -1,11 +1,12 @@
-"""Origin check: keeps web pages and clients of proxies from being taken for a local operator.
+"""The origin check: prevents web pages and clients of proxies from being treated as a local operator.
 
-A page may send requests to loopback; the browser names the page's site in `Origin`. A page may also let its own name
-lead to loopback (DNS rebinding), and then its origin and the request agree; but `Host` carries that name. So: an origin
-must be the server's own, and on loopback the host must be an address or `localhost`. Pages can't reach a Unix socket.
+A web page can send requests to loopback, and the browser then puts the page's site in `Origin`. A page can also make
+its own name resolve to loopback (DNS rebinding). Its origin then matches the request, but `Host` has that name. So an
+origin must be the server's own, and on loopback the host must be an IP address or `localhost`. Pages cannot reach a
+Unix socket.
 
-A proxy on this machine connects from loopback too, for clients from anywhere. Its headers say so: such a request needs
-a token, as beyond loopback.
+A proxy on this machine also connects from loopback, on behalf of clients anywhere. Its headers reveal this, and such a
+request needs a token like any remote request.
 """
 
 from __future__ import annotations
@@ -20,22 +21,24 @@ from crdtmesh.edge.access import PROXY_FIELDS, Access
 from crdtmesh.edge.http_api.request import Request
 from crdtmesh.identity.names import name_in
 
-# Clients of a node use a few names for it. Reading an address costs a tenth of a request; a header has 8 KiB at most.
+# The cache size for origin checks. Clients use only a few names for a node, parsing an address costs a tenth of a
+# request, and each cached header has at most 8 KiB.
 REMEMBERED_MAX: Final = 64
 
 
 class Forbidden(Exception):
-    """The request may be a web page's; nothing was done."""
+    """The request may come from a foreign web page. Nothing was done."""
 
 
 def check_origin(request: Request, *, is_judged: bool = False) -> None:
-    """Lets a request pass that no foreign page can have sent.
+    """Refuses a request that a foreign web page could have sent.
 
     Args:
-        is_judged: whether it needs a token or a ticket anyhow, which a page that let its name lead here doesn't have.
+        is_judged: whether the request needs a token or a ticket anyway. The `Host` check is then skipped, because a
+            page that uses DNS rebinding has neither.
 
     Raises:
-        Forbidden: with the reason.
+        Forbidden: the origin or the host is not allowed.
         ConnectionError: the connection has ended.
     """
     headers = request.headers
@@ -45,10 +48,10 @@ def check_origin(request: Request, *, is_judged: bool = False) -> None:
 
 
 def check_site(request: Request) -> None:
-    """Lets a GET that calls an actor pass if no foreign page has sent it: images and links send no `Origin`.
+    """Refuses a cross-site request by `Sec-Fetch-Site`. Images and links can call an actor without an `Origin`.
 
     Raises:
-        Forbidden: with the reason.
+        Forbidden: a page of another site sent the request.
     """
     site = request.headers.get("Sec-Fetch-Site", "none")
     if site not in ("none", "same-origin"):
@@ -57,7 +60,7 @@ def check_site(request: Request) -> None:
 
 @functools.lru_cache(REMEMBERED_MAX)
 def _refusal(host: str, origin: str | None, address: str) -> str | None:
-    """Why a request to this address may be a page's; a Unix socket has none."""
+    """Returns why a request may come from a foreign page, or None. `address` is empty for a Unix socket."""
     if origin is not None and not _is_same(origin, host):
         return f"origin {origin[:64]!r} is not this server; web pages of other sites may not call it"
     if address and is_loopback_peer(address) and not _is_own_name(host):
@@ -66,12 +69,12 @@ def _refusal(host: str, origin: str | None, address: str) -> str | None:
 
 
 def proxy_field(request: Request) -> str:
-    """The header by which a proxy says that it passed the request on; empty without one."""
+    """Returns the name of a header which shows that a proxy forwarded the request; empty if there is none."""
     return next((name for name in PROXY_FIELDS if name in request.headers), "")
 
 
 def is_certified(access: Access, request: Request) -> bool:
-    """Whether a client has shown the certificate that it needs. The handshake lets others in: health is for everyone.
+    """Whether a client presented a certificate, or needs none. TLS itself admits anyone, for health checks.
 
     Raises:
         ConnectionError: the connection has ended.
@@ -85,26 +88,26 @@ def enter(access: Access, method: str, request: Request, *, is_page: bool = Fals
     """Identifies the caller of a request, and checks its rights.
 
     Args:
-        method: as in `crdtmesh.edge.access.METHODS`.
-        request: that `check_origin` has let pass, or `CorsPolicy`.
-        is_page: whether a page of another origin sent it.
+        method: a key of `crdtmesh.edge.access.METHODS`.
+        request: a request that `check_origin` or `CorsPolicy` has allowed.
+        is_page: whether a web page of another origin sent it.
 
     Raises:
-        crdtmesh.edge.access.Forbidden: nothing may be done.
+        crdtmesh.edge.access.Forbidden: the request must not be served.
     """
     enter_as(access, method, request, foreign="Origin" if is_page else "" if access.is_public else proxy_field(request))
 
 
 def enter_as(access: Access, method: str, request: Request, *, foreign: str, shown: str = "") -> None:
-    """As `enter`, for a request that is known to come from a page or a proxy, or from neither.
+    """Like `enter`, if the caller has already determined whether a web page or a proxy sent the request.
 
     Args:
-        method: as in `crdtmesh.edge.access.METHODS`.
-        foreign: the header that says that a web page or a proxy sent it; empty without one.
-        shown: a ticket or a token that did not come in a header, as browsers send none with a WebSocket.
+        method: a key of `crdtmesh.edge.access.METHODS`.
+        foreign: the name of a header which shows that a web page or a proxy sent it; empty if there is none.
+        shown: a ticket or a token that was not in a header, because browsers cannot set headers on a WebSocket.
 
     Raises:
-        crdtmesh.edge.access.Forbidden: nothing may be done.
+        crdtmesh.edge.access.Forbidden: the request must not be served.
     """
     if access.is_open and not foreign:
         access.enter(method, is_local=True)
@@ -136,7 +139,7 @@ def _is_same(origin: str, host: str) -> bool:
 
 
 def is_remote(request: Request) -> bool:
-    """Whether the request came from another machine; on a Unix socket only those of a proxy do."""
+    """Whether the request came from another machine. A request through a proxy always counts as remote."""
     place, peer = _place(request), _peer(request)
     if proxy_field(request):
         return True
@@ -144,12 +147,11 @@ def is_remote(request: Request) -> bool:
 
 
 def _place(request: Request) -> str:
-    """The address that the connection came in at; empty for a Unix socket.
+    """Returns the local address of the connection; empty for a Unix socket.
 
     Raises:
-        ConnectionError: the connection has ended. Its transport may have forgotten its addresses by then, which must
-        not look like
-            a Unix socket, where everyone is local.
+        ConnectionError: the connection has ended. Its transport may have lost its addresses by then, and must not be
+            mistaken for a Unix socket, where every caller is local.
     """
     name = None if request.transport is None else request.transport.get_extra_info("sockname")
     if name is None:
@@ -158,13 +160,13 @@ def _place(request: Request) -> str:
 
 
 def _peer(request: Request) -> str | None:
-    """The address at the other end, if it has one."""
+    """Returns the client's IP address, if it has one."""
     name = None if request.transport is None else request.transport.get_extra_info("peername")
     return name[0] if isinstance(name, tuple) else None
 
 
 def _is_own_name(host: str) -> bool:
-    """Whether DNS can't rebind a host: an address, or `localhost`, which browsers protect. HTTP/1.0 sends none."""
+    """Whether a `Host` is safe from DNS rebinding: an IP address, `localhost`, or empty as in HTTP/1.0."""
     name = host.rpartition(":")[0] if host.rpartition(":")[2].isdecimal() and not host.endswith("]") else host
     if name.lower() in ("", "localhost"):
         return True

@@ -1,8 +1,8 @@
-"""Fast parser for usual HTTP requests, and the writer of their answers. No I/O.
+"""A fast parser for ordinary HTTP requests, and the writer of their responses. No I/O.
 
-*Usual* are the requests of SDKs and health checks: a GET or POST of HTTP/1.1 whose fields are plain text and which has
-a length or no body. `read_head` declines all others, also those that may be malformed: a general server then reads the
-same bytes, and answers.
+*Ordinary* requests are those of SDKs and health checks: an HTTP/1.1 GET or POST with plain ASCII headers, and with a
+`Content-Length` or no body. `read_head` declines all others, including any that may be malformed. aiohttp then parses
+the same bytes and responds.
 """
 
 from __future__ import annotations
@@ -18,23 +18,24 @@ from urllib.parse import parse_qsl, unquote
 
 from multidict import CIMultiDict, CIMultiDictProxy, MultiDict, MultiMapping
 
-# Spawn's own limit. A state may be half as large; it only comes in answers, which are bounded elsewhere.
+# The same limit as in Spawn. A state may be half this size, but states only arrive in responses, which have their own
+# limit.
 BODY_SIZE_BYTES_MAX: Final = 8_000_000
-# SDKs send some 200 bytes of fields; names of actors stand in the first line.
+# SDKs send about 200 bytes of headers, plus actor names in the request line.
 HEAD_SIZE_BYTES_MAX: Final = 4 * 1024
-# Requests of one client differ in their length at most.
+# The cache size for parsed headers. The headers of one client's requests differ only in `Content-Length`.
 FIELDS_REMEMBERED_MAX: Final = 128
 
 _LINE: Final = re.compile(rb"(GET|POST) (/[!-\"$-~]*) HTTP/1\.1")
 _FIELD: Final = re.compile(rb"([!#$%&'*+.^_`|~0-9A-Za-z-]+):([ -~\t]*)")
 _DIGITS: Final = re.compile(r"[0-9]{1,12}")
 _QUALITY: Final = re.compile(r"0(?:\.[0-9]{0,3})?|1(?:\.0{0,3})?")
-# A request with one of these needs more than an answer to one request with a length.
+# These headers need more than one response to one request of known length, so they are left to aiohttp.
 _UNUSUAL: Final = ("Transfer-Encoding", "Expect", "Upgrade", "TE", "Trailer", "Proxy-Connection")
 _SINGLE: Final = ("Host", "Connection", "Content-Length", "Content-Type", "Origin", "Authorization")
 
 _CHUNKED: Final = ("Transfer-Encoding", "chunked")
-# Which gateways have for a call that was cancelled; no RFC does.
+# Gateways use this status for a cancelled call. No RFC defines it.
 _PHRASES: Final = {499: "Client Closed Request"}
 
 Fields = tuple[tuple[str, str], ...]
@@ -45,43 +46,43 @@ class Request(Protocol):
 
     @property
     def method(self) -> str:
-        """Such as POST."""
+        """The HTTP method, such as POST."""
 
     @property
     def path(self) -> str:
-        """Without escapes."""
+        """The path, percent-decoded."""
 
     @property
     def raw_path(self) -> str:
-        """With escapes and the query."""
+        """The path as it was sent, including the query."""
 
     @property
     def query(self) -> MultiMapping[str]:
-        """The parameters behind the path."""
+        """The query parameters."""
 
     @property
     def headers(self) -> Mapping[str, str]:
-        """By name, in any case."""
+        """The headers, by case-insensitive name."""
 
     @property
     def transport(self) -> Any:
-        """Of the connection; None when it is gone."""
+        """The connection's transport; None after the connection has ended."""
 
     @property
     def content_length(self) -> int | None:
         """Size of the body in bytes; None if it comes in chunks."""
 
     async def read(self) -> bytes:
-        """The body."""
+        """Returns the body."""
 
 
 class Reply(NamedTuple):
-    """An answer.
+    """An HTTP response.
 
     Attributes:
-        fields: its headers besides the length and the date.
-        body: all of it, if there are no pieces.
-        pieces: of a body that is made while it is read; a `ConnectionError` says that its end will be missing.
+        fields: the headers, except for the length and the date.
+        body: the whole body, if `pieces` is None.
+        pieces: the chunks of a streamed body. If it raises `ConnectionError`, the body is left unterminated.
     """
 
     status: int
@@ -91,7 +92,7 @@ class Reply(NamedTuple):
 
 
 class Head(NamedTuple):
-    """The first line and the headers, in front of a body of `length` bytes."""
+    """The request line and the headers, which precede a body of `length` bytes."""
 
     method: str
     target: str
@@ -100,7 +101,7 @@ class Head(NamedTuple):
 
 
 class WholeRequest:
-    """A request that has arrived to its end; see `Request`."""
+    """A request that has been received completely; see `Request`."""
 
     __slots__ = ("body", "content_length", "headers", "method", "raw_path", "transport")
 
@@ -112,28 +113,28 @@ class WholeRequest:
 
     @property
     def path(self) -> str:
-        """Without escapes."""
+        """The path, percent-decoded."""
         path = self.raw_path.partition("?")[0]
         return unquote(path) if "%" in path else path
 
     @property
     def query(self) -> MultiMapping[str]:
-        """The parameters behind the path."""
+        """The query parameters."""
         return MultiDict(parse_qsl(self.raw_path.partition("?")[2], keep_blank_values=True))
 
     async def read(self) -> bytes:
-        """The body."""
+        """Returns the body."""
         return self.body
 
 
 def accepts_coding(accepted: str, coding: str) -> bool:
-    """Whether an `Accept-Encoding` takes a coding: by its name or by `*`, and not with a quality of 0."""
+    """Whether an `Accept-Encoding` header allows a coding, by name or by `*`, with a quality above 0."""
     by_name = {name: quality for name, _, quality in parse_accepted(accepted)}
     return by_name.get(coding, by_name.get("*", 0.0)) > 0.0
 
 
 def parse_accepted(header: str) -> list[tuple[str, str, float]]:
-    """The items of a header such as `Accept`: name, the whole item, and quality; 0 where that can't be read."""
+    """Parses a header such as `Accept` into (name, whole item, quality). An invalid quality becomes 0."""
     items = []
     for item in header.split(","):
         name, *parameters = (part.strip() for part in item.split(";"))
@@ -145,11 +146,11 @@ def parse_accepted(header: str) -> list[tuple[str, str, float]]:
 
 
 def read_head(data: bytes, *, body_size_bytes_max: int) -> tuple[Head, int] | None:
-    """The head at the beginning of some bytes, and the place of its body; None if it is not usual, or not whole.
+    """Parses a request head. Returns it with the offset of the body, or None if it is unusual or incomplete.
 
     Args:
-        data: from the beginning of a request.
-        body_size_bytes_max: longest body that is usual.
+        data: bytes from the beginning of a request.
+        body_size_bytes_max: the largest body that counts as ordinary.
     """
     at = data.find(b"\r\n\r\n", 0, HEAD_SIZE_BYTES_MAX)
     first, _, block = data[: max(0, at)].partition(b"\r\n")
@@ -162,7 +163,7 @@ def read_head(data: bytes, *, body_size_bytes_max: int) -> tuple[Head, int] | No
 
 @functools.lru_cache(FIELDS_REMEMBERED_MAX)
 def _read_fields(block: bytes) -> tuple[CIMultiDictProxy[str], int] | None:
-    """The fields of a head and the length of the body behind it; None if they are not usual."""
+    """Parses the headers. Returns them with the length of the body, or None if they are unusual."""
     headers: CIMultiDict[str] = CIMultiDict()
     for line in block.split(b"\r\n"):
         field = _FIELD.fullmatch(line)
@@ -182,7 +183,7 @@ def _read_fields(block: bytes) -> tuple[CIMultiDictProxy[str], int] | None:
 
 
 def write_reply(reply: Reply) -> bytes:
-    """The bytes of an answer that keeps the connection; of one in pieces those in front of the first."""
+    """Serializes a keep-alive response. For a streamed response, this is only the head."""
     date = _date(int(time.time()))
     if reply.pieces is not None:
         return b"%b%b\r\n" % (_write_head(reply.status, (*reply.fields, _CHUNKED)), date)

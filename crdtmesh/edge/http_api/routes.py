@@ -1,4 +1,4 @@
-"""Routes of the HTTP endpoint: the handler of a path, the rights that it needs, and the form of its refusals."""
+"""Routes of the HTTP endpoint: the handler of a path, the rights that it needs, and the format of its errors."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ TEXT: Final[Fields] = (("Content-Type", "text/plain; charset=utf-8"),)
 
 
 def text(status: int, words: str) -> Reply:
-    """An answer in plain text."""
+    """Returns a plain text response."""
     return Reply(status, TEXT, words.encode())
 
 
@@ -23,13 +23,13 @@ class Route:
     """The handler of a path.
 
     Attributes:
-        label: stands for it in metrics.
-        serve: makes the response.
-        refuse: makes the message for a request that can't be used; None for routes without one.
-        method: its name in `crdtmesh.edge.access.METHODS`; None for a route that is open to everyone.
-        tell: makes the response to a request that is refused, or can't be used, from a status and a text.
-        is_for_pages: whether pages of other origins may call it, if the settings name them; none of the node's own.
-        is_for_all: whether it also answers clients without the certificate that all clients of the node need.
+        label: the route's name in metrics.
+        serve: builds the response.
+        refuse: builds the protobuf error message for an invalid request; None if the route has no such message.
+        method: the route's key in `crdtmesh.edge.access.METHODS`; None if it needs no authorization.
+        tell: builds the response to a refused or invalid request, from a status and a text.
+        is_for_pages: whether web pages of the configured origins may call it. False for the node's own routes.
+        is_for_all: whether it serves clients without a certificate, even if the node requires one.
     """
 
     label: str
@@ -42,7 +42,7 @@ class Route:
 
 
 class Routes(Protocol):
-    """Finds routes that are made elsewhere, such as those of the mesh's page."""
+    """Provides routes that are defined elsewhere, such as those of the web UI."""
 
     def routes(self, raw_path: str) -> Mapping[str, Route]:
         """The routes of a path, by method; empty for an unknown path."""
@@ -52,16 +52,16 @@ class NoRoutes:
     """No routes."""
 
     def routes(self, raw_path: str) -> Mapping[str, Route]:
-        """None for any path."""
+        """Returns no routes, whatever the path."""
         return {}
 
 
 class Unusable(Exception):
-    """A request that can't be used; nothing was done.
+    """The request is invalid. Nothing was done.
 
     Args:
-        status: the HTTP status of the refusal.
-        reason: under which it is counted, from a closed set; empty if it is not.
+        status: the HTTP status of the response.
+        reason: the label under which the rejection is counted, from a fixed set; empty if it is not counted.
     """
 
     def __init__(self, status: int, message: str, *, reason: str = "") -> None:
@@ -71,7 +71,7 @@ class Unusable(Exception):
 
 
 def only(methods: Collection[str], tell: Callable[[int, str], Reply], *, is_for_pages: bool = False) -> Route:
-    """The route that refuses a request whose path is served for these methods only."""
+    """Returns a route that responds with 405, for a path that allows only these HTTP methods."""
     allowed = ", ".join(sorted({*methods, *(("HEAD",) if "GET" in methods else ())}))
 
     async def serve(_: Request) -> Reply:

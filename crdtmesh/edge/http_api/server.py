@@ -1,6 +1,6 @@
-"""HTTP server: glue between sockets and `api`.
+"""The HTTP server: connects sockets to `api`.
 
-Each connection begins in `connection`, which reads usual requests; aiohttp takes over the others.
+Each connection starts in `connection`, which parses ordinary requests. aiohttp takes over at the first other request.
 """
 
 from __future__ import annotations
@@ -26,22 +26,22 @@ from crdtmesh.edge.http_api.request import BODY_SIZE_BYTES_MAX
 from crdtmesh.edge.http_api.routes import Unusable
 from crdtmesh.errors import StartError
 
-# The longest body that is read before its client is identified, where not everyone may enter: an ordinary call.
+# On a guarded endpoint, the largest body that is read before its client is identified. An ordinary call fits.
 UNAUTHENTICATED_BODY_BYTES_MAX: Final = 64 * 1024
-# An SDK keeps a pool, the largest of 256. An idle connection costs some 10 kB, a busy one a body.
+# The largest connection pool of any SDK has 256. An idle connection costs about 10 kB, and a busy one also its body.
 CONNECTIONS_MAX: Final = 1_024
-# Pools of SDKs keep idle connections for up to 100 s; one that is closed under a request costs them a retry.
+# SDK pools keep idle connections for up to 100 s. Closing one just as a request starts would cost them a retry.
 IDLE_MAX_S: Final = 120.0
-# A body comes from the same machine, or from the next one. One that takes longer is an attack.
+# Clients are on the same machine or nearby, so a slower body is treated as an attack.
 BODY_TIMEOUT_S: Final = 30.0
-# How often idle connections are looked for.
+# How often idle connections are checked.
 SWEEP_INTERVAL_S: Final = 10.0
-# SDKs put names into paths, three bytes for each byte that they escape. A name of thousands is answered in words.
+# SDKs put names into paths, where an escaped byte takes three. Even a very long name should get a proper error message.
 LINE_SIZE_BYTES_MAX: Final = 64 * 1024
 
 
 class _Request(BaseRequest):
-    """A request that aiohttp reads, within our bounds."""
+    """An aiohttp request with this server's limits on the size and duration of the body."""
 
     _is_wanted = False
 
@@ -55,20 +55,20 @@ class _Request(BaseRequest):
         )
 
     async def read(self) -> bytes:
-        """The body.
+        """Returns the body.
 
         Raises:
-            Unusable: the body is too long, or takes too long.
+            Unusable: the body is too large, or arrives too slowly.
         """
         if (self.content_length or 0) > BODY_SIZE_BYTES_MAX:
             raise _too_large()
         try:
             async with asyncio.timeout(BODY_TIMEOUT_S):
                 if self.awaits_continue:
-                    # Its client would else wait a second before it sends the body.
+                    # The client would otherwise wait a second before it sends the body.
                     self._is_wanted = True
                     await self.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
-                    self.writer.output_size = 0  # the answer has not begun
+                    self.writer.output_size = 0  # the real response has not begun
                 return await super().read()
         except TimeoutError:
             message = f"the whole body expected within {BODY_TIMEOUT_S:.0f} s; send it at once"
@@ -83,7 +83,7 @@ def _too_large() -> Unusable:
 
 
 class _NoHttp(logging.Filter):
-    """Counts requests that aiohttp can't parse: it logs a traceback for each, and anyone may send any number."""
+    """Counts unparsable requests instead of logging them, because anyone could flood the log with their tracebacks."""
 
     def __init__(self, on_rejected: OnRejected) -> None:
         super().__init__()
@@ -99,18 +99,18 @@ class _NoHttp(logging.Filter):
 
 
 class Connections(web.Server):
-    """Has each connection begin as one of ours; aiohttp's server, which this is, takes over the unusual ones.
+    """An aiohttp server whose connections start as a `Connection`. aiohttp takes over at an unusual request.
 
     Args:
         api: answers requests.
-        on_rejected: hears of connections beyond the bound.
-        general: settings of aiohttp's server.
+        on_rejected: called for each connection above the limit.
+        general: the settings of aiohttp's server.
     """
 
     def __init__(self, api: HttpApi, on_rejected: OnRejected, **general: Any) -> None:
         super().__init__(**general)
         self.answer = api.answer
-        # A longer body is read by aiohttp, which has its client checked first.
+        # A larger body is left to aiohttp, where the client is authorized before the body is read.
         self._body_size_bytes_max = BODY_SIZE_BYTES_MAX if api.is_open else UNAUTHENTICATED_BODY_BYTES_MAX
         self.successor = super().__call__
         self._on_rejected = on_rejected
@@ -118,11 +118,11 @@ class Connections(web.Server):
         self._timer = asyncio.get_running_loop().call_later(SWEEP_INTERVAL_S, self.sweep)
 
     def __call__(self) -> Connection:  # type: ignore[override]  # asyncio wants a protocol, not aiohttp's
-        """The protocol for a connection that was made."""
+        """Returns the protocol for a new connection."""
         return Connection(self, body_size_bytes_max=self._body_size_bytes_max)
 
     def began(self, connection: Connection) -> None:
-        """Closes a connection if there are too many; clients on this machine are not shut out by others."""
+        """Registers a connection, and closes it if there are too many. Unix socket clients are always accepted."""
         self._usual.add(connection)
         if len(self._usual) + len(self.connections) > CONNECTIONS_MAX and connection.is_by_network:
             self._on_rejected("connections_full", f"{CONNECTIONS_MAX} are open")
@@ -133,7 +133,7 @@ class Connections(web.Server):
         self._usual.discard(connection)
 
     async def shutdown(self, timeout: float | None = None) -> None:  # noqa: ASYNC109  # aiohttp calls it so
-        """Ends all connections, after requests that are answered in time."""
+        """Waits up to `timeout` for requests in flight, and then closes all connections."""
         self._timer.cancel()
         serving = [connection.serving for connection in self._usual if connection.serving is not None]
         if serving:
@@ -143,12 +143,12 @@ class Connections(web.Server):
         await super().shutdown(timeout)
 
     def sweep(self) -> None:
-        """Looks after connections that wait for their client, now and at each interval."""
+        """Hands over stalled requests and closes idle connections. It then schedules itself again."""
         loop = asyncio.get_running_loop()
         for connection in list(self._usual):
             waits_s = loop.time() - connection.waits_since_s
             if connection.has_part and waits_s > SWEEP_INTERVAL_S:
-                connection.hand_over()  # aiohttp waits for the rest, and says so when it does not come
+                connection.hand_over()  # aiohttp waits for the rest, and reports a timeout
             elif connection.serving is None and waits_s > IDLE_MAX_S:
                 connection.close()
         self._timer = loop.call_later(SWEEP_INTERVAL_S, self.sweep)
@@ -158,7 +158,7 @@ class Sockets(Protocol):
     """Serves WebSockets."""
 
     def serves(self, request: web.BaseRequest) -> bool:
-        """Whether a request opens a WebSocket of these."""
+        """Whether a request opens a WebSocket that this object serves."""
 
     async def serve(self, request: web.BaseRequest) -> web.StreamResponse:
         """Serves a WebSocket until it ends."""
@@ -169,8 +169,8 @@ class HttpServer:
 
     Args:
         api: answers requests.
-        on_rejected: hears of connections that are refused, by reason and detail.
-        sockets: serves WebSockets; None where there are none.
+        on_rejected: called with a reason and a detail for each refused connection.
+        sockets: serves WebSockets; None if there are none.
     """
 
     def __init__(self, api: HttpApi, *, on_rejected: OnRejected, sockets: Sockets | None = None) -> None:
@@ -187,22 +187,22 @@ class HttpServer:
 
         Args:
             host: an IP address.
-            port: 0 takes a free one; see `port` afterwards.
-            socket_path: in a folder of mode 0700, which is made if absent.
-            context: for TLS on the port; None for plain TCP.
+            port: 0 selects a free port, which is then in the attribute `port`.
+            socket_path: the Unix socket. Its folder is created with mode 0700 if it is missing.
+            context: the TLS context for the port; None for plain TCP.
 
         Raises:
-            StartError: an address can't be had; nothing is served.
+            StartError: an address is unavailable. Nothing is served.
         """
         loop = asyncio.get_running_loop()
 
         def request(message: Any, payload: Any, protocol: Any, writer: Any, task: Any) -> _Request:
             return _Request(message, payload, protocol, writer, task, loop, client_max_size=BODY_SIZE_BYTES_MAX)
 
-        log = logging.Logger("aiohttp.server")  # noqa: LOG001 - its filter counts for this server alone
+        log = logging.Logger("aiohttp.server")  # noqa: LOG001 - its filter must apply to this server only
         log.parent = logging.getLogger("aiohttp")
         log.addFilter(_NoHttp(self._on_rejected))
-        # Compressed bodies are unpacked by their readers, within bounds: a small body could become a huge one.
+        # Handlers decompress bodies themselves, with a size limit, because a small body could expand enormously.
         server = self._connections = Connections(
             self._api,
             self._on_rejected,
@@ -213,7 +213,7 @@ class HttpServer:
             auto_decompress=False,
             max_line_size=LINE_SIZE_BYTES_MAX,
             keepalive_timeout=IDLE_MAX_S,
-            # A client that closes the connection waits for no answer: its call is cancelled.
+            # If a client closes its connection, its call is cancelled.
             handler_cancellation=True,
         )
         self._runner = web.ServerRunner(server, shutdown_timeout=1.0)
@@ -259,12 +259,12 @@ class HttpServer:
             await self._runner.cleanup()
             self._runner = None
         if self._socket is not None:
-            with contextlib.suppress(OSError):  # gone, or on a disk that is read-only: the next start removes it
+            with contextlib.suppress(OSError):  # already gone, or on a read-only disk; the next start removes it
                 self._socket.unlink()
             self._socket = None
 
     async def _answer_or_end(self, request: _Request) -> web.StreamResponse:
-        """As `_answer`. If the client leaves meanwhile that is no fault, for which aiohttp would log a traceback."""
+        """Calls `_answer`, and handles a client's disconnect, for which aiohttp would log a traceback."""
         try:
             return await self._answer(request)
         except ConnectionError:
@@ -273,7 +273,7 @@ class HttpServer:
             return web.Response()  # aiohttp can't send it any more
 
     async def _answer(self, request: _Request) -> web.StreamResponse:
-        """The answer to a request that aiohttp has read."""
+        """Answers a request that aiohttp has parsed."""
         if self._sockets is not None and self._sockets.serves(request) and self._api.is_certified(request):
             return await self._sockets.serve(request)
         status, fields, body, pieces = await self._api.answer(request)
@@ -281,11 +281,11 @@ class HttpServer:
             return await _stream(request, web.StreamResponse(status=status, headers=dict(fields)), pieces)
         response = web.Response(status=status, headers=dict(fields), body=body)
         if request.awaits_continue:
-            # Nobody can tell whether the body comes behind this answer.
+            # The client may or may not still send the body, so the connection cannot be reused.
             response.force_close()
             request.content.feed_eof()
         if not request.keep_alive or request.awaits_continue:
-            # Node's client would send its next request on a connection that is said to be kept.
+            # The Node.js client would send its next request on a connection that is marked keep-alive.
             response.headers["Connection"] = "close"
         return response
 
@@ -293,10 +293,10 @@ class HttpServer:
 async def _stream(
     request: _Request, response: web.StreamResponse, pieces: AsyncGenerator[bytes, None]
 ) -> web.StreamResponse:
-    """Sends a body while it is made.
+    """Sends a streamed body.
 
     Raises:
-        ConnectionError: its end is missing, or the client has gone.
+        ConnectionError: the stream failed before its end, or the client has gone.
     """
     async with contextlib.aclosing(pieces):
         await response.prepare(request)

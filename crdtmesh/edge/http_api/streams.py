@@ -1,4 +1,7 @@
-"""Streamed answers that end with the rights of their reader. Apart from `api`: mypyc compiles no async generators."""
+"""Ends a streamed response when its reader loses access.
+
+This is separate from `api`, because mypyc cannot compile async generators.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from crdtmesh.edge.http_api.request import Request
 async def while_authorized(
     access: Access, pieces: AsyncGenerator[bytes, None], request: Request
 ) -> AsyncGenerator[bytes, None]:
-    """A stream, until the token of its reader is revoked."""
+    """Yields the pieces of a stream, and aborts the connection if the reader's token is revoked or expires."""
     with access.lasting(request.transport.abort):
         async with contextlib.aclosing(pieces):
             async for piece in pieces:

@@ -1,7 +1,7 @@
-"""Connect and gRPC-Web calls of users' `.proto` services: for browsers and `fetch`, at `/package.Service/Method`.
+"""Serves users' `.proto` services by Connect and gRPC-Web at `/package.Service/Method`, for browsers and `fetch`.
 
-HTTP/1.1 sends a request whole before its answer. So a stream of requests is read to its end, and then answered as by
-gRPC: each message is a call of its own.
+HTTP/1.1 is half duplex, so a stream of requests is read completely first. Its messages are then handled as in gRPC,
+each as a separate call.
 """
 
 from __future__ import annotations
@@ -32,17 +32,17 @@ from crdtmesh.edge.http_api.routes import text
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
 
-# JSON that is read and written faster than a thread begins.
+# Up to this size, converting JSON is faster than passing it to a thread.
 _SIZE_AT_ONCE_BYTES_MAX: Final = 16 * 1024
-# A compressed body may become a thousand times as large.
+# The same threshold for a compressed body, which may expand a thousandfold.
 _ZIPPED_AT_ONCE_BYTES_MAX: Final = 1024
 _UNCOMPRESSED: Final = ("", "identity")
 
 
 def form_of(method: MethodDescriptor, request: Request) -> WireFormat | None:
-    """The protocol of a request for a method; None for one that is not served.
+    """Returns the protocol of a request to a method, or None if it is not supported.
 
-    A POST names it by its content type. Connect has a GET too, for methods that declare to have no side effects.
+    A POST names it by its content type. Connect also allows GET for methods that declare `NO_SIDE_EFFECTS`.
     """
     if request.method == "POST":
         return FORMS.get(request.headers.get("Content-Type", "").partition(";")[0].strip().lower())
@@ -53,13 +53,13 @@ def form_of(method: MethodDescriptor, request: Request) -> WireFormat | None:
 
 
 def tell(form: WireFormat, status: int, message: str) -> Reply:
-    """The answer to a request that is refused."""
+    """Returns the error response for a refused request."""
     reply = _refused(form, Error(REFUSED.get(status, grpc.StatusCode.INVALID_ARGUMENT), message))
     return reply if form.is_framed else reply._replace(status=status)
 
 
 async def refuse_type(method: MethodDescriptor, request: Request) -> Reply:
-    """The answer to a content type that no protocol has for this method: in plain text, as none of them applies."""
+    """Refuses an unsupported content type. The response is plain text, because no protocol applies."""
     is_streaming = method.client_streaming or method.server_streaming
     known = " or ".join(name for name, form in FORMS.items() if not form.is_grpc and form.is_framed == is_streaming)
     why = "for a method with a stream " if is_streaming else ""
@@ -68,7 +68,7 @@ async def refuse_type(method: MethodDescriptor, request: Request) -> Reply:
 
 
 async def serve(contracts: Contracts, method: MethodDescriptor, form: WireFormat, request: Request) -> Reply:
-    """The answer to a call."""
+    """Serves one call and returns its response."""
     is_streaming = method.client_streaming or method.server_streaming
     if not form.is_grpc and form.is_framed != is_streaming:
         return await refuse_type(method, request)
@@ -104,7 +104,7 @@ async def serve(contracts: Contracts, method: MethodDescriptor, form: WireFormat
 
 
 def _encoding(form: WireFormat, request: Request) -> str:
-    """How the messages of a request are compressed."""
+    """Returns the compression of a request's messages."""
     if request.method == "GET":
         return request.query.get("compression", "")
     if form.is_framed and request.headers.get("Content-Encoding", "") not in _UNCOMPRESSED:
@@ -130,10 +130,10 @@ def _body(request: Request) -> bytes:
 async def _messages(
     contracts: Contracts, method: MethodDescriptor, form: WireFormat, body: bytes, unzipping: Unzipping | None
 ) -> list[Message]:
-    """The messages of a request.
+    """Parses the messages of a request.
 
     Raises:
-        Unreadable: one has another type, or there are none or several where one is expected.
+        Unreadable: a message has the wrong type, there is none, or there are several for a method that takes one.
     """
     if form.is_json and len(body) > SIZE_BYTES_MAX:
         raise Unreadable(f"JSON of at most {SIZE_BYTES_MAX} bytes expected, got {len(body)}; send protobuf")
@@ -168,7 +168,7 @@ def _message(contracts: Contracts, method: MethodDescriptor, form: WireFormat, d
 async def _answers(
     contracts: Contracts, method: MethodDescriptor, messages: Sequence[Message], call: ContractCall, left_ms: int
 ) -> AsyncGenerator[Answer, None]:
-    """The answers to all messages; a failure is the last."""
+    """Yields the answers to all messages. A failure ends them."""
     if not (method.client_streaming or method.server_streaming):
         yield await contracts.call(method, messages[0], call, left_ms)
         return
@@ -180,7 +180,7 @@ async def _answers(
 async def _written(
     contracts: Contracts, method: MethodDescriptor, form: WireFormat, answer: Answer
 ) -> bytes | CallFailure:
-    """An answer in the caller's form, or the failure of the call."""
+    """Serializes an answer in the caller's format, or returns the failure of the call."""
     found = contracts.output(method, answer)
     if isinstance(found, CallFailure) or not form.is_json:
         return found
@@ -201,7 +201,7 @@ async def _frames(
     first: Answer | None,
     answers: AsyncGenerator[Answer, None],
 ) -> AsyncGenerator[bytes, None]:
-    """The body of an answer that comes in frames; the last one has the status of the call."""
+    """Yields the frames of a response. The last frame has the status of the call."""
     async with contextlib.aclosing(answers):
         answer = first
         while answer is not None:

@@ -1,11 +1,14 @@
-"""Callback policy: the addresses at which a user function may be called, and how a name becomes an address.
+"""The callback policy: at which addresses a user function may be called, and how names are resolved.
 
-The node connects where a registration or a setting says, so a client that registers could make it call anything within
-its reach: cloud metadata, other services, the node's own ports. Hence: loopback only, unless a network is
-allowed by setting; never metadata services, multicast and the like; a name is resolved once, each of its addresses is
-checked, and connections go to these addresses, so that a later change of the name has no effect.
+The node connects to whatever address a registration or a setting names. Without limits, a client could make it call
+cloud metadata services, other services or its own ports (server-side request forgery). The rules are:
 
-Calls are made by `client`.
+- Only loopback is allowed, unless a setting allows another network.
+- Metadata services, multicast and similar addresses are never allowed.
+- A name is resolved once, and all its addresses are checked. Connections go to these addresses, so a later DNS change
+  has no effect.
+
+`client` makes the calls.
 """
 
 from __future__ import annotations
@@ -21,19 +24,19 @@ from typing import Final, TypeAlias
 from crdtmesh.common.networks import Address, AllowedNetwork
 from crdtmesh.errors import MeshError
 
-# A name of a service has one address for each of its containers; more than these are not tried.
+# A service name has one address per container. At most this many are tried.
 ADDRESSES_MAX: Final = 16
 RESOLVE_TIMEOUT_S: Final = 5.0
 
-# RFC 1123; underscores, because compose files have them. A host that looks like a number is not a name but one of the
-# old spellings of an IPv4 address (decimal, octal, hexadecimal), which resolvers accept and people overlook.
+# Host names as in RFC 1123, plus underscores, which Compose files use. A host that looks like a number is not a name,
+# but a legacy spelling of an IPv4 address (decimal, octal or hexadecimal), which resolvers accept and people overlook.
 _NAME: Final = re.compile(
     r"(?=.{1,253}\Z)[A-Za-z0-9_](?:[A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?"
     r"(?:\.[A-Za-z0-9_](?:[A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?)*"
 )
 _NUMBER: Final = re.compile(r"(?:0[xX][0-9A-Fa-f]*|[0-9]+)\Z")
 
-# Instance metadata of the large clouds where it is not link-local (which is refused as a whole).
+# Metadata services of large clouds that are not link-local. Link-local addresses are all refused anyway.
 _METADATA: Final = frozenset(
     map(ipaddress.ip_address, ("100.100.100.200", "168.63.129.16", "192.0.0.192", "fd00:ec2::254", "fd20:ce::254"))
 )
@@ -42,12 +45,12 @@ _LOOPBACK: Final = (ipaddress.ip_network("127.0.0.0/8"), ipaddress.ip_network(":
 HOW_TO_ALLOW: Final = "allow it by --callback-allow NETWORK:PORT or CRDTMESH_CALLBACK_ALLOW"
 
 
-# (host, port): all addresses.
+# Returns all addresses for a host and a port.
 Resolver: TypeAlias = Callable[[str, int], Awaitable[list[Address]]]
 
 
 class CallbackRefused(MeshError):
-    """A user function may not be called there, or its name can't be resolved; nothing was connected to or changed."""
+    """A callback address is not allowed, or cannot be resolved. No connection was made, and nothing was changed."""
 
 
 class Unresolved(CallbackRefused):
@@ -55,7 +58,7 @@ class Unresolved(CallbackRefused):
 
 
 async def resolve_name(host: str, port: int) -> list[Address]:
-    """The addresses of a name, by the system's resolver.
+    """Resolves a name with the system's resolver.
 
     Raises:
         Unresolved: the name has none, or the resolver took too long.
@@ -90,9 +93,9 @@ class CallbackPolicy:
     """The callback rules of one node.
 
     Args:
-        allowed: networks that are allowed beside loopback.
-        own_ports: gives the ports of this node, and so most likely of its peers: never called, wherever they are.
-        resolve: gives the addresses of a name.
+        allowed: the networks that are allowed in addition to loopback.
+        own_ports: returns this node's ports. They are refused on every host, because peers probably use them too.
+        resolve: returns the addresses of a name.
     """
 
     def __init__(
@@ -110,12 +113,12 @@ class CallbackPolicy:
         """Resolves a host and checks all of its addresses.
 
         Args:
-            host: an address or a name.
-            port: of the user function.
-            is_remote: whether a client on another machine named the host, which may then not be on loopback.
+            host: an IP address or a name.
+            port: the port of the user function.
+            is_remote: whether a client on another machine named the host. Loopback is then refused.
 
         Raises:
-            CallbackRefused: the host may not be called, with the remedy.
+            CallbackRefused: the host may not be called. The message gives the remedy.
         """
         if not 1 <= port <= 65_535:
             raise CallbackRefused(f"callback port 1 to 65535 expected, got {port}; name the user function's port")
@@ -134,10 +137,10 @@ class CallbackPolicy:
         return Target(host, port, tuple(map(str, addresses)))
 
     def check(self, address: Address, port: int, *, is_remote: bool = False) -> None:
-        """Refuses an address where no user function may be called; arguments as of `target`.
+        """Refuses an address at which no user function may be called. The arguments are those of `target`.
 
         Raises:
-            CallbackRefused: with the remedy.
+            CallbackRefused: the address is not allowed. The message gives the remedy.
         """
         real = _unmapped(address)
         self._check_port(port)
@@ -175,14 +178,14 @@ def _literal(host: str) -> Address | None:
 
 
 def _unmapped(address: Address) -> Address:
-    """The IPv4 address in a mapped IPv6 address, since connections go there; or the address itself."""
+    """Returns the IPv4 address in an IPv4-mapped IPv6 address, to which connections go. Others are unchanged."""
     if isinstance(address, ipaddress.IPv6Address):
         return address.ipv4_mapped or address
     return address
 
 
 def _never(address: Address) -> str | None:
-    """Why no setting can allow this address; None if one can."""
+    """Returns why no setting can allow this address, or None if one can."""
     if address in _METADATA:
         return "a cloud's metadata service"
     if address.is_unspecified:
@@ -193,7 +196,7 @@ def _never(address: Address) -> str | None:
         return "multicast"
     if isinstance(address, ipaddress.IPv4Address):
         return "reserved" if address.is_reserved or int(address) >> 24 == 0 else None
-    # IPv6 forms of IPv4 addresses, which have to be written as IPv4.
+    # IPv6 addresses that embed an IPv4 address are refused. They must be written as IPv4.
     embeds = address.sixtofour or address.teredo or address in _NAT64 or address in _COMPATIBLE
     return "an IPv6 encoding of an IPv4 address" if embeds and not address.is_loopback else None
 

@@ -1,8 +1,8 @@
-"""HTTP client for one user function: each request leaves in one write, each answer is read under bounds.
+"""The HTTP client for one user function. It sends each request in one write, and limits the size of each response.
 
-Why not a general client: some user functions take each piece of a request that arrives for the whole of it, so a
-request must leave in one write; connections must go to addresses that were checked, and nowhere else; and this runs
-once for each turn (`docs/decisions/edge/http-client.md`).
+A general client is not used, for three reasons (`docs/decisions/edge/http-client.md`). Some user functions treat the
+first bytes that arrive as the whole request. Connections must go only to addresses that were checked. And this code
+runs for every turn, so it must be fast.
 """
 
 from __future__ import annotations
@@ -18,20 +18,20 @@ from crdtmesh.links.dialling import dial
 
 PATH: Final = "/api/v1/actors/actions"
 
-# A whole state comes back in one answer: as much as a message on the gRPC endpoint may have.
+# A response contains a whole state. The limit equals that of a message at the gRPC endpoint.
 ANSWER_SIZE_BYTES_MAX: Final = 16 * 1024 * 1024
-# Turns beyond this wait for a connection. Spawn's proxy has 30 for each core; the servers under the SDKs have between
-# one thread and a few hundred.
+# Further turns wait for a connection. Spawn's proxy has 30 per core, and the SDKs' servers have between one and a few
+# hundred threads.
 CONNECTIONS_MAX: Final = 128
-# Servers close idle connections, the most impatient after 5 s. One that is about to be closed under a request is worth
-# less than a new one.
+# Some servers close idle connections after only 5 s. A new connection is better than one that the server may close
+# during the request.
 IDLE_MAX_S: Final = 1.0
-# For a call that comes alone, with nothing else under way. Where few threads serve all connections, one that was kept
-# may belong to the very thread that waits for this call, as in Spring Boot's example; a new one goes to another thread
-# (unless the waiting thread is the one that accepts it: `docs/guides/spawn.md`).
+# The idle limit if no other call is in flight. If a few threads serve all connections, as in the Spring Boot example, a
+# reused connection may belong to the very thread that is waiting for this call. A new connection goes to another
+# thread, unless the waiting thread is the one that accepts connections (`docs/guides/spawn.md`).
 IDLE_MAX_ALONE_S: Final = 0.005
 CONNECT_TIMEOUT_S: Final = 5.0
-# Linux only. Its purpose is told in `_Connection.data_received`.
+# Linux only. `_Connection.data_received` explains its purpose.
 _QUICKACK: Final[int | None] = getattr(socket, "TCP_QUICKACK", None)
 
 
@@ -84,7 +84,7 @@ class UserFunction:
         return answer
 
     async def probe(self) -> None:
-        """Makes a connection and keeps it for the next request.
+        """Opens a connection, and keeps it for the next request.
 
         Raises:
             Unreachable: no connection could be made.
@@ -93,14 +93,14 @@ class UserFunction:
         self._release(await self._new())
 
     def close(self) -> None:
-        """Closes idle connections, and those in use after their answers."""
+        """Closes idle connections now, and busy connections after their responses."""
         self._is_closed = True
         for connection in self._idle:
             connection.close()
         self._idle.clear()
 
     async def _room(self) -> None:
-        """Waits until fewer than `CONNECTIONS_MAX` calls are under way."""
+        """Waits until fewer than `CONNECTIONS_MAX` calls are in flight."""
         while self._count >= CONNECTIONS_MAX:
             free: asyncio.Future[None] = self._loop.create_future()
             self._waiting.append(free)
@@ -112,7 +112,7 @@ class UserFunction:
                 raise
 
     def _kept(self) -> _Connection | None:
-        """The idle connection that was used last; None if it should not carry the next call."""
+        """Returns the most recently used idle connection, or None if the next call needs a new one."""
         now_s = self._loop.time()
         while self._idle and self._idle[0].idle_since_s < now_s - IDLE_MAX_S:
             self._idle.popleft().close()
@@ -122,13 +122,13 @@ class UserFunction:
                 continue
             if self._count > 1 or connection.idle_since_s >= now_s - IDLE_MAX_ALONE_S:
                 return connection
-            # The others stay: this may be the first call of many.
+            # Keep the other connections, because this may be the first of many calls.
             connection.close()
             break
         return None
 
     async def _new(self) -> _Connection:
-        """A new connection for a counted call, which counts no more if none can be made."""
+        """Opens a connection for a call that is already counted. On failure, the call's slot is released."""
         try:
             return await self._connect()
         except BaseException:
@@ -167,7 +167,7 @@ class UserFunction:
 
 
 class _Connection(asyncio.Protocol):
-    """One connection, with one request on its way at most."""
+    """One connection, with at most one request in flight."""
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
@@ -179,7 +179,7 @@ class _Connection(asyncio.Protocol):
 
     @property
     def is_open(self) -> bool:
-        """Whether a request can go out."""
+        """Whether a request can be sent."""
         return self._transport is not None and not self._transport.is_closing()
 
     def send(self, request: bytes) -> asyncio.Future[Answer]:
@@ -208,7 +208,7 @@ class _Connection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         if self._reader is None:
-            self.close()  # nobody asked
+            self.close()  # data without a request
             return
         try:
             answer = self._reader.receive(data)
@@ -217,8 +217,8 @@ class _Connection(asyncio.Protocol):
             return
         self._finish(answer)
         if answer is None and _QUICKACK is not None and self._socket is not None:
-            # Some servers write head and body apart (Java's own does), and their kernel keeps the second back until the
-            # first is acknowledged, which ours would do after 40 ms.
+            # Some servers, such as Java's built-in one, write the head and the body separately. Nagle's algorithm holds
+            # back the body until the head is acknowledged, and our kernel would delay that by 40 ms.
             self._socket.setsockopt(socket.IPPROTO_TCP, _QUICKACK, 1)
 
     def eof_received(self) -> None:

@@ -1,10 +1,10 @@
-"""Actor host by HTTP: sends turns to a user function as requests, and reads their results from its answers.
+"""An actor host over HTTP: sends each turn to a user function as a request, and reads the result from the response.
 
-The runtime gives such a host one turn of an actor at a time, with the whole state. A request that can't be sent is
-tried again for a few seconds, since SDKs register before they listen. A request that was sent is never sent twice.
+The runtime gives such a host one turn per actor at a time, with the whole state. A request that cannot be sent is
+retried for a few seconds, because SDKs register before they listen. A request that was sent is never sent again.
 
-A user function that can't be reached for that long is *away*: its actors are offered no more, and the node looks
-for it until it is back, because an SDK that lost its node does not register again.
+A user function that stays unreachable for that long is *away*: its actors are withdrawn, and the node probes it until
+it is back, because an SDK that lost its node does not register again.
 """
 
 from __future__ import annotations
@@ -33,24 +33,24 @@ T = TypeVar("T")
 
 _LOG: Final = logging.getLogger(__name__)
 
-# From registration to listening: a second for a compiled SDK, a few for a Python or Java one on a busy machine.
+# The time from registration to listening: a second for a compiled SDK, and a few for Python or Java on a busy machine.
 REACHABLE_WITHIN_S: Final = 5.0
 _RETRY_FIRST_S: Final = 0.05
 _RETRY_MAX_S: Final = 0.5
-# How often an absent user function is looked for.
+# The first and the longest pause between probes of a user function that is away.
 _PROBE_FIRST_S: Final = 0.5
 _PROBE_MAX_S: Final = 10.0
-# A timer for each turn would cost a tenth of it; one for all finds the turns that are past their deadlines.
+# One periodic timer finds all overdue turns. A timer per turn would add a tenth to the cost of a turn.
 SWEEP_INTERVAL_S: Final = 1.0
-# The runtime rounds a deadline down to milliseconds, and says that it has passed when its own clock says so.
+# The tolerance for deadlines. The runtime rounds them down to milliseconds, and checks them on its own clock.
 CLOCK_GRAIN_S: Final = 0.005
 FOREVER_MS: Final = (1 << 32) - 1
-# Of the error text that a user function answers with: it may be a page of HTML.
+# How many characters of a user function's error response are quoted. It may be a whole HTML page.
 _WORDS_MAX: Final = 200
 
-# (outcome, seconds): one call to a user function has ended. Outcomes are `ok`, `cancelled` and names of error codes.
+# Called with the outcome and the duration in seconds of each call. The outcome is `ok`, `cancelled` or an error code.
 OnCallback = Callable[[str, float], None]
-# (actor, action, type URL, payload): type URL and payload; a ValueError names the fault of the latter.
+# Maps (actor, action, type URL, payload) to a new type URL and payload. Raises ValueError for an invalid payload.
 Translate = Callable[[ActorAddress, str, str, bytes], tuple[str, bytes]]
 
 
@@ -65,13 +65,13 @@ class _Turn(NamedTuple):
     state: StateUpdate | None
 
     async def work(self, convert: Callable[[], T], *, takes_long: bool = False) -> T:
-        """Runs the conversion of a request or an answer; in a thread if the state is long."""
+        """Runs the conversion of a request or a response, in a thread if the data is large."""
         is_large = takes_long or (self.state is not None and self.state.copy is not None)
         return await asyncio.to_thread(convert) if is_large else convert()
 
 
 class _Failed(Exception):
-    """A turn has no usable answer."""
+    """A turn got no usable response."""
 
     def __init__(self, code: ErrorCode, message: str) -> None:
         super().__init__(message)
@@ -82,9 +82,9 @@ class HttpHost:
     """One user function and the actors that it offers.
 
     Args:
-        target: where the user function is.
-        on_callback: takes the outcome and the duration of each call.
-        translate: converts the payload of a call to the message of the actor's contract; None without contracts.
+        target: the address of the user function.
+        on_callback: receives the outcome and the duration of each call.
+        translate: converts a call's payload to the message type of the actor's contract; None without contracts.
     """
 
     def __init__(
@@ -97,7 +97,7 @@ class HttpHost:
         self._loop = asyncio.get_running_loop()
         self._function = UserFunction(target)
         self._definitions: dict[ActorAddress, ActorDefinition] = {}
-        # Actors of an earlier run of the node that the user function has not registered since.
+        # Actors from an earlier run of the node that the user function has not registered again.
         self._restored: set[ActorAddress] = set()
         self._id: HostId | None = None
         # By the number of a turn: its task, and its deadline on the loop's clock.
@@ -110,7 +110,7 @@ class HttpHost:
     # --- registration
 
     def offer(self, target: Target, definitions: Sequence[ActorDefinition]) -> None:
-        """Offers actors that the user function has registered; those of earlier registrations stay.
+        """Offers the actors that the user function has registered, in addition to those it registered earlier.
 
         Raises:
             RegistrationRefused: one of the actors can't be used; nothing was changed.
@@ -127,13 +127,13 @@ class HttpHost:
         self._function.move(target)
 
     def expect(self, definitions: Sequence[ActorDefinition]) -> None:
-        """Looks for the user function, and then offers the actors that it registered in an earlier run of the node."""
+        """Probes the user function, and once it is reachable offers the actors from an earlier run of the node."""
         self._definitions.update((definition.address, definition) for definition in definitions)
         self._restored.update(self._definitions)
         self._probing = self._loop.create_task(self._probe_until_back(0.0))
 
     def _take_restored(self, systems: set[str]) -> dict[ActorAddress, ActorDefinition]:
-        """Withdraws actors of an earlier run of the node: a program that registers anew names all that it has now."""
+        """Withdraws the restored actors of these systems, because a program that registers again lists all it has."""
         old = {address: self._definitions.pop(address) for address in self._restored if address.system in systems}
         if old:
             self._restored -= old.keys()
@@ -173,9 +173,9 @@ class HttpHost:
     # --- turns
 
     def deliver_turns(self, columns: TurnColumns) -> None:
-        """Starts turns, and closes the connections of cancelled ones.
+        """Starts turns, and closes the connections of cancelled turns.
 
-        User functions learn of a cancellation in no other way; their answer has no effect then.
+        That is the only way to signal a cancellation to a user function. Its response then has no effect.
         """
         host = self._id
         if host is None:
@@ -197,7 +197,7 @@ class HttpHost:
             task = self._loop.create_task(self._run(host, turn))
             self._turns[number] = (task, self._loop.time() + timeout_ms / 1000)
             task.add_done_callback(functools.partial(self._ended, host, turn))
-        # Last: a call may have come and gone within one batch.
+        # Cancellations come last, because one batch may both start and cancel a turn.
         for number in columns.cancelled:
             if number in self._turns:
                 self._turns[number][0].cancel()
@@ -205,15 +205,16 @@ class HttpHost:
             self._sweep = self._loop.call_later(SWEEP_INTERVAL_S, self._sweep_late)
 
     def deliver_notice(self, message: str) -> None:
-        """Logs a notice, since Spawn's protocol can't carry it, and checks whether the user function is gone.
+        """Logs a notice, because Spawn's protocol cannot carry it, and checks whether the user function is gone.
 
-        Another host, on any node, declares these actors differently, and may do so if this user function is gone.
+        A notice means that another host, on any node, declares these actors differently. That is allowed if this user
+        function is gone.
         """
         logs.event(_LOG, logging.WARNING, "host.notice", host=self._target.authority, detail=message)
         self._checking = self._loop.create_task(self.check())
 
     def _sweep_late(self) -> None:
-        """Ends turns past their deadline that no caller waits for; the runtime ends the others in time."""
+        """Cancels overdue turns that have no waiting caller. The runtime times out the others itself."""
         now_s = self._loop.time()
         for task, deadline_s in self._turns.values():
             if deadline_s <= now_s + CLOCK_GRAIN_S:
@@ -238,7 +239,7 @@ class HttpHost:
         except CrdtError as error:
             outcome = self._fail(host, turn, ErrorCode.INVALID_OPERATION, f"the state can't be sent: {error}")
         except Exception:
-            # The outermost edge of a turn's task: its actor must not wait for ever for a turn that we lost.
+            # The last handler in the turn's task: the actor must not wait forever for a turn that failed here.
             logs.event(_LOG, logging.ERROR, "callback.failed", host=self._target.authority, exc_info=True)
             outcome = self._fail(host, turn, ErrorCode.HOST_LOST, "the node failed in the call; see its log")
         self._on_callback(outcome, self._loop.time() - began_s)
@@ -263,10 +264,10 @@ class HttpHost:
         return code.name.lower()
 
     async def _call(self, turn: _Turn) -> bytes:
-        """Calls the user function for a turn, and returns the body of a good answer.
+        """Calls the user function for a turn, and returns the body of a successful response.
 
         Raises:
-            _Failed: there is no such answer.
+            _Failed: there was no successful response.
         """
         type_url, payload = turn.type_url, turn.payload
         if self._translate is not None:
@@ -299,8 +300,8 @@ class HttpHost:
         return _Failed(code, f"the user function at {self._target.authority} {what}")
 
     async def _post(self, body: bytes, *, timeout_s: float) -> Answer:
-        """Posts once; tries to connect for as long as a user function may take to begin to listen."""
-        # Well before the deadline, so that the caller learns that the request was never sent.
+        """Sends the request once. Retries the connection for as long as a user function may need to start listening."""
+        # Stop well before the deadline, so that the caller learns that the request was never sent.
         until_s = self._loop.time() + min(REACHABLE_WITHIN_S, 0.8 * timeout_s)
         pause_s = _RETRY_FIRST_S
         while True:
@@ -315,7 +316,7 @@ class HttpHost:
     # --- away
 
     async def check(self) -> None:
-        """Withdraws the actors if the user function is gone, since user functions end without notice."""
+        """Withdraws the actors if the user function is unreachable. User functions exit without notifying the node."""
         if self._id is None:
             return
         try:
@@ -339,7 +340,7 @@ class HttpHost:
                 await self._function.probe()
                 self._take_back()
             except (Unreachable, DefinitionConflict):
-                # A host that has declared these actors differently meanwhile keeps them until it leaves.
+                # Another host may have declared these actors differently meanwhile. It keeps them until it leaves.
                 continue
             except RegistrationRefused as error:
                 logs.event(_LOG, logging.ERROR, "host.refused", host=self._target.authority, reason=str(error))
@@ -361,7 +362,7 @@ class HttpHost:
 
 
 def _described(answer: Answer) -> str:
-    """Status and, where it is text, the beginning of the body."""
+    """Describes a failed response by its status and the beginning of its body."""
     if not answer.body:
         return f"HTTP {answer.status} with an empty body"
     words = " ".join(answer.body[: 4 * _WORDS_MAX].decode(errors="replace").split())[:_WORDS_MAX]

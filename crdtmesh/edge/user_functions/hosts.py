@@ -1,4 +1,4 @@
-"""User functions that are called by HTTP: one host for each address, which the registration's callback names."""
+"""The user functions of a node: one host for each callback address that has been registered."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ from crdtmesh.wire.gen.spawn.actors.protocol_pb2 import RegistrationRequest
 
 _LOG: Final = logging.getLogger(__name__)
 
-# A machine has a handful of SDK processes beside its node. Each may keep 128 connections, and a task for each turn.
+# A machine runs only a few SDK processes next to its node. Each may use 128 connections, and a task per turn.
 HOSTS_MAX: Final = 64
 
 RESOLVE_PERIOD_S: Final = 10.0
-"""How often a name is looked up that had no address when the node started, as when a whole site gets its power back."""
+"""How often to retry a name that could not be resolved when the node started, for example after a power failure."""
 
 
 Found = dict[str, list[RegistrationRequest]]
@@ -35,12 +35,12 @@ class HttpHosts:
     """The user functions of one node.
 
     Args:
-        policy: where user functions may be called.
-        registrations: on disk, also those of earlier runs.
-        host: of the user function if a registration names no callback.
-        port: likewise, of the user function.
-        on_callback: takes the outcome and the duration of each call.
-        contracts: services of the user's `.proto` files; None without such files.
+        policy: decides at which addresses user functions may be called.
+        registrations: the stored registrations, including those of earlier runs.
+        host: the user function's host if a registration names no callback.
+        port: the user function's port if a registration names no callback.
+        on_callback: receives the outcome and the duration of each call.
+        contracts: the services in the user's `.proto` files, if any.
     """
 
     def __init__(
@@ -66,9 +66,9 @@ class HttpHosts:
         self._resolving: asyncio.Task[None] | None = None
 
     async def restore(self) -> None:
-        """Looks for the user functions that registered in earlier runs of this node.
+        """Starts probing the user functions that registered in earlier runs of this node.
 
-        A name without an address is looked up until it has one, because SDKs don't register again.
+        A name that cannot be resolved is retried until it can, because SDKs do not register again.
         """
         found = self._registrations.load()
         unresolved = await self._restore(found, is_told=True)
@@ -87,7 +87,7 @@ class HttpHosts:
             unresolved = await self._restore(unresolved, is_told=False)
 
     async def _restore(self, found: Found, *, is_told: bool) -> Found:
-        """Restores registrations; returns those whose name has no address."""
+        """Restores registrations, and returns those whose host name could not be resolved."""
         done = await asyncio.gather(*(self._is_resolved(*each, is_told=is_told) for each in found.items()))
         return {authority: found[authority] for authority, is_done in zip(found, done, strict=True) if not is_done}
 
@@ -113,12 +113,12 @@ class HttpHosts:
         """Registers the actors of a user function.
 
         Args:
-            callback: `HOST:PORT` of the user function; None for the one of the settings.
+            callback: `HOST:PORT` of the user function; None uses the address in the settings.
             is_remote: whether the registration came from another machine.
 
         Raises:
-            CallbackRefused: the user function may not be called there, or there are too many; nothing was registered.
-            RegistrationRefused: one of the definitions can't be used; nothing was registered.
+            CallbackRefused: the address is not allowed, or there are too many user functions. Nothing was registered.
+            RegistrationRefused: one of the definitions is invalid. Nothing was registered.
         """
         definitions = self._definitions(request)
         if callback is None:

@@ -1,7 +1,7 @@
-"""HTTP registrations on disk: an SDK registers once, when it starts, and does not see its node restart.
+"""Stores HTTP registrations on disk, because an SDK registers only at its start and does not notice a node's restart.
 
-One small file beside the state: for each user function the registration of each of its actor systems, as it came. It
-holds declarations, no state, and is rewritten whole. A file that can't be read is put aside: SDKs can register again.
+One small file next to the state has the registration of each actor system of each user function. It holds declarations
+but no state, and is rewritten as a whole. An unreadable file is renamed, and SDKs can then register again.
 """
 
 from __future__ import annotations
@@ -20,35 +20,35 @@ from crdtmesh.wire.gen.spawn.actors import protocol_pb2
 
 _LOG: Final = logging.getLogger(__name__)
 
-# Systems of one user function that are remembered, the latest ones: a user function has one system, or a few.
+# How many systems are stored per user function; the latest are kept. A user function has only one or a few.
 SYSTEMS_MAX: Final = 16
 
 Requests = dict[str, protocol_pb2.RegistrationRequest]
-"""By actor system."""
+"""Registrations by actor system."""
 
 
 class Registrations:
     """The registrations of one node, by `HOST:PORT` of the user function.
 
     Attributes:
-        remote: the `HOST:PORT` of those that came from another machine, which may not lead to this one.
+        remote: the `HOST:PORT` values that were registered from another machine. They must not resolve to loopback.
     """
 
     def __init__(self, files: NodeFiles) -> None:
         self._files = files
         self._by_authority: dict[str, Requests] = {}
         self.remote: set[str] = set()
-        # `HOST:PORT` and system of those of earlier runs: the program may have other actors now.
+        # `HOST:PORT` and system of the registrations from earlier runs. The program may have different actors now.
         self._restored: set[tuple[str, str]] = set()
 
     def load(self) -> dict[str, list[protocol_pb2.RegistrationRequest]]:
-        """The registrations in the file; none without a file."""
+        """Returns the registrations in the file; none if it is missing or unreadable."""
         data = self._files.read(HTTP_HOSTS)
         if data is None:
             return {}
         try:
             document = json.loads(data)
-            if "hosts" not in document:  # earlier builds wrote these alone
+            if "hosts" not in document:  # earlier releases wrote only the hosts
                 document = {"hosts": document, "remote": []}
             self._by_authority = {
                 authority: {system: _decode(encoded) for system, encoded in systems.items()}
@@ -65,12 +65,12 @@ class Registrations:
         return {authority: list(systems.values()) for authority, systems in self._by_authority.items()}
 
     def add(self, authority: str, request: protocol_pb2.RegistrationRequest, *, is_remote: bool = False) -> None:
-        """Remembers a registration, on disk when this returns.
+        """Stores a registration. It is on disk when this returns.
 
-        Actors of an earlier registration of the same system stay, unless it came in an earlier run of the node.
+        Actors from an earlier registration of the same system are kept, unless that was in an earlier run of the node.
 
         Raises:
-            OSError: the registration is not on disk.
+            OSError: the registration could not be written.
         """
         systems = self._by_authority.setdefault(authority, {})
         system = request.actor_system.name

@@ -1,8 +1,8 @@
-"""Parser for the answer to one HTTP/1.1 request. No I/O: bytes go in, an `Answer` or an error comes out.
+"""The parser for one HTTP/1.1 response. No I/O: it takes bytes, and returns an `Answer` or raises.
 
-A body may have a fixed length, come in chunks, or last until the connection ends, as the HTTP servers under the SDKs
-send it. The parser is strict, and knows nothing else of HTTP: no redirects, no compression, no cookies. Bounded are
-the head, each chunk's line, the trailers and the whole body.
+A body may have a fixed length, be chunked, or last until the connection ends, because the SDKs' servers use all three.
+The parser is strict, and supports nothing else: no redirects, compression or cookies. The head, each chunk size line,
+the trailers and the whole body have size limits.
 """
 
 from __future__ import annotations
@@ -14,11 +14,11 @@ from typing import Final, NamedTuple, TypeAlias, TypeVar
 
 T = TypeVar("T")
 
-# Servers send some hundred bytes of headers; most clients and proxies stop at 16 KiB.
+# Servers send a few hundred bytes of headers. Most clients and proxies have this same limit.
 HEAD_SIZE_BYTES_MAX: Final = 16 * 1024
-# Heads that were parsed: those of a server within one second differ in their length at most.
+# The cache size for parsed heads. Within one second, a server's heads differ only in `Content-Length`.
 HEADS_REMEMBERED_MAX: Final = 64
-# A chunk's size is at most 8 digits here; extensions may follow, which nobody sends.
+# A chunk size has at most 8 digits here. Chunk extensions may follow, but no known server sends any.
 CHUNK_LINE_SIZE_BYTES_MAX: Final = 256
 
 _STATUS: Final = re.compile(rb"HTTP/1\.([01]) ([1-5][0-9]{2})(?: [^\r\n\0]*)?")
@@ -35,14 +35,13 @@ _Head: TypeAlias = tuple[bytes, int, _Fields]
 
 
 class MalformedAnswer(Exception):
-    """Not HTTP, or beyond a bound; the connection can't be used any more."""
+    """The response is not valid HTTP, or exceeds a limit. The connection cannot be used any more."""
 
 
 class Answer(NamedTuple):
-    """A whole HTTP answer.
+    """A complete HTTP response.
 
     Attributes:
-        body: all of it.
         is_reusable: whether the connection may carry another request.
     """
 
@@ -52,10 +51,10 @@ class Answer(NamedTuple):
 
 
 class AnswerReader:
-    """Reads one HTTP answer.
+    """Parses one HTTP response incrementally.
 
     Attributes:
-        has_begun: whether any byte has come.
+        has_begun: whether any byte has been received.
     """
 
     __slots__ = ("_answer", "_body_size_bytes_max", "_ends_at_eof", "_is_at_eof", "_reading", "_unread", "has_begun")
@@ -67,17 +66,17 @@ class AnswerReader:
         self._is_at_eof = False
         self._answer: Answer | None = None
         self.has_begun = False
-        # Reads as far as the bytes go, and yields for more.
+        # A generator that parses as far as it can, and yields when it needs more bytes.
         self._reading: _Steps[None] | None = None
 
     def receive(self, data: bytes) -> Answer | None:
-        """Takes bytes of the connection.
+        """Parses received bytes.
 
         Returns:
-            The answer once it is whole.
+            The response if it is complete, or else None.
 
         Raises:
-            MalformedAnswer: the connection can't be used any more.
+            MalformedAnswer: the response is invalid, and the connection cannot be used any more.
         """
         if not self.has_begun:
             self._answer = self._read_whole(data)
@@ -93,13 +92,13 @@ class AnswerReader:
         return self._answer
 
     def receive_eof(self) -> Answer | None:
-        """Takes the end of the connection.
+        """Handles the end of the connection.
 
         Returns:
-            The answer if the connection's end completes it; None if no byte had come.
+            The response if it is now complete; None if no byte was received.
 
         Raises:
-            MalformedAnswer: the connection ended within the answer.
+            MalformedAnswer: the connection ended in the middle of the response.
         """
         if self._answer is None and self.has_begun:
             if not self._ends_at_eof:
@@ -115,7 +114,7 @@ class AnswerReader:
             next(self._reading, None)
 
     def _read_whole(self, data: bytes) -> Answer | None:
-        """The usual answer, with a length and in one piece, read without steps; None for all others."""
+        """Parses the common case, a response with a length that arrives in one piece. Returns None for all others."""
         at = data.find(b"\r\n\r\n")
         if not 0 < at <= HEAD_SIZE_BYTES_MAX:
             return None
@@ -213,7 +212,7 @@ class AnswerReader:
 
 @functools.lru_cache(HEADS_REMEMBERED_MAX)
 def _parse_head(block: bytes) -> _Head:
-    """Version, status and fields of a head."""
+    """Parses a head into its version, status and fields."""
     first, *lines = block.split(b"\r\n")
     status = _STATUS.fullmatch(first)
     if status is None:

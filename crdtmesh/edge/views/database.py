@@ -100,13 +100,14 @@ class Database:
         """Returns the serialized response of a view.
 
         Args:
-            view_name: actor and action.
-            request: type URL and bytes.
-            page: its number, from 1, and its size; 0 for the view's size.
-            deadline_s: by the monotonic clock.
+            view_name: the actor and the action.
+            request: the type URL and bytes of the request.
+            page: the page number, from 1, and the page size; a size of 0 selects the view's own.
+            deadline_s: the deadline on the monotonic clock.
 
         Raises:
-            QueryFailed, OutOfTime: see there.
+            QueryFailed: the request is invalid, the query failed, or its result is too large.
+            OutOfTime: the deadline passed.
         """
         view = self._views[view_name]
         for actor in view.reads:

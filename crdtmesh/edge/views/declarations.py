@@ -19,7 +19,7 @@ from crdtmesh.runtime.definition import Kind
 VIEW_OPTION: Final = "spawn.actors.view"
 
 PAGE_SIZE_DEFAULT: Final = 10
-"""As in Spawn."""
+"""The default page size, as in Spawn."""
 
 # What is needed to find a LIMIT outside of parentheses: comments, literals, quoted names, words and other characters.
 _TOKEN: Final = re.compile(r"""--[^\n]*|/\*.*?(?:\*/|$)|'[^']*'|"[^"]*"|`[^`]*`|\[[^\]]*\]|[:@$.]?\w+|\S""", re.DOTALL)

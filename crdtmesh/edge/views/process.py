@@ -40,7 +40,7 @@ QUICK_S: Final = 0.02
 SLOW_MAX: Final = 4
 _SLOW_BYTES: Final = 256 * 1024 * 1024
 
-# While a view was slow so recently, its queries get only a tenth of QUICK_S. Many of them would add up otherwise.
+# For this long after a view was slow, its queries get only a tenth of QUICK_S, because many of them would add up.
 _SUSPECT_S: Final = 1.0
 
 _READ_BYTES: Final = 256 * 1024

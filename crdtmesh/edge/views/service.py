@@ -32,21 +32,21 @@ from crdtmesh.runtime.state.history.rows import ViewTable
 
 _LOG: Final = logging.getLogger(__name__)
 
-# Queries that wait for the query process, and the bytes that it has not read yet.
+# The limits of the queries that wait for the query process, and of the bytes that it has not read yet.
 QUERIES_MAX: Final = 1_024
 UNREAD_BYTES_MAX: Final = 16 * 1024 * 1024
 
-# For so long after a start or a reload, a query waits for the tables instead of failing.
+# For this long after a start or a reload, a query waits for the tables instead of failing.
 STARTING_S: Final = 5.0
 
 # The pause before the query process is started again. It doubles while the process keeps ending.
 _RESTART_S: Final = 0.1
 _RESTART_S_MAX: Final = 10.0
 
-# The query process is killed if it has not answered a query for so long.
+# The query process is killed if it has not answered a query for this long.
 _HUNG_S: Final = process.QUERY_S_MAX + 10.0
 
-# Changes of rows are collected for so long, unless a query comes first.
+# Changes of rows are collected for this long, unless a query comes first.
 _BATCH_S: Final = 0.02
 
 _PAGE_DIGITS_MAX: Final = 9
