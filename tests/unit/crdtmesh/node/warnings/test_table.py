@@ -10,12 +10,13 @@ from pathlib import Path
 from crdtmesh.node.warnings.table import Condition
 
 NODE = Path(__file__).parents[5] / "crdtmesh" / "node"
+REPORTING = {"says", "note", "_warn"}
 
 
 def told(source: str) -> Iterator[tuple[str, set[str]]]:
     """The rows that are told of, by `Condition.ROW.says(...)` or `note(Condition.ROW, ...)`, and the facts."""
     for call in ast.walk(ast.parse(source)):
-        if isinstance(call, ast.Call) and isinstance(call.func, ast.Attribute) and call.func.attr in {"says", "note"}:
+        if isinstance(call, ast.Call) and isinstance(call.func, ast.Attribute) and call.func.attr in REPORTING:
             row = call.func.value if call.func.attr == "says" else call.args[0]
             if isinstance(row, ast.Attribute) and isinstance(row.value, ast.Name) and row.value.id == "Condition":
                 yield row.attr, {keyword.arg or "" for keyword in call.keywords}
@@ -25,7 +26,7 @@ def test_each_condition_is_told_with_its_facts() -> None:
     found = [each for path in NODE.rglob("*.py") for each in told(path.read_text())]
     # Of several, one is chosen by the caller, who gives the facts of all.
     chosen = {"OLD_VOTER", "OLD_AND_FORGETFUL", "OLD_AND_IDLE", "CERTIFICATE_ENDS", "CERTIFICATE_ENDED"}
-    chosen.add("OLD_AND_UNFENCED")
+    chosen |= {"OLD_AND_UNFENCED", "WORK_STUCK", "WORK_WITHOUT_HOST"}
     assert {row.name for row in Condition} == {name for name, _ in found} | chosen
     for name, facts in found:
         expected = {field for _, field, _, _ in string.Formatter().parse(Condition[name].words) if field}
