@@ -1,4 +1,4 @@
-"""The cores of a node, made from its settings: the replica of its state, and the runtime of its actors."""
+"""Builds the cores of a node from its settings: the replica and the actor runtime."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _MILLISECOND_NS: Final = 1_000_000
 
 
 def make_replica(config: NodeConfig) -> Replica:
-    """An empty replica under a fresh id, to be loaded from the disk."""
+    """Returns an empty replica with a new replica id, to be loaded from the store."""
     return Replica(
         ReplicationOptions(
             offload_bytes_min=OFFLOAD_BYTES_MIN,
@@ -42,7 +42,7 @@ def make_replica(config: NodeConfig) -> Replica:
 
 
 def make_runtime(config: NodeConfig, replica: Replica, *, placement_key: bytes, awaits_host: bool) -> Runtime:
-    """The runtime beside a replica that was loaded."""
+    """Returns the actor runtime for a loaded replica."""
     return Runtime(
         RuntimeOptions(
             activations_max=config.activations_max,

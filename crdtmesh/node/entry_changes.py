@@ -1,4 +1,4 @@
-"""The last changes of an entry, with the names of nodes and callers in place of replica ids and caller ids."""
+"""The recent changes of an entry, with replica ids and caller ids resolved to names."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from crdtmesh.runtime.turns.results import Cause
 
 COUNT_DEFAULT: Final = 100
 
-# Of a replica id that no live node has: enough to tell two runs apart.
+# Hex digits shown of a replica id whose node is unknown. They are enough to distinguish two runs.
 _RUN_DIGITS: Final = 8
 
 
 async def changes_of(engine: Engine, key: EntryKey, count: int, *, system: str) -> ChangesView:
-    """See `ClusterView.changes`; a key without a system is of the given one.
+    """Returns an entry's recent changes; see `ClusterView.changes`. `system` is the default for a key without one.
 
     Raises:
         TypeUnclear: the key has no type, and there is not exactly one entry under it.
@@ -54,7 +54,10 @@ async def changes_of(engine: Engine, key: EntryKey, count: int, *, system: str) 
 
 
 def _runs(replica: Replica) -> dict[bytes, str]:
-    """The nodes by replica id: each one alone writes its announcement."""
+    """Returns node names by replica id.
+
+    Only a node itself writes its announcement, so the entry's writer is that node.
+    """
     found = {}
     for key in filter(is_entry_key, replica.keys(MESH_SYSTEM)):
         for writer in replica.explain(key).writers:

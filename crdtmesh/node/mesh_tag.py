@@ -1,9 +1,12 @@
 """The gossip tag `mesh`, at most 200 bytes, which marks a member of a Serf cluster as a node of this mesh.
 
-Text, so that `serf members` can show it: `1;c=CLUSTER;s=START;l=PORT;g=PORT`. CLUSTER is a hash of the cluster's name:
-two meshes that share one gossip network never replicate to each other. START is the start id, fresh for each run.
-`;r=1`: the node's disk has failed. `;b=1`, `;k=1`, `;w=1` and `;o=1` are abilities that earlier versions lack.
-`;u=1`: it lacks too much state of the others to count in majorities.
+The tag is text, so that `serf members` can show it: `1;c=CLUSTER;s=START;l=PORT;g=PORT`. CLUSTER is a hash of the
+cluster's name, so two meshes that share a gossip network never replicate to each other. START is the start id, which is
+new for each run. Optional flags follow:
+
+- `;r=1`: the node's disk has failed.
+- `;b=1`, `;k=1`, `;w=1`, `;o=1`: abilities that earlier versions lack.
+- `;u=1`: the node has not caught up, and does not count toward quorum.
 """
 
 from __future__ import annotations
@@ -15,7 +18,7 @@ from typing import Final
 from crdtmesh.runtime.abilities import ABILITIES, Ability
 
 TAG: Final = "mesh"
-# The whole metadata of a member is 512 bytes in every Serf cluster; the operator's own tags need room beside ours.
+# Serf limits a member's metadata to 512 bytes, and the operator's own tags need part of that.
 TAG_SIZE_BYTES_MAX: Final = 200
 VERSION: Final = "1"
 _ABILITIES: Final = {"b": Ability.BALLOTS, "k": Ability.CALLS, "w": Ability.WORK, "o": Ability.OWNERSHIP}
@@ -23,16 +26,16 @@ _ABILITIES: Final = {"b": Ability.BALLOTS, "k": Ability.CALLS, "w": Ability.WORK
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MeshTag:
-    """The facts that one node tells all others about itself.
+    """What a node announces about itself to all other nodes.
 
     Attributes:
         cluster: hash of the cluster's name and secret, from `cluster_hash`.
-        start_id: 16 random bytes, fresh for each run.
+        start_id: 16 random bytes, new for each run.
         link_port: TCP port of its peer links.
         grpc_port: TCP port of its gRPC endpoint, for tools.
-        is_read_only: its disk has failed; it can store nothing for others.
-        abilities: that earlier versions lack.
-        is_uncounted: it does not count in majorities, as it has not caught up.
+        is_read_only: its disk has failed, so it can't store writes of other nodes.
+        abilities: the features that it supports and earlier versions lack.
+        is_uncounted: it does not count toward quorum, because it has not caught up.
     """
 
     cluster: str
@@ -54,16 +57,16 @@ class MeshTag:
 
 
 def cluster_hash(cluster: str, secret: bytes = b"") -> str:
-    """16 hexadecimal digits: a chance meeting of two names is 1 in 2**64.
+    """Returns 16 hexadecimal digits that identify a cluster. Two names collide with a probability of 1 in 2**64.
 
     Args:
-        secret: of the cluster, at most 64 bytes: nodes with another one, or with none, belong to another mesh.
+        secret: the cluster's secret, at most 64 bytes. Nodes with a different secret, or none, belong to another mesh.
     """
     return hashlib.blake2b(cluster.encode(), digest_size=8, key=secret).hexdigest()
 
 
 def decode(text: str) -> MeshTag | None:
-    """Reads a tag's value; None when it is not one of ours. Fields that a newer node adds are skipped."""
+    """Parses a tag's value. Returns None if it is not a valid tag of this version. Unknown fields are ignored."""
     version, _, rest = text[:TAG_SIZE_BYTES_MAX].partition(";")
     fields = dict(part.split("=", 1) for part in rest.split(";") if "=" in part)
     if version != VERSION:

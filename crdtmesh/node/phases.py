@@ -1,4 +1,4 @@
-"""The phase of a node's life, and the table of the steps that lead from one phase to the next."""
+"""The lifecycle phases of a node, and the transitions between them."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from typing import Final
 
 
 class Phase(Enum):
-    """One of these at a time."""
+    """A node's lifecycle phase."""
 
-    STARTING = auto()  # the other nodes don't know of it
+    STARTING = auto()  # not yet announced to the other nodes
     OPEN = auto()
-    DRAINING = auto()  # takes no new calls, and is about to stop
-    LEFT = auto()  # has announced that it is gone for good, and is about to stop
-    READ_ONLY = auto()  # its disk has refused a write, which it tells the others once they know of it
+    DRAINING = auto()  # rejects new calls, and is about to stop
+    LEFT = auto()  # is leaving the mesh permanently, and is about to stop
+    READ_ONLY = auto()  # the disk has refused a write; announced by gossip once membership has started
     READ_ONLY_DRAINING = auto()
 
     @property
@@ -28,7 +28,7 @@ class Phase(Enum):
         return self in {Phase.READ_ONLY, Phase.READ_ONLY_DRAINING}
 
 
-# A step, as the next phase for each phase. In a phase that is not named the step changes nothing.
+# A transition maps the current phase to the next phase. Phases that it does not list stay unchanged.
 Step = Mapping[Phase, Phase]
 
 ANNOUNCED: Final[Step] = {Phase.STARTING: Phase.OPEN}

@@ -12,16 +12,19 @@ from crdtmesh.runtime.runtime import Runtime
 from crdtmesh.runtime.work_counts import Lag, WorkCount
 
 ROWS_MAX: Final = 100
-"""Rows of each table that name their actor. It bounds the size of a status, and the series of each gauge."""
+"""Maximum number of rows per table that name an actor. It bounds the size of a status and the series of each gauge."""
 
 STUCK_S: Final = 300.0
 """Work that has been due for this long while none of it runs is stuck. A restart or a deployment takes less."""
 
 MAYBE_RUNNING_S: Final = 900.0
-"""A node does not know which calls and messages run on other nodes. They run for ten minutes at most."""
+"""Calls and messages of a hosted actor count as stuck only after this time.
+
+A node does not know which of them are running on other nodes, and they run for ten minutes at most.
+"""
 
 WARNINGS_MAX: Final = 5
-"""Of each condition. The tables have the others."""
+"""Maximum number of warnings per condition. The tables of `status` show the rest."""
 
 _NOUNS: Final = {"call": "durable call", "job": "job", "message": "durable message"}
 

@@ -1,4 +1,4 @@
-"""Announcements of the nodes' actors: reads those of others from `_mesh`, and writes this node's own."""
+"""Reads other nodes' announcements of their actors from the `_mesh` system, and writes this node's announcement."""
 
 from __future__ import annotations
 
@@ -18,25 +18,27 @@ from crdtmesh.runtime.definition import MESH_SYSTEM
 
 _LOG: Final = logging.getLogger(__name__)
 
-# How often a run replaces an announcement that another run of its name made. Once is enough for one that arrives late,
-# and few do; two running nodes of one name would replace each other's for ever.
+# How often one run overwrites an announcement from another run with the same node name. A late announcement of an
+# earlier run is rare and needs one overwrite. Without a limit, two live nodes with the same name would overwrite each
+# other forever.
 CONTRADICTIONS_MAX: Final = 64
 
 
 class Announcer:
-    """Carries changes between the replicated entries, the announcements and the runtime.
+    """Keeps the replicated announcement entries, the `Announcements` table and the runtime in step.
 
     Args:
-        start_id: of this run, which stamps its entry.
-        engine: of the node; its replica is loaded.
+        start_id: identifies this run in its announcement.
+        engine: the node's engine; its replica must be loaded.
         refused: called with the reason when an announcement can't be written.
 
     Attributes:
-        announcements: the offers of the live nodes, read from the entries that the replica has.
-        awaits: voters that don't compare ballots yet; until all do, opaque states are written in a form that they read.
-        forgetful: nodes that may drop calls which are kept in states; until there are none, calls are kept elsewhere.
-        idle: nodes that don't know other work for later; until there are none, such work is refused or waits.
-        unfenced: nodes that ignore recorded owners; until there are none, owners are computed from the members.
+        announcements: the actors that live nodes offer, read from the replica's entries.
+        awaits: voters that don't compare ballots yet. While there are any, opaque states are written in their format.
+        forgetful: nodes that may drop outbox calls. While there are any, durable calls are not stored with the state.
+        idle: nodes without support for schedules, jobs and other durable work. While there are any, such work waits or
+            is rejected.
+        unfenced: nodes that ignore recorded owners. While there are any, owners are computed from the member list.
     """
 
     def __init__(
@@ -72,16 +74,16 @@ class Announcer:
         read_only: Collection[str] = (),
         lost: Collection[str] = (),
     ) -> None:
-        """Takes the live members; see `Announcements.set_live`."""
+        """Handles a change of the live members; see `Announcements.set_live`."""
         self.announcements.set_live(starts, abilities, read_only, lost)
         self._refresh()
         self._update_features()
         has_said = self._has_announced or self.announcements.has_said(self._node)
         if not has_said and (len(starts) > 1 or self.announcements.start_of(self._node) is not None):
-            self.announce()  # else the others would take this node for an older one whenever it is away
+            self.announce()  # otherwise peers would assume an older version whenever this node is away
 
     def entry_changed(self, key: EntryKey) -> None:
-        """An entry of the replica has changed; announcements and voter lists matter here."""
+        """Handles a changed entry of the replica. Only announcements and voter lists are relevant."""
         if key.system == MESH_SYSTEM and key.key.startswith(VOTERS_PREFIX):
             self._update_features()
         if is_entry_key(key):
@@ -92,7 +94,7 @@ class Announcer:
                 self._contradict()
 
     def announce(self) -> None:
-        """Writes this node's present offers, and the topics that its clients listen to."""
+        """Writes the actors that this node currently offers, and the topics that its clients subscribe to."""
         self._has_announced = True
         runtime = self._engine.runtime
         said = announcement(self._start_id, runtime.offers(), runtime.topics())
@@ -103,7 +105,7 @@ class Announcer:
         self._engine.wake()
 
     def _update_features(self) -> None:
-        """Turns each feature that needs an ability on while all nodes that it concerns are known to have that."""
+        """Enables each feature that needs an `Ability` while all nodes concerned are known to have that ability."""
         replica = self._engine.replica
         lists = [key.key.removeprefix(VOTERS_PREFIX) for key in replica.keys(MESH_SYSTEM, VOTERS_PREFIX)]
         voters = {name for system in lists for name in replica.voters(system)}
@@ -121,7 +123,7 @@ class Announcer:
         self._engine.runtime.record_owners(is_enabled=is_known and not self.unfenced)
 
     def _contradict(self) -> None:
-        """Announces again if an entry of an earlier run has won: its clock was ahead, and its disk is lost."""
+        """Announces again if the entry of an earlier run has won, because its clock was ahead and its disk is lost."""
         is_own = self.announcements.start_of(self._node) in (None, self._start_id.hex())
         if not is_own and self._contradictions < CONTRADICTIONS_MAX:
             self._contradictions += 1
@@ -138,5 +140,5 @@ class Announcer:
 
 
 def log_refusal(reason: str) -> None:
-    """Logs that the others don't learn this node's offers."""
+    """Logs that this node's actors could not be announced to the other nodes."""
     logs.event(_LOG, logging.ERROR, "directory.not_announced", reason=reason)

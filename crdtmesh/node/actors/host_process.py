@@ -1,10 +1,10 @@
 """Supervisor of the actor host, the child process that runs user code for `up --actors`.
 
-The host is started by exec, watched, and started again when it dies. It imports its actors while the node starts,
-reports that, and waits until the node has joined: a module with an error in it never makes a member.
+The host is started by exec, and restarted when it dies. While the node starts, the host imports its actors, reports
+success, and waits until the node has joined. A node whose module fails to import therefore never becomes a member.
 
-User code never shares the node's process: a handler that blocks must not get its node suspected. The host connects to
-the node's Unix socket like any other host.
+User code never runs in the node's process, because a blocking handler must not make peers suspect the node. The host
+connects to the node's Unix socket like any other host.
 """
 
 from __future__ import annotations
@@ -27,14 +27,14 @@ _LOG = logging.getLogger(__name__)
 
 BACKOFF_FIRST_S: Final = 0.5
 BACKOFF_MAX_S: Final = 15.0
-# By this exit code `crdtmesh.sdk.host` says that the actors can't be loaded, or that the node refused them. A library
-# may exit with the same code, so it stops the node only if the actors have never run.
+# Exit code of `crdtmesh.sdk.host` if the actors can't be loaded or the node rejected them. A library may exit with the
+# same code, so it stops the node only if the actors have never run.
 REFUSED_CODE: Final = 2
-# A child that lived this long was healthy: the next failure starts the back-off anew.
+# A child that lived this long was healthy, so its failure resets the backoff.
 HEALTHY_AFTER_S: Final = 30.0
-# For a child without turns, to end in order.
+# Minimum time for a graceful exit, even if the drain timeout is used up.
 STOP_TIMEOUT_S_MIN: Final = 1.0
-# A handler that blocks stops all actors of the child. A minute is the default timeout of a call.
+# A blocking handler stalls all actors of the child. One minute is the default timeout of a call.
 BLOCKED_TIMEOUT_S: Final = 60
 
 
@@ -42,13 +42,13 @@ class HostProcess:
     """Keeps one actor host running until stopped.
 
     Args:
-        actors: `MODULE:SYSTEM`, imported with the current folder on the path.
+        actors: `MODULE:SYSTEM`, imported with the current directory on the path.
         socket: the node's Unix socket.
         log_level: passed on to the child.
         stop_timeout_s: how long a child may take to finish its turns before it is killed, in seconds.
-        on_refused: called if the actors can't be loaded or the node refuses them, before they have ever run.
+        on_refused: called if the actors can't be loaded or the node rejects them, before they have ever run.
         has_registered: returns whether the node has accepted a host since it started.
-        follows_files: whether changed files bring a new host in the place of the old one (`sdk.host.reloading`).
+        follows_files: whether the host is replaced when its files change (`sdk.host.reloading`).
     """
 
     def __init__(
@@ -79,31 +79,31 @@ class HostProcess:
         self._is_tried = asyncio.Event()
 
     def start(self) -> None:
-        """Starts the child, and again whenever it ends."""
+        """Starts the child, and restarts it whenever it exits."""
         self._task = asyncio.create_task(self._supervise(), name="host-process")
 
     async def tried(self) -> None:
-        """Waits until the first child has its actors, or has ended."""
+        """Waits until the first child has imported its actors, has exited, or has failed to start."""
         await self._is_tried.wait()
 
     def release(self) -> None:
-        """Lets the child connect, and those that come after it."""
+        """Allows the current child and all later children to connect to the node."""
         self._is_released = True
         if self._held is not None:
-            with contextlib.suppress(OSError):  # it has ended
+            with contextlib.suppress(OSError):  # the child has exited
                 self._held.send(b"1")
 
     def announced(self) -> None:
-        """The node has printed that it is ready: the child may use standard output, too."""
+        """Allows the child to use standard output. Called after the node has printed that it is ready."""
         if self._held is not None:
             with contextlib.suppress(OSError):
                 self._held.shutdown(sockets.SHUT_WR)
 
     async def stop(self, *, waited_s: float = 0.0) -> None:
-        """Asks the child to finish, and kills it if it doesn't.
+        """Sends SIGTERM to the child, and kills it if it does not exit in time.
 
         Args:
-            waited_s: so much of its time its turns have had already.
+            waited_s: the part of `stop_timeout_s` that has already passed.
         """
         if self._task is None:
             return
@@ -129,10 +129,10 @@ class HostProcess:
             self._held = None
 
     async def _start_child(self) -> asyncio.subprocess.Process:
-        """Starts a child; before `release` it is held.
+        """Starts a child. Until `release` is called, the child waits before it connects.
 
         Raises:
-            OSError: no descriptor, process or memory is free now.
+            OSError: the system is out of file descriptors, processes or memory.
         """
         command, held = self._command, None
         passed: tuple[int, ...] = ()
@@ -140,7 +140,7 @@ class HostProcess:
             held, theirs = sockets.socketpair()
             command, passed = [*command, "--node-fd", str(theirs.fileno())], (theirs.fileno(),)
         try:
-            # Its own session: Ctrl-C in the terminal reaches the node, which then stops the child in order.
+            # In its own session, the child does not get the terminal's Ctrl-C. The node stops it gracefully.
             child = await asyncio.create_subprocess_exec(
                 *command, env={**os.environ, "PYTHONUNBUFFERED": "1"}, start_new_session=True, pass_fds=passed
             )
@@ -156,7 +156,7 @@ class HostProcess:
         return child
 
     async def _has_loaded(self, child: sockets.socket) -> bool:
-        """Waits until a child that is held has its actors; False when it ends before."""
+        """Waits until a held child has imported its actors. Returns False if the child exits first."""
         child.setblocking(False)
         with contextlib.suppress(ConnectionError):
             return bool(await asyncio.get_running_loop().sock_recv(child, 1))

@@ -18,19 +18,22 @@ from crdtmesh.observability import logs
 _LOG: Final = logging.getLogger(__name__)
 
 TIMEOUT_S: Final = 20.0
-"""How long a node waits for the import of its own actors, and then for their registration, before it goes on without
-them: another node may declare one of them as something else, and only goes away once this one is ready."""
+"""How long a node waits for the import of its own actors, and again for their registration, before it goes on.
+
+The wait must end, because another node may have a conflicting definition of an actor and only stop once this node is
+ready.
+"""
 
 
 class OwnActors:
-    """The actors of one node, hosted by a child process; without `--actors` there are none, and nothing waits.
+    """The actors that a node hosts in a child process. Without `--actors` there are none, and no method waits.
 
     Args:
-        on_refused: called when the actors can't be loaded, or the node refuses them.
+        on_refused: called when the actors can't be loaded, or the node rejects them.
 
     Attributes:
-        are_awaited: the actors are on their way.
-        refusal: the message when they can't be hosted.
+        are_awaited: the start is still waiting for the actors to register.
+        refusal: the error message for actors that can't be hosted.
     """
 
     def __init__(self, config: NodeConfig, *, on_refused: Callable[[], None]) -> None:
@@ -55,14 +58,14 @@ class OwnActors:
             )
 
     def start(self) -> None:
-        """Begins to import the actors; they wait for `release`."""
+        """Starts the host process, which imports the actors and then waits for `release`."""
         if self._host is not None:
             self._host.start()
 
     async def tried(self, *, is_stopping: Callable[[], bool]) -> None:
-        """Returns when the actors are imported, the node is to stop, or they take too long.
+        """Waits until the actors are imported, the node is asked to stop, or `TIMEOUT_S` has passed.
 
-        A module may load for minutes, or need the mesh for that: the node joins without it then.
+        An import may take minutes, or may itself need the mesh. The node then joins without waiting for it.
 
         Raises:
             StartError: the actors can't be imported.
@@ -82,10 +85,10 @@ class OwnActors:
             self._host.release()
 
     async def arrive(self, engine: Engine, *, is_stopping: Callable[[], bool]) -> None:
-        """Returns when the actors are registered, the node is to stop, or they take too long.
+        """Waits until the actors are registered, the node is asked to stop, or `TIMEOUT_S` has passed.
 
         Raises:
-            StartError: the node refuses them.
+            StartError: the node rejected the actors.
         """
         if self.are_awaited:
             await self._wait(lambda: not engine.runtime.awaits_host, is_stopping)
@@ -93,18 +96,19 @@ class OwnActors:
         self.are_awaited = False
 
     def announced(self) -> None:
-        """The node has printed that it is ready: the actors may use standard output, too."""
+        """Allows the actors to use standard output. Called after the node has printed that it is ready."""
         if self._host is not None:
             self._host.announced()
 
     def changed(self) -> None:
-        """This node's offers have changed."""
+        """Wakes the start if it is waiting for the actors, so that it checks their state again."""
         self._changed.set()
 
     def stopping(self) -> None:
-        """The node is to stop: from now on its turns have the drain timeout, once.
+        """Starts the drain timeout of the child's turns when the node is first asked to stop.
 
-        Container runtimes kill after ten seconds, and the other nodes are told after the child has ended.
+        The child shares this timeout with the node's drain instead of getting a second one. Container runtimes kill
+        after ten seconds, and the other nodes are notified only after the child has exited.
         """
         if self._stopping_s is None:
             self._stopping_s = time.monotonic()

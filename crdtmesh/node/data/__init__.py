@@ -1,1 +1,1 @@
-"""The data directory: where it lies, its copies, and documents that are written anew."""
+"""A node's data: its store, its data directory, backups, and the compaction of Yjs documents."""

@@ -1,13 +1,14 @@
-"""Backups: a consistent copy of a node's store in one SQLite file, and a store made from such a copy.
+"""Backups: a consistent copy of a node's store in one SQLite file, and restores from such a copy.
 
 A backup omits the row that lets its disk count toward quorum. A node that starts on a restored copy lacks all writes
 that were confirmed after the backup, so it first catches up with enough other nodes, as a node with an empty disk does.
 
-The names of peers stay, although they are on no voter list yet. Without them the node would take itself for alone until
-its links are up, and remove entries that have expired in its old copy, although the others have extended their life.
+The names of its peers are kept, as peers that are on no voter list yet. Without them the node would assume that it is
+alone until its links are up. It would then remove entries that have expired in its old copy, although other nodes have
+extended their TTL.
 
-The node's small files are included only if the node is stopped, and restored only for the same node. That moves a node
-between stores with the rights of its earlier runs, and never hands out the rights of a run that is still alive.
+The node's small files are included only if the node is stopped, and restored only for the same node. A node that moves
+between stores thus keeps the counter rights of its earlier runs, and the rights of a live run are never handed out.
 """
 
 import contextlib
@@ -32,13 +33,13 @@ from crdtmesh.replication.log.checkpoint import PEERS_KEY, PeersRow
 
 
 def _peers_alone(data: bytes, node: str) -> bytes:
-    """The row of a disk that has never counted, and knows the same peers."""
+    """Rewrites the peers row for a copy, which knows the same peers but has never counted toward quorum."""
     peers = PeersRow.of(data).unlisted - {node}
     return PeersRow(unlisted=peers).record().data or b"" if peers else b""
 
 
 OWN_ROWS: Final[Rewritten] = {PEERS_KEY: _peers_alone}
-"""The rows that belong to one disk alone, and how a copy gets them."""
+"""State rows that are specific to one disk, and the function that rewrites each of them for a copy."""
 
 
 MOVED_NAME: Final = f"{DATABASE_NAME}.moved"
@@ -95,19 +96,19 @@ def _files_at_rest(path: Path) -> dict[str, bytes] | None:
 
 
 def restore(file: Path, directory: Path, *, node: str, cluster: str, keys: StorageKeys | None = None) -> Copied:
-    """Makes a data directory for a node from a backup.
+    """Creates a node's data directory from a backup.
 
     Args:
         file: the backup.
-        directory: holds no state. It may have the files of a node that used a database, or of a killed restore.
-        node: name of the node that will use the directory; it may differ from that of the backup.
+        directory: must hold no state. It may hold the files of a node that used a database, or of a killed restore.
+        node: name of the node that will use the directory; it may differ from the name in the backup.
 
     Raises:
         StoreExists: the directory is not empty.
         StoreInUse: a node uses the directory, or it is being restored.
-        StoreForeign: the backup is of another cluster.
+        StoreForeign: the backup belongs to another cluster.
         StoreTooNew, StoreKeyMissing: the backup can't be read by this version, or with these keys.
-        CorruptRecord: the file is no backup, or a damaged one. In all cases nothing was changed.
+        CorruptRecord: the file is not a backup, or is damaged. In all these cases nothing was changed.
         OSError: the file can't be read, or the directory can't be written.
     """
     path = directory / DATABASE_NAME

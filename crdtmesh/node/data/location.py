@@ -1,7 +1,7 @@
-"""Place of a data directory: whether it outlives the node's container or machine, and which others lie beside it.
+"""Inspects a data directory: whether it outlives its container, its free space, and other nodes' data next to it.
 
-State on a `tmpfs`, in a container's own layer or in a pod's `emptyDir` goes with the node. A node there that is stopped
-never comes back with its data, so it has to leave the voter lists; any other one keeps its place.
+State on a `tmpfs`, in a container's writable layer or in a pod's `emptyDir` is lost when the node stops. Such a node
+never returns with its data, so it has to leave the voter lists. Any other node stays a voter while it is stopped.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ from crdtmesh.persistence.errors import StorageError
 from crdtmesh.persistence.store_files import DATABASE_NAME, read_meta
 from crdtmesh.replication.replica import Replica
 
-# As much as the largest document, which comes in one piece.
+# The size of the largest document, which is written in one piece.
 FREE_BYTES_MIN: Final = 64 << 20
 
 _IN_MEMORY: Final = frozenset({"tmpfs", "ramfs"})
 _LAYERS: Final = frozenset({"overlay", "aufs", "fuse.fuse-overlayfs"})
 
-# Names of a container's own layer on file systems that have snapshots, and of an `emptyDir` on any.
+# Mount roots that identify a container's writable layer on file systems with snapshots, and an `emptyDir` on any.
 _LAYER_ROOT: Final = re.compile(r"/(docker|containers|containerd)/")
 _EMPTY_DIR: Final = "/kubernetes.io~empty-dir/"
 
@@ -34,16 +34,17 @@ _ESCAPE: Final = re.compile(r"\\([0-7]{3})")
 
 
 def missed_data(config: NodeConfig, replica: Replica) -> str:
-    """The hint of `data_elsewhere` for a node without state; empty for one that has any.
+    """Returns the hint of `data_elsewhere` if the node has no state, and otherwise an empty string.
 
-    At each start until there is state: a host that was renamed is often started several times before the log is read.
+    The hint is repeated at each start until there is state, because the node of a renamed machine is often started
+    several times before anyone reads the log.
     """
     has_state = any(shard.entries for shard in replica.summary() if shard.system != MESH_SYSTEM)
     return "" if has_state else data_elsewhere(config)
 
 
 def free_bytes_at(directory: Path) -> int | None:
-    """Free bytes for the user on the disk of a directory; None where the file system does not say."""
+    """Returns the bytes that this user can still write on a directory's disk, or None if that is unknown."""
     try:
         found = os.statvfs(directory)
     except OSError:
@@ -52,7 +53,7 @@ def free_bytes_at(directory: Path) -> int | None:
 
 
 def disk_space_warnings(directory: Path) -> list[str]:
-    """A warning if the disk is about to be full, while the node still takes updates."""
+    """Returns a warning if the disk is nearly full, so that the operator is warned before a write fails."""
     room = free_bytes_at(directory)
     if room is None or room >= FREE_BYTES_MIN:
         return []
@@ -60,15 +61,15 @@ def disk_space_warnings(directory: Path) -> list[str]:
 
 
 def goes_with_node(directory: Path, *, root: Path = Path("/")) -> bool:
-    """Whether a directory vanishes with the container or the machine; False where the system does not tell.
+    """Returns True if a directory is lost with the container or the machine, and False if it is not or that is unknown.
 
     Args:
         directory: absolute, without symbolic links.
-        root: under which `proc` is looked for.
+        root: the directory that contains `proc`.
     """
     found = (PurePosixPath("/"), "", "")
     for place, shown, kind in _mounts(root):
-        # The later one of two at the same place hides the other.
+        # Of two mounts at the same mount point, the later one hides the earlier one.
         if directory.is_relative_to(place) and len(place.parts) >= len(found[0].parts):
             found = place, shown, kind
     place, shown, kind = found
@@ -78,7 +79,7 @@ def goes_with_node(directory: Path, *, root: Path = Path("/")) -> bool:
 
 
 def _mounts(root: Path) -> Iterator[tuple[PurePosixPath, str, str]]:
-    """Each mount: its place, the folder of the file system that is shown there, and the file system's kind."""
+    """Yields the mount point, the root within the file system, and the file system type of each mount."""
     try:
         lines = (root / "proc/self/mountinfo").read_text(encoding="utf-8", errors="replace").splitlines()
     except OSError:
@@ -90,10 +91,10 @@ def _mounts(root: Path) -> Iterator[tuple[PurePosixPath, str, str]]:
 
 
 def data_elsewhere(config: NodeConfig) -> str:
-    """A hint at the directory that a node with an empty one may have meant; empty when there is none.
+    """Returns a hint that names data directories which an empty node may have been meant to use, or an empty string.
 
-    The default directory has the node's name, and the default name is the host's: on a host that was renamed, or in a
-    container that was made anew, the state is in a directory beside it.
+    The default directory is named after the node, and the default node name is the hostname. After a machine is renamed
+    or a container is recreated, the old state is therefore in a sibling directory.
     """
     if config.data_dir is not None or config.name != NodeConfig().name:
         return ""
@@ -106,7 +107,7 @@ def data_elsewhere(config: NodeConfig) -> str:
 
 
 def _resting_node(directory: Path, config: NodeConfig) -> tuple[str, Path] | None:
-    """The node of this cluster whose directory it is, unless that node runs."""
+    """Returns the node name and the directory if the directory belongs to a stopped node of this cluster."""
     try:
         if directory == config.data_path or not (directory / DATABASE_NAME).exists():
             return None
@@ -115,6 +116,6 @@ def _resting_node(directory: Path, config: NodeConfig) -> tuple[str, Path] | Non
             meta = read_meta(directory / DATABASE_NAME)
         finally:
             held.release()
-    except (StorageError, OSError):  # of another user, perhaps
+    except (StorageError, OSError):  # it may belong to another user
         return None
     return (meta.node, directory) if meta.cluster == config.cluster else None

@@ -37,7 +37,7 @@ _LOG: Final = logging.getLogger(__name__)
 
 WATCH_PERIOD_S: Final = 0.25
 FILES_PERIOD_S: Final = 2.0
-"""Between two reads of the key file, and between two writes of the `DatabaseNote`."""
+"""Interval at which the key file is read again and the `DatabaseNote` is written."""
 
 OUTAGE_S: Final = 2.0
 """A database that is silent for this long counts as unreachable. It is less than `LeaseTimes.watch_s`."""
@@ -47,9 +47,9 @@ class NodeStorage:
     """A node's store and its small files.
 
     Attributes:
-        config: the node's settings; after `open` with the name of a claimed store.
+        config: the node's settings. After `open`, the name is that of the claimed store, if a store was claimed.
         claims: whether `open` claims a store and takes its node's name.
-        store, files: there after `open`.
+        store, files: set by `open`.
 
     Raises:
         ConfigError: the keys can't be read, or the settings do not fit the data directory.
@@ -165,7 +165,10 @@ class NodeStorage:
 
     @property
     def problem(self) -> str:
-        """Why the store takes no writes now; empty if it does. Health probes need no token, so it names no address."""
+        """Why the store accepts no writes, or an empty string.
+
+        It names no address, because health probes are public.
+        """
         if self.store.failure is not None:
             return "the store refused a write"
         return "the database does not answer" if self.outage else ""

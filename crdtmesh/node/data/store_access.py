@@ -1,6 +1,6 @@
-"""Which store a node's settings select, and the secrets that open it: the database's password and the storage keys.
+"""Selects a node's store from its settings, and reads the database password and the storage keys.
 
-Secrets are no settings. They come from files or from the environment, so `config show` and `status` never have them.
+Secrets are not settings. They come from files or from the environment, so `config show` and `status` never show them.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ class DatabaseNote(NamedTuple):
 
 
 def database_in_force(config: NodeConfig) -> DatabaseUrl | None:
-    """Returns the database that has the node's store. A store in the data directory goes before the settings."""
+    """Returns the database that holds the node's store, or None. A store in the data directory takes precedence."""
     return None if config.database is None or os.path.exists(config.data_path / DATABASE_NAME) else config.database
 
 

@@ -1,11 +1,11 @@
-"""The socket by which an embedded node knows its users, and by which these know that the node lives.
+"""The socket through which an embedded node tracks its users, and through which they notice when it exits.
 
-A user holds a connection to `run/users.sock` in the data directory for as long as it uses the node. The system closes
-it when a process ends, however it ends, so users need not be counted. The node writes one line of JSON first:
+A user keeps a connection to `run/users.sock` in the data directory for as long as it uses the node. The kernel closes
+the connection however a process ends, so a crashed user needs no cleanup. The node first writes one line of JSON:
 
     {"protocol": 1, "version": "0.1.0", "pid": 4711, "folder": "/srv/shop", "settings": {"cluster": "crdtmesh", ...}}
 
-A node that is shutting down closes the connection without that line: try again until it is gone.
+A node that is shutting down closes the connection without that line. The user then retries until the node is gone.
 """
 
 from __future__ import annotations
@@ -18,19 +18,19 @@ from typing import Any, Final, NamedTuple
 
 PROTOCOL: Final = 1
 
-# Settings with a thousand rules of 256 characters.
+# Enough for settings with a thousand rules of 256 characters.
 HELLO_BYTES_MAX: Final = 1 << 20
 
 _ANSWER_TIMEOUT_S: Final = 5.0
 
 
 class Hello(NamedTuple):
-    """The first line for a new user.
+    """The greeting that the node sends to a new user.
 
     Attributes:
-        pid: of its process.
-        folder: where the process that started it ran.
-        settings: those in force, as `NodeConfig.dump` gives them.
+        pid: the node's process id.
+        folder: working directory of the process that started the node.
+        settings: the node's effective settings, from `NodeConfig.dump`.
     """
 
     protocol: int
@@ -40,22 +40,22 @@ class Hello(NamedTuple):
     settings: Mapping[str, Any]
 
     def encode(self) -> bytes:
-        """One line."""
+        """Returns the greeting as one line of JSON."""
         return json.dumps(self._asdict()).encode() + b"\n"
 
 
 def users_socket_of(data_dir: Path) -> Path:
-    """The socket on which the node of a data directory listens for its users."""
+    """Returns the path of the socket on which the node of a data directory accepts its users."""
     return data_dir / "run" / "users.sock"
 
 
 def start_lock_of(users_socket: Path) -> Path:
-    """The file that the process which starts such a node keeps locked until the node is ready."""
+    """Returns the path of the lock file that is held from the launch of an embedded node until it is ready."""
     return users_socket.with_name("start.lock")
 
 
 def read_hello(connection: socket.socket) -> Hello | None:
-    """The node's first line; None when it closes the connection instead.
+    """Reads the node's greeting. Returns None if the node closes the connection instead.
 
     Raises:
         ValueError: the line is malformed.

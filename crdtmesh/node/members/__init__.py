@@ -1,1 +1,1 @@
-"""Membership of the mesh: members, their lags, the address of this node, and those of earlier peers."""
+"""Mesh membership: the gossip agent, this node's address, the lag of peers, and the cache of peer addresses."""

@@ -1,11 +1,10 @@
-"""Pulled cables of a trial node: the peers that it can't reach, by a table that its supervisor sends.
+"""Injected network partitions for trial nodes. The supervisor sends a table of the peers that are unreachable.
 
-Frames to a peer in the table vanish inside the drivers, without a word to either side, as on a cable that was pulled.
-No right of the system is needed. The table comes over a socket that the process has inherited from its supervisor
-(`crdtmesh.trial`). A node that was started by `crdtmesh up` has no such socket, and no setting, method or message
-makes one.
+The drivers silently drop frames to those peers, as a broken network would. This needs no privileges. The table arrives
+on a socket that the process inherits from its supervisor (`crdtmesh.trial`). A node started by `crdtmesh up` has no
+such socket, and no setting, method or message can create one.
 
-The supervisor holds the other end, so the node learns of its death too, and stops.
+The socket also closes when the supervisor dies, and the node then stops.
 """
 
 from __future__ import annotations
@@ -26,11 +25,11 @@ TABLE_SIZE_BYTES_MAX: Final = 64 * 1024
 
 
 class InjectedPartitions:
-    """The table, as the supervisor last sent it.
+    """The latest table of unreachable peers that the supervisor has sent.
 
     Args:
-        control: the inherited end of a pair that keeps the bounds of messages (`SOCK_SEQPACKET`). The first table waits
-            in it when the process starts.
+        control: the inherited end of a `SOCK_SEQPACKET` socket pair. The first table is already queued on it when the
+            process starts.
 
     Attributes:
         names: the nodes that can't be reached.
@@ -46,11 +45,11 @@ class InjectedPartitions:
         control.setblocking(False)
 
     def links(self, closing: AsyncExitStack, on_orphaned: Callable[[], None]) -> Callable[..., LinkManager]:
-        """A factory of the node's links, which follow the table from here on.
+        """Starts reading table updates, and returns a factory for a `LinkManager` that obeys the table.
 
         Args:
-            closing: ends the following with the node.
-            on_orphaned: called when the supervisor has gone.
+            closing: the node's exit stack, which stops the reading.
+            on_orphaned: called when the supervisor has exited.
         """
         loop = asyncio.get_running_loop()
         loop.add_reader(self._control.fileno(), self._receive, on_orphaned)
@@ -65,7 +64,7 @@ class InjectedPartitions:
         return make
 
     def transport(self, bind: gossip.Endpoint) -> gossip.Transport:
-        """Sockets for gossip that send nothing to the peers in the table."""
+        """Returns a gossip transport that sends nothing to the peers in the table."""
         return _PartitionedTransport(bind, self)
 
     def _receive(self, on_orphaned: Callable[[], None]) -> None:
@@ -85,40 +84,40 @@ class InjectedPartitions:
 
 
 class _PartitionedLinks(LinkManager):
-    """Links, of which some are cut."""
+    """A link manager that can drop all traffic of selected peers."""
 
     _cut: frozenset[str] = frozenset()
 
     def cut(self, peers: frozenset[str]) -> None:
-        """Lets nothing pass between this node and these peers, nor tells them; everything to all others."""
+        """Silently drops all traffic to and from these peers, and restores the traffic of all other peers."""
         self._cut = peers
         for connection in list(self._connections):
             connection.cut(is_cut=connection.peer_name in peers)
 
     def opened(self, connection: Connection) -> None:
-        """Cuts a connection to a peer that is dialled, before its first byte."""
+        """Applies the partition to an outgoing connection before it sends its first byte."""
         connection.cut(is_cut=connection.peer_name in self._cut)
         super().opened(connection)
 
     def hello_received(self, connection: Connection, peer: LinkIdentity) -> None:
-        """Cuts one from a peer that had not heard of the cut."""
+        """Applies the partition to an incoming connection, whose peer may not have the new table yet."""
         connection.cut(is_cut=peer.node in self._cut)
         super().hello_received(connection, peer)
 
 
 class _PartitionedTransport(gossip.SocketTransport):
-    """The sockets of a node. Both sides of a cut have the same table, so it is enough that neither sends."""
+    """Gossip sockets that drop outgoing traffic only. That suffices, because both sides of a partition do so."""
 
     def __init__(self, bind: gossip.Endpoint, cuts: InjectedPartitions) -> None:
         super().__init__(bind)
         self._cuts = cuts
 
     def send_datagram(self, destination: gossip.Endpoint, data: bytes) -> None:
-        """Sends a packet, or loses it."""
+        """Sends a packet, or drops it if the destination is partitioned."""
         if destination not in self._cuts.addresses:
             super().send_datagram(destination, data)
 
     def open_stream(self, stream: gossip.StreamId, destination: gossip.Endpoint, data: bytes) -> None:
-        """Connects, or does nothing: the member gives up after its timeout."""
+        """Connects, or does nothing if the destination is partitioned, so that the attempt times out."""
         if destination not in self._cuts.addresses:
             super().open_stream(stream, destination, data)

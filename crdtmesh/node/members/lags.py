@@ -1,14 +1,16 @@
-"""Lag: how many of this node's applied events each peer lacks, and since when.
+"""Lag: how many of this node's applied replication events each peer lacks, and since when.
 
-    here        north: 12, south: 7        events applied, by the run of a node that made them
-    at a peer   north: 10, south: 7        it lacks 2, since this node first had more than 10 of north's
+    here        north: 12, south: 7        applied events, by the run that created them
+    at a peer   north: 10, south: 7        it lacks 2, since this node first had more than 10 from north
 
-Peers are asked by a query of the gossip layer, which nodes of older releases leave without an answer; their lag is not
-known. Peers are only asked while `status` or the metrics are read. A dead peer may have got all events that were here
-until it was last heard, regardless of its answer long before. So its lag is then the least that it can be:
+Peers are polled with a gossip query, and only while `status` or the metrics are read. Nodes of older releases do not
+respond, so their lag is unknown.
 
-    asked at noon          at a peer   north: 10
-    last heard at 1 pm     here        north: 50        it may have got them all
+The last response of a dead peer may be much older than the last contact with it. It may have received every event that
+this node had at that contact, so its reported lag is a lower bound:
+
+    polled at noon         at a peer   north: 10
+    last contact at 1 pm   here        north: 50        it may have received all of them
     now                    here        north: 53        it lacks at least 3
 """
 
@@ -24,19 +26,19 @@ import msgpack
 
 QUERY: Final = "crdtmesh-applied"
 
-# An answer has to fit a packet of 1,024 bytes. A run takes 4 bytes of its id and up to 9 of its number, so 64 fit; of
-# more runs the rest is told as one number.
+# A response has to fit a packet of 1,024 bytes. A run takes 4 bytes for its id and up to 9 for its count, so 64 runs
+# fit. The counts of all further runs are sent as one sum.
 RUNS_MAX: Final = 64
 ID_BYTES: Final = 4
 
 ASK_INTERVAL_S: Final = 0.5
 ANSWER_TIMEOUT_S: Final = 1.0
 
-# With a look each second the last answer of a peer is two seconds old at most when the peer is lost. It stands then,
-# though the peer got more after it.
+# A response that is at most this old when the peer is lost is used as its final state, although the peer may have
+# received more since. With one poll per second, the last response is at most two seconds old.
 ANSWER_LIFE_S: Final = 3.0
 
-# Of an hour with a look each second. Beyond, a lag is "at least since then".
+# One hour of samples at one poll per second. The age of an older lag is reported as that of the oldest sample.
 SAMPLES_MAX: Final = 3_600
 
 Vector = Mapping[bytes, int]
@@ -55,11 +57,11 @@ class _Report(NamedTuple):
 
 
 class Lags:
-    """The lags of all peers of one node.
+    """Tracks the lag of all peers of one node.
 
     Args:
-        applied: events applied here, by the replica id that made them.
-        ask: sends a query to all members; gives the answers by member.
+        applied: returns the number of events applied here, by the replica id that created them.
+        ask: sends a query to all members, and returns the responses by member name.
     """
 
     def __init__(
@@ -73,23 +75,23 @@ class Lags:
         self._ask = ask
         self._clock_s = clock_s
         self._reports: dict[str, _Report] = {}
-        # The most that each peer had when its last link went down.
+        # An upper bound of what each peer had applied when its link last went down.
         self._last: dict[str, Vector] = {}
         self._samples: deque[tuple[float, Vector]] = deque(maxlen=SAMPLES_MAX)
         self._asking: asyncio.Task[None] | None = None
         self._asked_s = float("-inf")
 
     def answer(self) -> bytes:
-        """This node's answer to the query of a peer."""
+        """Returns this node's response to a peer's query."""
         packed: bytes = msgpack.packb(_short(self._applied()))
         return packed
 
     def of_peers(self, peers: Collection[str], dead: Collection[str] = ()) -> dict[str, Lag]:
-        """Lags as far as they are known by now; peers are asked again meanwhile, for the next look.
+        """Returns the currently known lags, and starts a background poll for the next call.
 
         Args:
-            peers: names of all.
-            dead: those of them that can't be reached.
+            peers: names of all peers.
+            dead: the peers that are unreachable.
         """
         now_s = self._clock_s()
         if now_s >= self._asked_s + ASK_INTERVAL_S and (self._asking is None or self._asking.done()):
@@ -102,14 +104,14 @@ class Lags:
         return {name: self._lag(had, now_s) for name, had in known.items()}
 
     async def asked(self) -> dict[str, int]:
-        """Asks all peers; how many events each one lacks, for those that answer now."""
+        """Polls all peers, and returns the number of missing events for each peer that responds."""
         began_s = self._clock_s()
         await self._poll()
         told = {name: told for name, told in self._reports.items() if told.at_s >= began_s}
         return {name: self._lag(each.vector, began_s).events for name, each in told.items()}
 
     def lost(self, name: str, *, heard_s: float) -> None:
-        """The link to a peer is down; it was last heard at this monotonic time."""
+        """Records that the link to a peer is down. `heard_s` is the monotonic time of the last contact."""
         told = self._reports.get(name, _Report(float("-inf"), {}))
         if told.at_s >= heard_s - ANSWER_LIFE_S:
             self._last[name] = told.vector
@@ -118,12 +120,12 @@ class Lags:
         self._last[name] = {run: max(had.get(run, 0), told.vector.get(run, 0)) for run in {*had, *told.vector}}
 
     def close(self) -> None:
-        """Asks no more."""
+        """Cancels a running poll."""
         if self._asking is not None:
             self._asking.cancel()
 
     async def _poll(self) -> None:
-        # Taken before the question, so that events written meanwhile don't count as missing.
+        # Sampled before the query, so that events written in the meantime don't count as missing.
         here = _short(self._applied())
         asked_s = self._clock_s()
         self._samples.append((asked_s, here))
@@ -143,14 +145,14 @@ class Lags:
 
 
 def _missing(here: Vector, told: Vector) -> int:
-    """The number of events that are here and not there."""
-    if b"" in here or b"" in told:  # which runs are told apart may differ, so only the sums can be compared
+    """Returns the number of events that this node has applied and the peer has not."""
+    if b"" in here or b"" in told:  # the vectors may list different runs, so compare only the totals
         return max(0, sum(here.values()) - sum(told.values()))
     return sum(max(0, count - told.get(run, 0)) for run, count in here.items())
 
 
 def _short(applied: Vector) -> dict[bytes, int]:
-    """A vector that fits an answer: the runs with the most events by name, and the rest as one."""
+    """Shortens a vector to fit a packet: the runs with the most events, and the sum of the rest under an empty id."""
     ranked = sorted(applied.items(), key=lambda item: (-item[1], item[0]))
     found = {run[:ID_BYTES]: count for run, count in ranked[:RUNS_MAX]}
     if rest := sum(count for _, count in ranked[RUNS_MAX:]):
@@ -159,7 +161,7 @@ def _short(applied: Vector) -> dict[bytes, int]:
 
 
 def _read(answer: bytes) -> dict[bytes, int] | None:
-    """The vector in a peer's answer; None if it is malformed."""
+    """Returns the vector in a peer's response, or None if it is malformed."""
     try:
         told = msgpack.unpackb(answer, raw=True)
     except (ValueError, msgpack.UnpackException):

@@ -1,7 +1,7 @@
-"""Mesh membership: reads the table of a gossip agent as peers to link to and as live starts of nodes.
+"""Mesh membership: derives the peers to link to, and their start ids, from the member table of a gossip agent.
 
-Glue. Decides which members are nodes of this mesh (they carry a `mesh` tag with our cluster's hash); the rest of a Serf
-cluster is shown and left alone.
+A member is a node of this mesh if it has a `mesh` tag with our cluster's hash. Other members of a Serf cluster are
+listed and otherwise ignored.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import Member, PeerLag
 
 _LOG: Final = logging.getLogger(__name__)
 
-# The others need as long to find that an address is gone.
+# Interval at which this node checks its own address. Peers need about as long to notice that an address is gone.
 OWN_CHECK_S: Final = 5.0
 
 _MS_NS: Final = 1_000_000
@@ -46,11 +46,11 @@ class Membership:
     """The gossip agent of one node.
 
     Args:
-        tag: the facts that this node tells of itself.
-        security: its keys.
-        on_change: called after each change of the table.
-        replica: of the node; None without one.
-        cuts: of a trial node: the peers whose cables are pulled.
+        tag: what this node announces about itself.
+        security: provides the gossip keys.
+        on_change: called after each change of the member table.
+        replica: the node's replica, for lags and catch-up status.
+        cuts: the injected partitions of a trial node.
     """
 
     def __init__(
@@ -68,16 +68,16 @@ class Membership:
         self._security = security
         self._tag = tag
         self._on_change = on_change
-        # A node without discovery does not look for the peers of its last run either.
+        # A node without discovery does not contact the peers of its last run either.
         self._remembered = None if config.discovery == "none" else RememberedPeers(files or NodeFiles(config.data_path))
-        # A trial cluster is on one machine, and its users wait for it to notice their faults.
+        # A trial cluster uses the faster timing, because it runs on one machine and users wait for it to detect faults.
         timing = gossip.LAN if cuts is None else gossip.LOCAL
         agent_config = _agent_config(config, tag, security.keyring, self._remembered, timing=timing)
         self._discoveries = agent_config.discoveries
         self._agent = gossip.Agent(agent_config, transport=None if cuts is None else cuts.transport(agent_config.bind))
         self._replica = replica
         self._lags = Lags(dict if replica is None else replica.applied_by_run, self._ask)
-        # When members were last heard, as far as no link says it.
+        # Time of the last contact with each member, from probes and from links that have closed.
         self._heard_ns: dict[str, int] = {}
         self._reader: asyncio.Task[None] | None = None
         self._monitor_task: asyncio.Task[None] | None = None
@@ -101,7 +101,7 @@ class Membership:
         self._on_change()
 
     def went_read_only(self) -> None:
-        """Tells the others that this node stores nothing any more."""
+        """Announces to the other nodes that this node's disk accepts no more writes."""
         self._publish_tag(dataclasses.replace(self._tag, is_read_only=True))
 
     def _publish_tag(self, tag: MeshTag) -> None:
@@ -110,19 +110,19 @@ class Membership:
             self._agent.set_tags({TAG: tag.encode()})
 
     def link_down(self, peer: str, reason: CloseReason, *, heard_ns: int) -> None:
-        """The link to a peer is down; if the peer has not heard of this start of the node, it is announced again.
+        """Records a closed link, and announces this node again if the peer does not know its current start id.
 
-        Such a peer was cut off while the node was killed and came back, and would refuse each link until their next
-        exchange.
+        Such a peer was partitioned while this node was killed and restarted. Without the announcement it would reject
+        every link until their next gossip state exchange.
         """
         self._heard(peer, heard_ns)
         self._lags.lost(peer, heard_s=heard_ns / 1e9)
         if reason is CloseReason.UNEXPECTED_PEER:
-            with contextlib.suppress(gossip.GossipError):  # it is closed
+            with contextlib.suppress(gossip.GossipError):  # the agent is closed
                 self._agent.announce_anew()
 
     async def leave(self) -> None:
-        """Tells the others that this node departs by itself, and forgets them."""
+        """Announces a graceful leave, and deletes the peer cache."""
         await self._agent.leave()
         if self._remembered is not None:
             await self._remembered.forget()
@@ -130,7 +130,7 @@ class Membership:
     async def aclose(self) -> None:
         """Leaves, and closes the sockets."""
         self._lags.close()
-        await _end(self._monitor_task)  # first: it may be about to start discovery again
+        await _end(self._monitor_task)  # first, because it may be about to restart discovery
         if self._reader is not None:
             await self._agent.leave()
         await self._agent.close()
@@ -138,11 +138,11 @@ class Membership:
 
     @property
     def address(self) -> str:
-        """host:port that others use."""
+        """The gossip address (host:port) that other nodes use."""
         return str(self._agent.local.endpoint)
 
     def peers(self) -> dict[str, PeerAddress]:
-        """The other nodes of this mesh that are not known to be gone, and where their links listen."""
+        """Returns the link addresses of the other nodes of this mesh that are not known to be gone."""
         return {
             member.name: PeerAddress(member.endpoint.host, tag.link_port, tag.start_id)
             for member, tag in self._present()
@@ -154,21 +154,21 @@ class Membership:
         return any(member.name == name for member in self._agent.members())
 
     def is_present(self, name: str) -> bool:
-        """Whether a member of that name is alive, or has time to refute that it is not; this node always is."""
+        """Returns whether a member is alive or only suspect. This node is always present."""
         member = self._agent.member(name)
         return name == self._config.name or (member is not None and member.is_present)
 
     def is_suspect(self, name: str) -> bool:
-        """Whether a member has not answered, and has time to refute that it is dead."""
+        """Returns whether a member has missed probes and still has time to refute the suspicion."""
         member = self._agent.member(name)
         return member is not None and member.state is gossip.MemberState.SUSPECT
 
     def remove(self, name: str) -> None:
-        """Has all members forget a member that is gone."""
+        """Removes a departed member from the tables of all members."""
         self._agent.remove(name)
 
     def starts(self) -> dict[str, str]:
-        """The live start of each node, this one included; start ids in hex."""
+        """Returns the start id of each present node in hex, including this node."""
         return {member.name: tag.start_id.hex() for member, tag in self._present()}
 
     def read_only(self) -> set[str]:
@@ -176,22 +176,22 @@ class Membership:
         return {member.name for member, tag in self._present() if tag.is_read_only}
 
     def lost(self) -> set[str]:
-        """Names of the nodes that went out of reach without a word."""
+        """Returns the names of the nodes that gossip has declared dead, as opposed to those that left."""
         return {member.name for member, _ in self._nodes() if member.state is gossip.MemberState.DEAD}
 
     def unable(self) -> set[str]:
-        """Names of the nodes that can't confirm writes for a majority: their disk has failed, or they lack state."""
+        """Returns the nodes that can't count toward quorum, because they are read-only or have not caught up."""
         return {member.name for member, tag in self._present() if tag.is_read_only or tag.is_uncounted}
 
     def abilities(self) -> dict[str, frozenset[Ability]]:
-        """The abilities of each node that earlier versions lack."""
+        """Returns the abilities that each present node announces."""
         return {member.name: tag.abilities for member, tag in self._present()}
 
     def members(self, linked: Mapping[str, int]) -> list[Member]:
-        """The whole table, foreign members too.
+        """Returns the whole member table, including members that are not nodes of this mesh.
 
         Args:
-            linked: the nodes to which a link is up, and when each was last heard by it, in monotonic nanoseconds.
+            linked: for each node with a link, the time of its last message, in monotonic nanoseconds.
         """
         now_ns, wall_ms = time.monotonic_ns(), time.time_ns() // _MS_NS
         own = {self._config.name: now_ns}
@@ -216,7 +216,7 @@ class Membership:
         return views
 
     def warnings(self, voters: Collection[str], *, linked: Collection[str]) -> list[str]:
-        """Warnings for an operator; see `MemberWarnings.shown`. `linked` are the nodes to which a link is up."""
+        """Returns the warnings about members; see `MemberWarnings.shown`. `linked` are the nodes with a link."""
         found = (each.trouble for each in self._discoveries if isinstance(each, gossip.MdnsDiscovery))
         ahead = self._replica.drifting if self._replica is not None else ()
         clocks = [Condition.CLOCK_AHEAD.says(name=name) for name in sorted(ahead)]
@@ -225,7 +225,7 @@ class Membership:
         return [*self._warnings.shown(present, voters, unlinked), *clocks, *filter(None, found)]
 
     def counters(self) -> dict[str, int]:
-        """Counts since the start, under the names that status shows."""
+        """Returns the gossip counters since the start, under the names that `status` shows."""
         counters = self._agent.counters
         return {
             "gossip.packets_received": counters.packets_received,
@@ -239,7 +239,7 @@ class Membership:
         }
 
     def lags(self) -> list[PeerLag]:
-        """How far the other nodes are behind this one, for those that have told it and have not left."""
+        """Returns the lag of each other node whose lag is known and that has not left."""
         others = [member for member in self._agent.members() if member.name != self._config.name]
         peers = {member.name for member in others if member.state is not gossip.MemberState.LEFT}
         dead = {member.name for member in others if member.state is gossip.MemberState.DEAD}
@@ -247,13 +247,13 @@ class Membership:
         return [PeerLag(name=name, events=lag.events, ms=lag.ms) for name, lag in sorted(found.items())]
 
     async def lacking(self) -> dict[str, int]:
-        """How many events each member lacks that answers now; none for those of older releases."""
+        """Polls the members, and returns how many events each of them lacks. Older releases do not respond."""
         return await self._lags.asked()
 
     async def _ask(self, question: str, timeout_s: float) -> Mapping[str, bytes]:
         try:
             return await self._agent.query(question, timeout_s=timeout_s)
-        except gossip.GossipError:  # it is closed, or asks too much already
+        except gossip.GossipError:  # the agent is closed, or has too many open queries
             return {}
 
     def states(self) -> Counter[str]:
@@ -283,7 +283,8 @@ class Membership:
             elif isinstance(event, gossip.ProbeFinished) and event.outcome is not gossip.ProbeOutcome.FAILED:
                 self._heard(event.target, time.monotonic_ns())
             elif isinstance(event, gossip.Query) and event.name == QUERY:
-                with contextlib.suppress(gossip.GossipError):  # a member may ask without having to
+                # Any member can send this query, so a failed response is ignored.
+                with contextlib.suppress(gossip.GossipError):
                     event.respond(self._lags.answer())
             elif isinstance(event, gossip.KeyringChanged):
                 self._security.keys_changed()
@@ -292,17 +293,17 @@ class Membership:
         self._heard_ns[name] = max(at_ns, self._heard_ns.get(name, 0))
 
     async def _monitor(self) -> None:
-        """Keeps the others informed of this node's address, and of whether it counts in majorities."""
+        """Periodically announces changes of this node's address, and of whether it counts toward quorum."""
         interface: str | None = None
         while True:
             if self._config.advertise is None:
-                with contextlib.suppress(OSError):  # too many files are open: the next look will tell
+                with contextlib.suppress(OSError):  # too many open files; the next check retries
                     known = addresses()
-                    # Looked up each time: an address may pass to a bridge that is made of its interface.
+                    # Looked up each time, because an address moves to a bridge when its interface joins one.
                     interface = known.get(self._agent.local.endpoint.host, interface)
                     await self._update_address(successor(self._agent.local.endpoint.host, interface, known))
             await asyncio.sleep(OWN_CHECK_S)
-            # Most nodes have caught up by the first look, so that the tag stays as it is.
+            # Most nodes have caught up before the first check, so their tag never changes.
             if self._replica is not None:
                 self._publish_tag(dataclasses.replace(self._tag, is_uncounted=not self._replica.is_reconciled))
 
@@ -314,7 +315,8 @@ class Membership:
             self._warnings.lost_address(before)
         else:
             logs.event(_LOG, logging.WARNING, "address.changed", before=before, now=now)
-            with contextlib.suppress(gossip.GossipError):  # discovery finds no network; the members are told
+            # Discovery found no network, but the members are still notified.
+            with contextlib.suppress(gossip.GossipError):
                 await self._agent.move(now)
 
     def _remember(self) -> None:
@@ -359,7 +361,7 @@ def _agent_config(
             join=contacts,
             discoveries=discoveries,
             is_insecure=config.insecure,
-            # The label is bound into each sealed packet: a key that two clusters share by mistake does not join them.
+            # The label is authenticated with each packet, so two clusters that share a key by mistake don't merge.
             swim=dataclasses.replace(
                 timing,
                 keyring=keyring,

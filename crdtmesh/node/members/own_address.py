@@ -1,4 +1,4 @@
-"""Addresses of this machine: the one that others use, and the one that follows it when the machine gets another."""
+"""This machine's addresses: guesses the address to advertise, and finds its replacement when it changes."""
 
 from __future__ import annotations
 
@@ -19,15 +19,16 @@ from crdtmesh.errors import ConfigError, StartError
 # Linux only.
 _INTERFACES: Final = Path("/sys/class/net")
 
-# Addresses of the multicast range of mDNS: asking the kernel for the way there sends nothing. That of IPv6 is the one
-# for a site, since to the one for a link there is no way without an interface.
+# Multicast addresses of mDNS, used only for a route lookup, which sends nothing. The IPv6 address is site-local,
+# because a link-local address has no route unless an interface is given.
 _PROBE_ADDRESSES: Final = {4: ("224.0.0.251", 5353), 6: ("ff05::fb", 5353)}
 
 
 def guess_address(version: int) -> str:
-    """The address, of IP version 4 or 6, under which the local network finds this machine.
+    """Returns the IPv4 or IPv6 address at which the local network reaches this machine.
 
-    That is where the way to the network begins; without a gateway, the first address of an interface that is up.
+    This is the source address of the route to the network. Without such a route, it is an address of an interface that
+    is up.
 
     Raises:
         ConfigError: there is no network.
@@ -35,7 +36,7 @@ def guess_address(version: int) -> str:
     found = _from_route(version) or _on_an_interface(version, addresses())
     if found is not None:
         return found
-    other, bind = (6, "::") if version == 4 else (4, "0.0.0.0")  # noqa: S104 - only named
+    other, bind = (6, "::") if version == 4 else (4, "0.0.0.0")  # noqa: S104  # only used in a message
     message = f"advertise: no network found to guess an IPv{version} address from; set it by {how_to_set('advertise')}"
     if _on_an_interface(other, addresses()) is not None:
         message += f"; this machine's network speaks IPv{other}: to use that, set bind to {bind}"
@@ -43,7 +44,7 @@ def guess_address(version: int) -> str:
 
 
 def _from_route(version: int) -> str | None:
-    """The address that the kernel would send from."""
+    """Returns the source address that the kernel would use, or None if other machines can't use it."""
     family = socket.AF_INET if version == 4 else socket.AF_INET6
     with contextlib.suppress(OSError), contextlib.closing(socket.socket(family, socket.SOCK_DGRAM)) as probe:
         probe.connect(_PROBE_ADDRESSES[version])
@@ -54,7 +55,7 @@ def _from_route(version: int) -> str | None:
 
 
 def _on_an_interface(version: int, known: Mapping[str, str]) -> str | None:
-    """An address of an interface that is up: one of a bridge only if there is no other, one without DHCP likewise."""
+    """Returns an address of an interface that is up. Bridges and link-local addresses are the last choice."""
     usable = [
         address
         for address, name in known.items()
@@ -75,7 +76,7 @@ def _is_externally_usable(host: str) -> bool:
 
 
 def _is_up(interface: str) -> bool:
-    """Whether an interface has a carrier; also true where the system does not tell."""
+    """Returns whether an interface has a carrier. Returns True if that is unknown."""
     try:
         return (_INTERFACES / interface / "operstate").read_text().strip() != "down"
     except OSError:
@@ -83,7 +84,7 @@ def _is_up(interface: str) -> bool:
 
 
 def _is_bridge(interface: str) -> bool:
-    """Whether an interface joins others, as those for containers do."""
+    """Returns whether an interface is a bridge, such as those that container runtimes create."""
     return (_INTERFACES / interface / "bridge").exists()
 
 
@@ -97,17 +98,17 @@ def addresses() -> dict[str, str]:
 
 
 def successor(host: str, interface: str | None, known: Mapping[str, str]) -> str | None:
-    """The address of a node now: the same one while it is there; None when its interface has none.
+    """Returns the address to announce: `host` if it still exists, else a new address of its interface, else None.
 
-    Another interface is never taken: while the cable is out, the one of a bridge for containers would be left.
+    Another interface is never chosen, because with the network unplugged only a container bridge might be left.
 
     Args:
         host: the address that the node announces.
-        interface: that had the address.
-        known: the result of `addresses` now.
+        interface: the interface that last had this address.
+        known: the current result of `addresses`.
     """
     address = ipaddress.ip_address(host)
-    if host in known or address.is_loopback:  # all of 127.0.0.0/8 is here, and only one of it is listed
+    if host in known or address.is_loopback:  # all of 127.0.0.0/8 is local, but only one address is listed
         return host
     for other, name in known.items():
         found = ipaddress.ip_address(other)
@@ -117,7 +118,7 @@ def successor(host: str, interface: str | None, known: Mapping[str, str]) -> str
 
 
 def require_own(config: NodeConfig) -> None:
-    """Refuses to listen at an address that this machine doesn't have, such as one from an example.
+    """Rejects a bind address that this machine doesn't have, such as one copied from an example.
 
     Raises:
         ConfigError: names the setting, and the addresses that there are.
@@ -128,7 +129,7 @@ def require_own(config: NodeConfig) -> None:
                 probe.bind((host, 0))
         except OSError as error:
             if error.errno != errno.EADDRNOTAVAIL:
-                continue  # the server that is to listen there says what is wrong
+                continue  # the server that binds this address reports the error
             own = ", ".join(filter(_is_externally_usable, addresses())) or "none beyond loopback"
             raise ConfigError(
                 f"{setting}: {host} is no address of this machine, which has {own}; set it by {how_to_set(setting)}"
@@ -136,7 +137,7 @@ def require_own(config: NodeConfig) -> None:
 
 
 def link_port_taken(config: NodeConfig, error: OSError) -> StartError:
-    """The error of a port for links that is not available, with a remedy."""
+    """Returns the error for a link port that can't be bound, with a remedy."""
     second = "; a second node on this machine may --bind 127.0.0.2" if config.bind == "127.0.0.1" else ""
     return StartError(
         f"link port {config.link_port} on {config.bind} is not available: {address_failure(error)}; "

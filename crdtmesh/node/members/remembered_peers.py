@@ -1,7 +1,8 @@
-"""Peer cache: addresses of the last run's peers, contacted after a restart when no node of the join list answers.
+"""Peer cache: addresses of the last run's peers, so that a restarted node finds the mesh without its join list.
 
-The cache is one of the node's small files, rewritten whole a second after the members changed. Its addresses are
-candidates like those of discovery: a stale one costs ever fewer attempts, and none is trusted. `leave` deletes it.
+The cache is one of the node's small files, and is rewritten one second after the members change. Its addresses are
+treated like candidates from discovery: they are not trusted, and a stale address is retried less and less often.
+`leave` deletes the cache.
 """
 
 from __future__ import annotations
@@ -23,16 +24,16 @@ from crdtmesh.persistence.node_files import PEERS, NodeFiles
 
 _LOG: Final = logging.getLogger(__name__)
 
-# One peer that answers is enough, and of so many one will; the first of a larger mesh by name, so that changes among
-# the others need no write. An address and its name take some 100 bytes.
+# One responding peer is enough, and 64 make that likely. A larger mesh stores the first peers by name, so that changes
+# among the other peers cause no write. A name and its address take about 100 bytes.
 PEERS_MAX: Final = 64
 
-# Members that come together are written together.
+# Members that join at about the same time cause only one write.
 WRITE_DELAY_S: Final = 1.0
 
 
 class RememberedPeers:
-    """A `gossip.Discovery` that offers the peers of the last run, and remembers those of this one."""
+    """A `gossip.Discovery` that offers the peers of the last run, and stores the peers of this run."""
 
     def __init__(self, files: NodeFiles) -> None:
         self._files = files
@@ -40,7 +41,7 @@ class RememberedPeers:
         self._wanted: dict[str, str] = {}
         self._task: asyncio.Task[None] | None = None
         self._is_forgotten = False
-        # A write that was begun ends in its thread, also if its task is cancelled; it must not come after the removal.
+        # A write continues in its thread even if its task is cancelled, and must not recreate a deleted file.
         self._lock = threading.Lock()
 
     async def start(self, announcement: gossip.Announcement, on_candidate: Callable[[gossip.Endpoint], None]) -> None:
@@ -54,7 +55,7 @@ class RememberedPeers:
                     on_candidate(endpoint)
 
     async def close(self) -> None:
-        """Writes nothing more."""
+        """Cancels a pending write."""
         if self._task is not None:
             self._task.cancel()
             with contextlib.suppress(asyncio.CancelledError):
@@ -62,7 +63,7 @@ class RememberedPeers:
             self._task = None
 
     def note(self, peers: Iterable[tuple[str, str]]) -> None:
-        """Has peers remembered, as names with addresses; the last ones stay when there are none any more."""
+        """Schedules a write of these peers (name, address). An empty list leaves the stored peers unchanged."""
         wanted = dict(sorted(peers)[:PEERS_MAX])
         if wanted and not self._is_forgotten:
             self._wanted = wanted
@@ -70,7 +71,7 @@ class RememberedPeers:
                 self._task = asyncio.get_running_loop().create_task(self._write_soon(), name="remembered peers")
 
     async def forget(self) -> None:
-        """This node leaves for good: no peer is remembered."""
+        """Deletes the cache and stops writing it, because this node leaves permanently."""
         self._is_forgotten = True
         await self.close()
         await asyncio.to_thread(self._remove)
@@ -82,7 +83,7 @@ class RememberedPeers:
             try:
                 await asyncio.to_thread(self._write, peers)
             except OSError as error:
-                # It is a convenience: the join list is there, and peers look for this node too.
+                # The cache is optional: the join list still works, and peers also look for this node.
                 logs.event(_LOG, logging.WARNING, "peers.not_written", reason=str(error.strerror))
             self._written = peers
 

@@ -1,15 +1,15 @@
 """Recovery of bounded-counter rights that earlier runs of this data directory held when they ended.
 
-A run that crashed, or that had no peer to hand its rights to, leaves them at its replica id. The next run takes them
-back by itself. Of two copies of a directory only one may: both would spend the same stock. So a run first writes its
-own id under the gone one, as a value that all voters agree on (`runtime.state.linearizable_registers`), and only if
-there is none yet.
+A run that crashed, or had no peer to transfer its rights to, leaves them with its replica id. The next run reclaims
+them automatically. If the directory was copied, only one copy may do so, because both would spend the same stock. A run
+therefore first claims the old id: it writes its own id into a linearizable register for the old id, provided that the
+register is empty (`runtime.state.linearizable_registers`).
 
-Claims chain: run 3 may take over the rights that run 2 had claimed of run 1, once it has won the id of run 2.
+Claims are transitive: once run 3 has claimed run 2, it may also take the rights that run 2 had claimed from run 1.
 
-Clients may come before the node has joined. The first update that lacks such rights has them taken back, and waits for
-that (`runtime.routing.router`). Without one the recovery waits until the start has succeeded: each run that takes
-rights back leaves a row in their counters, and a node may fail to start a thousand times.
+Clients may connect before the node has joined. The first update that lacks rights starts the recovery and waits for it
+(`runtime.routing.router`). Otherwise the recovery begins only after a successful start, because each run that reclaims
+rights adds a row to the counters, and a node may fail to start a thousand times.
 """
 
 from __future__ import annotations
@@ -39,29 +39,29 @@ from crdtmesh.wire.gen.crdtmesh.v1 import values_pb2
 
 _LOG: Final = logging.getLogger(__name__)
 
-# Each start without a majority adds one; claims go back run by run.
+# Replica ids of earlier runs that are remembered. Each start without a majority adds an id to the chain of claims.
 RUNS_MAX: Final = 64
 
 _TIMEOUT_MS: Final = 5_000
 _RETRY_S: Final = 0.5
 
 STARTUP_WAIT_S: Final = 5.0
-"""How long after its start a node has updates wait for the rights. By then a majority has answered, or is away."""
+"""How long after the start updates wait for reclaimed rights. By then a majority has responded or is unavailable."""
 
 _PREFIX: Final = "rights\x1f"
 
-# Counters between two turns of the event loop: some 10 ms.
+# Counters that are reclaimed in one batch, which occupies the event loop for about 10 ms.
 _AT_ONCE: Final = 256
 
 
 class NotAgreed(Exception):
-    """The decision of the voters is not known here; trying again does no harm."""
+    """The outcome of a claim is unknown. It is safe to retry."""
 
 
 def begin_run(files: NodeFiles, replica_id: bytes) -> list[str]:
-    """Notes the replica id of this run; those of earlier ones in hexadecimal, oldest first.
+    """Records this run's replica id, and returns the ids of earlier runs in hexadecimal, oldest first.
 
-    It comes before the first client: rights of an id that was not noted are lost with it when the node is killed.
+    Call it before serving clients. If the node is killed, the rights of an unrecorded id are not recovered.
     """
     earlier = _read(files)
     _write(files, [*earlier, replica_id.hex()])
@@ -69,9 +69,9 @@ def begin_run(files: NodeFiles, replica_id: bytes) -> list[str]:
 
 
 def forget_run(files: NodeFiles, replica: Replica, *, has_started: Callable[[], bool]) -> None:
-    """Takes this run off the list if it ends before it has started, unless it has rights by then, or a claim to some.
+    """Removes this run from the list if its start failed and it holds neither rights nor a claim.
 
-    A node that is started again and again, as while its port is taken, would else push out those that have some.
+    Otherwise repeated failed starts, for example while a port is taken, would push out the runs that do hold rights.
     """
     own = replica.replica_id.hex()
     if not (has_started() or held(replica, {own}) or _has_claimed(replica, own)):
@@ -96,11 +96,11 @@ def _write(files: NodeFiles, replica_ids: Sequence[str]) -> None:
 
 
 class OwnRights:
-    """Recovery of the rights of earlier runs; updates that lack them wait for it.
+    """Reclaims the rights of earlier runs. Updates that lack those rights wait for the recovery.
 
     Args:
         earlier: the result of `begin_run`.
-        engine: of the node; no client has come yet.
+        engine: the node's engine, before it serves any client.
     """
 
     def __init__(self, earlier: Sequence[str], engine: Engine) -> None:
@@ -112,11 +112,11 @@ class OwnRights:
         self._recovery = asyncio.create_task(self._keep_taking_back(), name="rights")
 
     def want(self) -> None:
-        """An update lacks rights: begins the recovery, if it has not begun."""
+        """Starts the recovery if it has not started. Called when an update lacks rights."""
         self._wanted.set()
 
     def started(self) -> None:
-        """The node has joined, and serves: begins the recovery; updates wait for it for STARTUP_WAIT_S at most."""
+        """Starts the recovery once the node is serving. Updates wait for it for at most `STARTUP_WAIT_S` from now."""
         self.want()
         asyncio.get_running_loop().call_later(STARTUP_WAIT_S, self._nothing_awaited)
 
@@ -125,7 +125,7 @@ class OwnRights:
         self._recovery.cancel()
 
     async def _keep_taking_back(self) -> None:
-        """Takes the rights of earlier runs back as soon as this node has caught up and a majority answers."""
+        """Reclaims the rights of earlier runs as soon as this node has caught up and a majority responds."""
         await self._wanted.wait()
         calls = PendingCalls(self._engine)
         while True:
@@ -136,7 +136,7 @@ class OwnRights:
             except NotAgreed:
                 pass
             except CommitLost:
-                break  # the log says of a disk that it failed
+                break  # a disk failure is logged elsewhere
             await asyncio.sleep(_RETRY_S)
         self._nothing_awaited()
 
@@ -145,14 +145,14 @@ class OwnRights:
 
 
 async def take_back(engine: Engine, calls: PendingCalls, earlier: Sequence[str]) -> int:
-    """Reclaims the rights of earlier runs; the number of counters.
+    """Reclaims the rights of earlier runs, and returns the number of counters.
 
     Args:
-        calls: towards it.
+        calls: submits updates to the engine.
         earlier: replica ids in hexadecimal, oldest first.
 
     Raises:
-        NotAgreed: no majority answered, a voter is of a version that can't agree, or a counter's actor was too busy.
+        NotAgreed: no majority responded, a voter's version lacks ballots, or a counter's actor was too busy.
         CommitLost: this node's disk failed.
     """
     rights = held(engine.replica, set(earlier))
@@ -176,7 +176,7 @@ async def take_back(engine: Engine, calls: PendingCalls, earlier: Sequence[str])
 
 
 async def _reclaim(calls: PendingCalls, counters: Iterable[EntryKey], gone: str) -> None:
-    """Takes over the rights of a run, in the queues of the actors that have these states."""
+    """Reclaims the rights of one run. The updates go through the mailboxes of the counters' actors."""
     claim = (Operation("reclaim", (gone,)),)
     updates = [Update(key, claim, timeout_ms=_TIMEOUT_MS, wants_value=False) for key in counters]
     for reply in await asyncio.gather(*map(calls.update, updates)):
@@ -186,7 +186,7 @@ async def _reclaim(calls: PendingCalls, counters: Iterable[EntryKey], gone: str)
 
 
 async def _is_won(calls: PendingCalls, gone: str, own: str, won: set[str]) -> bool:
-    """Whether this run, or one whose id it has won, holds a replica id."""
+    """Tries to claim a replica id. Returns True if this run holds the claim, or a run that it has claimed does."""
     key = EntryKey(MESH_SYSTEM, f"{_PREFIX}{gone}", OPAQUE_TYPE)
     claim = Operation("compare_and_set", (None, own))
     kind, payload = _require_done(await calls.update(Update(key, (claim,), timeout_ms=_TIMEOUT_MS)))
@@ -203,6 +203,6 @@ def _require_done(reply: Reply | CallFailure) -> Reply:
 
 
 def _has_claimed(replica: Replica, replica_id: str) -> bool:
-    """Whether the voters have agreed on this run as the heir of an earlier one."""
+    """Returns whether this run holds the claim to an earlier run."""
     claims = (replica.read(key) for key in replica.keys(MESH_SYSTEM, _PREFIX, type_name=OPAQUE_TYPE))
     return any(claim is not None and claim.value() == replica_id for claim in claims)

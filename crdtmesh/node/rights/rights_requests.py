@@ -1,8 +1,8 @@
-"""Requests for bounded-counter rights: a node that was refused for lack of them asks the others for some.
+"""Requests for bounded-counter rights: a node that lacks rights for an update asks the other nodes for some.
 
-The request is an entry of `_mesh`, so it needs no link between the two. Each node that holds rights of the counter
-answers with half of them. Example: of a stock of 10 all rights are at node a; `decrement 1` at b is refused, a gives 5,
-and the next try at b succeeds.
+The request is a replicated entry of `_mesh`, so it needs no direct link. Each node that holds rights of the counter
+transfers half of them. For example, node a holds all rights to a stock of 10. `decrement 1` at node b is rejected, a
+transfers 5, and the next attempt at b succeeds.
 """
 
 from __future__ import annotations
@@ -27,17 +27,17 @@ _LOG: Final = logging.getLogger(__name__)
 
 _PREFIX: Final = "rights-wanted\x1f"
 
-# A caller that tries again and again asks once in this time, for each counter.
+# Minimum interval between requests for one counter, however often a caller retries.
 PAUSE_S: Final = 0.2
-# Counters whose last request is remembered.
+# Maximum number of counters for which the time of the last request is remembered.
 ASKED_MAX: Final = 4_096
 
 
 class RightsRequests:
-    """The requests of one node, and its answers to those of others.
+    """Sends this node's requests for rights, and serves the requests of other nodes.
 
     Args:
-        own: the rights of earlier runs of this node, which it takes back first.
+        own: recovers the rights of this node's earlier runs; each request also triggers it.
     """
 
     def __init__(self, engine: Engine, own: OwnRights, *, wall_ms: Callable[[], int]) -> None:
@@ -48,7 +48,7 @@ class RightsRequests:
         self._count = 0
 
     def ask(self, key: EntryKey) -> None:
-        """An update of this counter was refused for lack of rights."""
+        """Requests rights for a counter whose update was rejected for lack of them."""
         self._own.want()
         now_s = time.monotonic()
         if now_s - self._asked.get(key, -PAUSE_S) < PAUSE_S:
@@ -56,12 +56,12 @@ class RightsRequests:
         if len(self._asked) >= ASKED_MAX:
             self._asked.clear()
         self._asked[key] = now_s
-        self._count += 1  # a request with the value of the one before would be no change
+        self._count += 1  # repeating the previous value would not count as a change
         request = f"{self._engine.replica.replica_id.hex()} {self._count}"
         self._update(EntryKey(MESH_SYSTEM, f"{_PREFIX}{key.system}\x1f{key.key}", "LWWRegister"), "set", request)
 
     def changed(self, key: EntryKey) -> None:
-        """An entry changed; if it is a request of another node, transfers half of this node's rights to it."""
+        """Transfers half of this node's rights if the changed entry is another node's request."""
         if key.system != MESH_SYSTEM or not key.key.startswith(_PREFIX):
             return
         view = self._engine.replica.read(key)

@@ -1,4 +1,4 @@
-"""Access control of the gRPC and HTTP endpoints: none on loopback; TLS with a token or client certificate beyond."""
+"""Access control of the gRPC and HTTP endpoints: open on loopback, else TLS with a token or a client certificate."""
 
 from __future__ import annotations
 
@@ -24,16 +24,16 @@ _LOG: Final = logging.getLogger(__name__)
 
 
 class EndpointSecurity:
-    """Guards the endpoints of one node.
+    """TLS and access control for the endpoints of one node.
 
     Args:
-        authority: certificates of the authority, PEM; None without.
-        certificate: of this node, PEM; None without.
+        authority: PEM file of the CA certificates, or None.
+        certificate: PEM file of this node's certificate, or None.
 
     Attributes:
-        access: decides the rights of each caller.
-        http_context: for the HTTP port; None for plain TCP.
-        warnings: for an operator.
+        access: decides what each caller may do.
+        http_context: TLS context of the HTTP port; None for plain TCP.
+        warnings: warnings that `status` shows.
 
     Raises:
         ConfigError: the endpoints would be exposed without a certificate, or a policy can't be read.
@@ -73,17 +73,18 @@ class EndpointSecurity:
         if self._is_guarded:
             self._tokens = read_tokens(config.identity.tokens)
             self.http_context = self._newest = self._http_context()
-            # A context can't unlearn an authority, and the server keeps the one that it began with.
+            # A CA can't be removed from a context, and the server keeps its first context. So each handshake switches
+            # to the newest context.
             self.http_context.sni_callback = self._renew
         elif not config.insecure:
-            # Clients of a proxy need one. A file that can't be read keeps out them alone.
+            # Clients that come through a proxy need a token. An unreadable file locks out only those clients.
             try:
                 self._tokens = read_tokens(config.identity.tokens)
             except IdentityError as error:
                 logs.event(_LOG, logging.WARNING, "identity.not_reloaded", what="tokens", reason=str(error))
 
     def grpc_credentials(self) -> Any:
-        """For the gRPC port; None for plain TCP. Certificates that are renewed are used by new connections."""
+        """Returns the gRPC port's credentials, or None for plain TCP. New connections use renewed certificates."""
         if not self._is_guarded:
             return None
         import grpc
@@ -94,7 +95,7 @@ class EndpointSecurity:
             nonlocal seen
             try:
                 now = self._certificate_bytes()
-            except (OSError, UnreadableText):  # about to be replaced; the one in use stays
+            except (OSError, UnreadableText):  # probably being replaced; keep the current certificate
                 return None
             if now == seen:
                 return None
@@ -110,7 +111,7 @@ class EndpointSecurity:
         return [folder.tokens, folder.policies, *sorted(folder.policies.glob("*.policy"))]
 
     def reload_tokens(self) -> None:
-        """Reads the tokens again; streams whose token counts no more end.
+        """Reloads the tokens, and ends streams whose token is no longer valid.
 
         Raises:
             IdentityError: the file can't be used; the tokens read before stay in force.
@@ -128,7 +129,7 @@ class EndpointSecurity:
         self.access.policies = Policies.load(self._config.identity.policies)
 
     def reload_certificates(self) -> None:
-        """Has new connections to the HTTP port use the certificates of now; gRPC reads them itself.
+        """Reloads the certificates for new HTTP connections. The gRPC server reloads its own.
 
         Raises:
             IdentityError: a file can't be used; the certificates read before stay in force.
@@ -141,7 +142,7 @@ class EndpointSecurity:
         return self._config.api_auth == "certificate"
 
     def _renew(self, connection: ssl.SSLSocket | ssl.SSLObject, name: str | None, context: ssl.SSLContext) -> None:
-        """Called at each handshake, with a name or without."""
+        """Switches a handshake to the newest context. It is called whether or not the client sends a server name."""
         if self._newest is not None:
             connection.context = self._newest
 
@@ -155,9 +156,9 @@ class EndpointSecurity:
         except (OSError, UnreadableText) as error:
             raise IdentityError(f"{self._certificate} can't be used: {error}") from None
         if self._asks_for_certificates:
-            # Health is for everyone: a supervisor's probe has no certificate. Each other path looks for it.
+            # The certificate is optional in TLS, because health probes have none. All other paths require it.
             context.verify_mode = ssl.CERT_OPTIONAL
-            # A resumed session would bring a client back without a look at its certificate.
+            # A resumed session would skip the check of the client's certificate.
             context.num_tickets = 0
             context.options |= ssl.OP_NO_TICKET
         return context

@@ -1,7 +1,7 @@
-"""Credentials of a running node: its certificate, the gossip keys, the cluster's secret.
+"""Credentials of a running node: its certificate, the gossip keys and the cluster secret.
 
-Decides which files are used, refuses to start beyond loopback without them, reads them again when they change, and
-warns a month before a certificate ends. `links.tls` and the gossip layer apply them on the wire.
+This module selects the files, refuses to start on a non-loopback address without them, reloads them when they change,
+and warns a month before a certificate expires. `links.tls` and the gossip layer apply them on the wire.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ _LOG: Final = logging.getLogger(__name__)
 # A month: long enough for a holiday, and a twelfth of what `certs issue` gives.
 EXPIRY_WARNING_DAYS: Final = 30
 
-# A look at four files takes some 20 us.
+# Checking four files takes about 20 us.
 WATCH_INTERVAL_S: Final = 2.0
 
 SECRET_SIZE_BYTES_MIN: Final = 16
@@ -52,7 +52,7 @@ SECRET_SIZE_BYTES_MIN: Final = 16
 
 @dataclass(frozen=True, slots=True)
 class _Files:
-    """The files that are there; None for one that is not used."""
+    """Paths of the credential files. A file that is not used is None."""
 
     authority: Path | None
     certificate: Path | None
@@ -72,17 +72,17 @@ class _Files:
         )
 
     def state(self) -> list[tuple[int, int, int] | None]:
-        """Changes whenever one of the files is replaced."""
+        """Returns a value that changes whenever one of the files is replaced."""
         return [_state(path) for path in (self.authority, self.certificate, self.certificate_key, self.gossip_keys)]
 
 
 class NodeSecurity:
-    """The identity of a node while it runs.
+    """The credentials of a running node.
 
     Attributes:
-        links: for peer links; None for plain TCP.
-        keyring: for gossip; None for plain packets.
-        secret: of the cluster, empty if it has none: hashes that outsiders must not guess are keyed with it.
+        links: TLS settings of the peer links; None for plain TCP.
+        keyring: the gossip keys; None for unencrypted gossip.
+        secret: the cluster secret, or empty. It keys the hashes that outsiders must not be able to compute.
 
     Raises:
         ConfigError: the node would be exposed without certificate and keys.
@@ -99,7 +99,7 @@ class NodeSecurity:
         self._authority_ends: dt.datetime | None = None
         self._files = _Files(None, None, None, None, None)
         self._seen: object = None
-        # The files to read again; one that can't be read now may be there at the next look.
+        # Pending reloads. A file that can't be read stays here and is retried at the next check.
         self._unread: dict[str, Callable[[], None]] = {}
         self._watch: asyncio.Task[None] | None = None
         self._joining: JoinServer | None = None
@@ -144,16 +144,16 @@ class NodeSecurity:
 
     @property
     def expires_s(self) -> float | None:
-        """When this node's certificate ends, in seconds since 1970; None without one."""
+        """When this node's certificate expires, in seconds since 1970; None without a certificate."""
         return None if self._ends is None else self._ends.timestamp()
 
     @property
     def placement_key(self) -> bytes:
-        """The key of placement: without it outsiders can't choose names that land on one node."""
+        """The key of the placement hash. Outsiders who lack it can't choose actor names that all land on one node."""
         return self.secret or cluster_hash(self._config.cluster).encode()
 
     def view(self) -> SecurityStatus:
-        """For status."""
+        """Returns the security section of `status`."""
         has_links = self.links is not None
         return SecurityStatus(
             links_encrypted=has_links,
@@ -170,15 +170,15 @@ class NodeSecurity:
     async def start(
         self, gossip_address: Callable[[], str], is_member: Callable[[str], bool], *, trust_changed: Callable[[], None]
     ) -> None:
-        """Begins to look at the files, and opens the port for invitations where the authority's key is.
+        """Starts watching the files, and opens the invitation port if this machine has the CA's key.
 
         Args:
-            gossip_address: HOST:PORT that new nodes contact; it may change.
-            is_member: whether a name is in the membership table.
-            trust_changed: called when another authority is believed; links that are up were judged by the old one.
+            gossip_address: returns the current HOST:PORT that new nodes should contact.
+            is_member: returns whether a name is in the membership table.
+            trust_changed: called when the trusted CAs change, because open links were verified against the old CAs.
 
         Raises:
-            StartError: the port can't be had.
+            StartError: the port can't be bound.
         """
         config, self._trust_changed = self._config, trust_changed
         if not config.insecure:
@@ -214,11 +214,11 @@ class NodeSecurity:
 
     @property
     def listeners(self) -> list[str]:
-        """Addresses of its own, for status."""
+        """The address of the invitation port for `status`, if that port is open."""
         return [f"join {self._gossip_address().rpartition(':')[0]}:{self._join_port}"] if self._join_port else []
 
     def counters(self) -> dict[str, int]:
-        """Counts since the start, under the names that status shows."""
+        """Returns the counters since the start, under the names that `status` shows."""
         return {**self.access.counters(), **({} if self._joining is None else self._joining.counters())}
 
     @property
@@ -230,14 +230,14 @@ class NodeSecurity:
         """Reads files again when they have changed, until it is cancelled."""
         while True:
             await asyncio.sleep(WATCH_INTERVAL_S)
-            with contextlib.suppress(OSError):  # too many files are open: the next look will tell
+            with contextlib.suppress(OSError):  # too many open files; the next check retries
                 if self._state() != self._seen:
                     self.reload()
             self._read(is_told=False)
             self.access.recheck()
 
     def reload(self) -> None:
-        """Reads the files again. One that can't be used is logged and tried again; its old content counts till then."""
+        """Reloads the files. An invalid file is logged and retried, and its old content stays in force until then."""
         self._seen = self._state()
         self._unread = {
             "certificates": self._reload_certificates,
@@ -260,7 +260,7 @@ class NodeSecurity:
                 logs.event(_LOG, logging.INFO, "identity.reloaded", what=what)
 
     def keys_changed(self) -> None:
-        """An operator changed the keys by a query of Serf: the file follows."""
+        """Saves the gossip keys to their file after an operator has changed them with a Serf query."""
         if self.keyring is None or self._files.gossip_keys is None:
             return
         try:
@@ -270,7 +270,7 @@ class NodeSecurity:
         self._seen = self._state()
 
     def _state(self) -> object:
-        """Changes whenever one of the files does."""
+        """Returns a value that changes whenever one of the watched files changes."""
         return self._files.state(), [_state(path) for path in self.endpoints.paths()]
 
     def _reload_certificates(self) -> None:
@@ -287,7 +287,7 @@ class NodeSecurity:
         if keyring is None or path is None:
             return
         keys = read_keys(path)
-        # Keys that go, go first: the ring has room for sixteen. The one that seals stays until another does.
+        # Remove old keys first, because the keyring holds only sixteen. The primary key stays until it is replaced.
         for key in keyring.keys[1:]:
             if key not in keys:
                 keyring.remove(key)
@@ -319,7 +319,7 @@ class NodeSecurity:
 
 
 def _require_files(config: NodeConfig, files: _Files) -> None:
-    """Refuses a node beyond loopback that has no identity, with the commands that make one.
+    """Rejects a non-loopback node without credentials. The error names the commands that create them.
 
     Raises:
         ConfigError: a file is missing.
@@ -341,7 +341,7 @@ def _require_files(config: NodeConfig, files: _Files) -> None:
     # `certs init` makes the key too.
     if files.gossip_keys is None and not any("certs init" in command for command in commands):
         commands.append(f"crdtmesh keys generate{cluster}")
-    # A renamed host has the certificate of its old name; with another one it would be a new and empty node.
+    # A renamed machine has a certificate for its old name. With a new certificate it would be a new, empty node.
     elsewhere = "" if has_identity else data_elsewhere(config)
     where = f"; {elsewhere}. Otherwise run on the first machine" if elsewhere else ". On the first machine run"
     raise ConfigError(
@@ -354,7 +354,7 @@ def _require_files(config: NodeConfig, files: _Files) -> None:
 
 
 def _given_or_there(given: Path | None, default: Path) -> Path | None:
-    """A path that was given has to exist, which is found out where it is read; a default one may."""
+    """Returns the given path, which is checked when it is read, or else the default path if that exists."""
     return given if given is not None else default if default.exists() else None
 
 

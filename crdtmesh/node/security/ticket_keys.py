@@ -1,4 +1,4 @@
-"""The keys that tickets are signed with: those of gossip, which all nodes share; on one machine a file of their own."""
+"""Keys that sign access tickets: the gossip keys, which all nodes share, or else a key file on this machine."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ _LOG: Final = logging.getLogger(__name__)
 
 
 class TicketKeys:
-    """Finds the keys when they are needed.
+    """Looks up the ticket keys on each use.
 
     Args:
-        path: of the file that is made where gossip has no keys; nodes of one user on one machine share it.
-        keyring: of gossip, as it is by then; None without one.
+        path: the key file that is created if gossip has no keys. Nodes of one user on one machine share it.
+        keyring: returns the current gossip keyring, or None.
     """
 
     def __init__(self, path: Path, keyring: Callable[[], gossip.Keyring | None]) -> None:
@@ -31,7 +31,7 @@ class TicketKeys:
         self._own: Sequence[bytes] = ()
 
     def __call__(self) -> Sequence[bytes]:
-        """The keys, the one that signs first; none if the file can't be had, and the log says why."""
+        """Returns the keys, with the signing key first. If the key file is unusable, logs that and returns no keys."""
         keyring = self._keyring()
         if keyring is not None:
             return keyring.keys
@@ -48,6 +48,6 @@ def _read_or_make(path: Path) -> Sequence[bytes]:
         try:
             write_secret(path, encode_keys([secrets.token_bytes(KEY_SIZE_BYTES)]))
         except IdentityError:
-            if not path.exists():  # another node may have been quicker
+            if not path.exists():  # another node may have created it first
                 raise
     return read_keys(path)

@@ -1,1 +1,1 @@
-"""Warnings for an operator, about members, voters and contacts."""
+"""The warnings that `status` shows. `table` has their texts, and `active` tracks those that are reported by events."""

@@ -1,6 +1,6 @@
-"""Conditions that were reported, and are shown until they have ended or their time is over.
+"""Warnings that are reported by an event, and shown until their condition ends or their display time is over.
 
-Strangers can cause reports, so the number of those that are kept is bounded, and that of the log lines as well.
+Unauthenticated senders can cause reports, so the number of stored warnings and the rate of log lines are bounded.
 """
 
 from __future__ import annotations
@@ -14,16 +14,16 @@ from crdtmesh.observability import logs
 
 _LOG: Final = logging.getLogger(__name__)
 
-# Kept of one condition. The counters of status show a flood.
+# Warnings stored for each condition. A flood beyond this shows in the counters of `status`.
 WARNINGS_MAX: Final = 16
 LOGGED_PER_S: Final = 0.1
 
 
 class RecentWarnings:
-    """The warnings whose condition is not known to have ended, and was reported lately.
+    """The recent warnings of one condition that are not known to have ended.
 
     Args:
-        shown_s: for how long a report counts.
+        shown_s: how long a warning is shown after its last report.
     """
 
     def __init__(self, shown_s: float = SHOWN_FOR_A_MINUTE) -> None:
@@ -31,44 +31,44 @@ class RecentWarnings:
         self._noted: dict[str, tuple[str, float]] = {}
 
     def note(self, about: str, text: str, *, now_s: float) -> None:
-        """Takes a report about a node or an address; a later report about the same one replaces it."""
+        """Records a warning about a node or an address. It replaces an earlier warning about the same subject."""
         if about not in self._noted and len(self._noted) >= WARNINGS_MAX:
             self._noted = {about: noted for about, noted in self._noted.items() if noted[1] > now_s - self._shown_s}
         if about in self._noted or len(self._noted) < WARNINGS_MAX:
             self._noted[about] = (text, now_s)
 
     def end(self, about: str) -> None:
-        """Drops the warning: its condition has ended. If it has not, the next report brings the warning back."""
+        """Removes a warning. If its condition persists, the next report brings it back."""
         self._noted.pop(about, None)
 
     def shown(self, *, now_s: float) -> list[str]:
-        """The texts, sorted by subject."""
+        """Returns the texts of the current warnings, sorted by subject."""
         return [text for _, (text, noted_s) in sorted(self._noted.items()) if noted_s > now_s - self._shown_s]
 
 
 class ActiveWarnings:
-    """The conditions that were reported to one part of a node, in the words and for the time of the table."""
+    """The warnings that one part of a node has reported, with the texts and display times from `Condition`."""
 
     def __init__(self) -> None:
         self._recent = {row: RecentWarnings(row.shown_s) for row in Condition if row.shown_s}
         self._limits = {row.event: logs.RateLimit(LOGGED_PER_S) for row in Condition}
 
     def note(self, condition: Condition, about: str = "", **facts: object) -> None:
-        """Takes a report about a node or an address, if it is about any, and logs it."""
+        """Records and logs a warning. `about` is the node or address that it concerns, if any."""
         text = condition.says(**facts)
         self._recent[condition].note(about, text, now_s=time.monotonic())
         self.log(condition, text)
 
     def log(self, condition: Condition, text: str) -> None:
-        """Logs a warning, unless there are too many."""
+        """Logs a warning if its condition has a log event, subject to a rate limit."""
         if condition.event and self._limits[condition.event]():
             logs.event(_LOG, logging.WARNING, condition.event, meaning=text)
 
     def end(self, condition: Condition, about: str = "") -> None:
-        """The condition has ended, as far as it is about this node or address."""
+        """Removes the warning about this condition and subject."""
         self._recent[condition].end(about)
 
     def shown(self, *conditions: Condition) -> list[str]:
-        """The warnings about these conditions, or about all."""
+        """Returns the current warnings for these conditions, or for all conditions if none is given."""
         now_s = time.monotonic()
         return [text for row in conditions or self._recent for text in self._recent[row].shown(now_s=now_s)]

@@ -1,7 +1,7 @@
-"""Contacts in vain: the addresses where a node that is alone has looked for others, and why it was not let in.
+"""Failed join attempts: the addresses that a lone node has tried, and why each attempt failed.
 
-A node that finds no others serves and acknowledges all the same, as a mesh of its own. So its operator has to hear of
-it, by `status` at once and in the log when it lasts.
+A node that finds no peers still serves and acknowledges writes, as a mesh of its own. Its operator must know that, so
+`status` warns at once and the log warns if it persists.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from crdtmesh.observability import logs
 
 _LOG: Final = logging.getLogger(__name__)
 
-# An address is tried about once a second. Nodes that are started together find each other within a few.
+# An address is tried about once a second, and nodes that start together find each other within a few seconds.
 LOGGED_AFTER_S: Final = 10.0
 
 
 class FailedJoins:
-    """The results of a node's contacts to join others."""
+    """Tracks the results of a node's join attempts."""
 
     def __init__(self) -> None:
         self._failed = RecentWarnings(Condition.ALONE.shown_s)
@@ -28,12 +28,12 @@ class FailedJoins:
         self._is_logged = False
 
     def finished(self, address: str, error: str | None, *, is_alone: bool, now_s: float) -> None:
-        """Notes the result of a contact.
+        """Records the result of a join attempt.
 
         Args:
-            address: HOST:PORT that was dialled.
-            error: why it failed; None if the other side answered.
-            is_alone: whether this node knows no other one that is alive.
+            address: the HOST:PORT that was dialled.
+            error: why the attempt failed; None if the other side responded.
+            is_alone: whether this node knows no other live member.
         """
         if error is None:
             self._failed.end(address)
@@ -49,6 +49,6 @@ class FailedJoins:
                 logs.event(_LOG, logging.WARNING, Condition.ALONE.event, meaning=meaning)
 
     def shown(self, *, now_s: float) -> list[str]:
-        """The warning for a node that is alone; none if no contact has failed lately."""
+        """Returns the warning for a lone node, or an empty list if no attempt has failed recently."""
         failed = self._failed.shown(now_s=now_s)
         return [Condition.ALONE.says(addresses=", ".join(failed))] if failed else []

@@ -1,4 +1,4 @@
-"""Warnings about members, made of the gossip agent's events, which `Membership` hands on."""
+"""Warnings about members, derived from the gossip events that `Membership` forwards."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ _OTHER_KEYS: Final = frozenset({gossip.RejectReason.DECRYPTION, gossip.RejectRea
 
 
 class MemberWarnings:
-    """Makes warnings of an agent's events.
+    """Derives warnings from the events of a gossip agent.
 
     Args:
-        tagged: the cluster's hash in tags; see `cluster_hash`.
+        tagged: the cluster's hash as it appears in tags; see `cluster_hash`.
     """
 
     def __init__(self, node: str, agent: gossip.Agent, *, cluster: str, tagged: str) -> None:
@@ -36,7 +36,7 @@ class MemberWarnings:
         self._contacts = FailedJoins()
 
     def take(self, event: gossip.Event) -> None:
-        """Takes an event."""
+        """Updates the warnings for one gossip event."""
         if isinstance(event, gossip.MemberEvent):
             if event.change is gossip.MemberChange.JOINED:
                 self._noted.end(Condition.NAME_TAKEN, event.member.name)
@@ -55,7 +55,7 @@ class MemberWarnings:
             self._contacted(event)
         elif isinstance(event, gossip.PacketRejected):
             if event.reason in _OTHER_KEYS and event.source is not None:
-                # Two authorities were made where one was meant, or a node was away while keys were rotated.
+                # Usually `certs init` was run on two machines, or a node was away while keys were rotated.
                 self._noted.note(Condition.OTHER_KEYS, event.source.host, host=event.source.host)
             elif event.reason is gossip.RejectReason.LOOPBACK and event.source and not is_here(event.source.host):
                 host = event.source.host
@@ -66,7 +66,7 @@ class MemberWarnings:
             self._noted.note(Condition.NAME_TAKEN, event.name, name=event.name, other=other)
 
     def lost_address(self, address: str | None) -> None:
-        """The address that others have of this node is gone from this machine; None if it is there."""
+        """Records that this machine has lost the announced address. None means that the address is valid."""
         if address is None:
             self._noted.end(Condition.ADDRESS_LOST)
         elif not self._noted.shown(Condition.ADDRESS_LOST):
@@ -75,16 +75,16 @@ class MemberWarnings:
     def shown(
         self, present: Collection[gossip.Member], voters: Collection[str], unlinked: Collection[str] = ()
     ) -> list[str]:
-        """The warnings whose condition lasts.
+        """Returns the warnings that currently apply.
 
         Args:
-            present: members that are nodes of this mesh, this one included.
-            voters: names of the nodes that count in majorities.
-            unlinked: those of the present members to which no link is up: they confirm nothing, regardless of gossip.
+            present: members that are nodes of this mesh, including this node.
+            voters: names of the voters.
+            unlinked: present members without a link. They can't confirm writes, regardless of their gossip state.
         """
         found = self._noted.shown()
         found += [self._apart(each) for each in present if is_unreachable_from(self._address, each.endpoint.host)][:1]
-        if len(present) <= 1:  # else the clusters may share one network of gossip on purpose
+        if len(present) <= 1:  # otherwise the clusters may share a gossip network on purpose
             others = (each for each in self._agent.members() if each.is_present and self._is_of_another_cluster(each))
             found += [self._ignored(each) for each in others][:1] or self._contacts.shown(now_s=time.monotonic())
         return found + voter_warnings(self._node, [each for each in present if each.name not in unlinked], voters)
@@ -95,7 +95,7 @@ class MemberWarnings:
 
     def _contacted(self, event: gossip.JoinFinished) -> None:
         if event.error is not None and self._noted.shown(*_REJECTED_PACKETS):
-            return  # the reason is told already, and it is no closed port
+            return  # another warning already gives the cause, which is not a closed port
         is_alone = not any(each.is_present and each.name != self._node for each in self._agent.members())
         self._contacts.finished(str(event.endpoint), event.error, is_alone=is_alone, now_s=time.monotonic())
 
@@ -111,12 +111,12 @@ class MemberWarnings:
 
 
 def is_unreachable_from(own: str, other: str) -> bool:
-    """Whether a node on another machine was told an address that only this machine reaches."""
+    """Returns True if this node announces a loopback address and the other node is on another machine."""
     return is_loopback(own) and not is_loopback(other) and not is_here(other)
 
 
 def is_here(host: str) -> bool:
-    """Whether an address is one of this machine; True too if that can't be found out now."""
+    """Returns whether an address belongs to this machine. Returns True if that can't be determined."""
     try:
         with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM) as probe:
             probe.bind((host, 0))  # sends nothing

@@ -1,7 +1,7 @@
 """The table of warnings: the text that `status` shows an operator for each condition, and for how long.
 
-The parts of a node find out that a condition holds, and give its facts. Some warnings have other tables: findings of an
-audit (`crdtmesh.replication.transfer.audit`), faults of a contract, and trouble that gossip has with discovery.
+The parts of a node detect a condition and supply the values for its text. Some warnings are defined elsewhere: audit
+findings (`crdtmesh.replication.transfer.audit`), errors in a contract, and problems of gossip discovery.
 """
 
 from __future__ import annotations
@@ -10,14 +10,17 @@ from enum import Enum
 from typing import Final, NamedTuple
 
 SHOWN_WHILE_TRUE: Final = 0.0
-"""Looked up whenever somebody asks for the status."""
+"""The condition is evaluated on each `status` request."""
 
 SHOWN_FOR_A_MINUTE: Final = 60.0
-"""Seconds since the last report. A condition that lasts is reported more often: in a mesh of some dozen nodes, each
-pair has exchanged a packet by then."""
+"""Seconds that a warning is shown after its last report.
+
+A lasting condition is reported more often than that: in a mesh of a few dozen nodes, each pair exchanges a packet
+within a minute.
+"""
 
 THIS_RUN: Final = float("inf")
-"""Until it is known to have ended, or the node is restarted."""
+"""The warning is shown until its condition is known to have ended, or the node is restarted."""
 
 _UPGRADE: Final = "{name!r} runs an older version: until it is upgraded, or removed by crdtmesh members remove, "
 
@@ -29,12 +32,12 @@ class _Row(NamedTuple):
 
 
 class Condition(Enum):
-    """A condition that an operator should know of.
+    """A condition that an operator should know about.
 
     Attributes:
-        words: of the warning; in braces are the facts that `says` takes.
-        shown_s: for how long it is shown after a report.
-        event: the log event that `Noted` makes of it; empty for none.
+        words: the warning's text, with placeholders for the arguments of `says`.
+        shown_s: how long the warning is shown after a report.
+        event: the name under which it is logged; empty if it has no log event of its own.
     """
 
     words: str
@@ -47,7 +50,7 @@ class Condition(Enum):
         self.event = event
 
     def says(self, **facts: object) -> str:
-        """The warning."""
+        """Returns the warning's text with the placeholders filled in."""
         return self.words.format(**facts)
 
     # --- this node
@@ -135,7 +138,7 @@ class Condition(Enum):
     CERTIFICATE_ENDS = _Row("{owner} certificate ends on {at}, in {days} days: {remedy}")
     CERTIFICATE_ENDED = _Row("{owner} certificate ended on {at}, so broken links can't reconnect: {remedy}")
 
-    # --- its address, and who is found
+    # --- its address, and discovery
 
     ADDRESS_LOST = _Row(
         "the address {address} is gone from this machine: other nodes can't reach this node there",
@@ -185,7 +188,7 @@ class Condition(Enum):
         "an empty directory",
     )
 
-    # --- majorities; `share` is how many voters it is about, and what that means for the majority
+    # --- majorities; `share` says how many voters are affected, and what that means for the majority
 
     VOTERS_AWAY = _Row(
         "unreachable voters: {names}{share}; start them or fix the network, and remove only a node that will never "

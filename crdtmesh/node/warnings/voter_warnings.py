@@ -1,4 +1,4 @@
-"""Warnings about voters that confirm nothing now: out of reach, on a failed disk, or without their earlier state."""
+"""Warnings about voters that can't confirm writes: they are unreachable, read-only or not caught up."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from crdtmesh.node.warnings.table import Condition
 
 
 class _Unable(NamedTuple):
-    """The voters that confirm nothing, by the reason; each is in one of the three.
+    """The voters that can't confirm writes, grouped by reason. Each is in exactly one group.
 
     Attributes:
-        voters: how many there are, with those that confirm.
-        absent: are heard by no node.
-        broken: have a disk that has refused a write.
-        behind: have not caught up since they started.
+        voters: the total number of voters, including the healthy ones.
+        absent: voters that are not present or have no link to this node.
+        broken: voters whose disk has refused a write.
+        behind: voters that have not caught up since they started.
     """
 
     voters: int
@@ -27,11 +27,11 @@ class _Unable(NamedTuple):
 
     @property
     def spare(self) -> int:
-        """How many more may go away before majorities wait; negative while they do."""
+        """How many more voters may fail without losing the majority; negative if it is already lost."""
         return self.voters - len(self.absent) - len(self.broken) - len(self.behind) - (self.voters // 2 + 1)
 
     def consequence(self, named: Sequence[str]) -> str:
-        """How far the cluster is from the loss of its majority, as a clause behind some names."""
+        """Returns a clause to append to these names if the majority is lost or at risk, or else an empty string."""
         share = f"{len(named)} of {self.voters}"
         if self.spare < 0:
             return f" ({share}: no majority is left, so requests that need a majority wait)"
@@ -39,12 +39,12 @@ class _Unable(NamedTuple):
 
 
 def voter_warnings(node: str, present: Collection[gossip.Member], voters: Collection[str]) -> list[str]:
-    """The warnings about voters for an operator.
+    """Returns the warnings about voters.
 
     Args:
-        node: name of this one, whose own `status` says elsewhere why it confirms nothing.
-        present: members that are nodes of this mesh, this one included.
-        voters: names of the nodes that count in majorities, also of those that are gone.
+        node: this node's name. Its own problems are reported by other warnings.
+        present: members that are nodes of this mesh, including this node.
+        voters: names of all voters, including those that are gone.
     """
     unable = _sorted_out(present, voters)
     found = []
