@@ -77,7 +77,7 @@ class Engine:
         wall_ms: wall-clock time, for the hybrid clock.
 
     Attributes:
-        questions: awaitable requests to the replica and its peers.
+        requests: awaitable requests to the replica and its peers.
         single_calls: the number of unary calls in flight. The endpoints maintain it.
         caller_names: the names of authenticated callers. The endpoints record them.
         commits: receives completions from the store's thread.
@@ -101,7 +101,7 @@ class Engine:
         self._tickets = CommitTickets()
         # A single thread, so that a peer's large messages are processed in order.
         self._worker = ThreadPoolExecutor(1, thread_name_prefix="long")
-        self.questions = ReplicaRequests(
+        self.requests = ReplicaRequests(
             replica, self._tickets, wake=self.wake, offload=self._offload, clock_ns=clock_ns, wall_ms=wall_ms
         )
         self.hooks = Hooks()
@@ -201,10 +201,10 @@ class Engine:
         """Passes a host's results and failures to the runtime; see `Runtime.host_answered`."""
         self.woken().host_answered(host, self._sinks.times.record_results(answers, failures), failures)
 
-    async def take_long(self, host: HostId, answer: tuple[int, str, bytes, Operations]) -> None:
+    async def take_large(self, host: HostId, answer: tuple[int, str, bytes, Operations]) -> None:
         """Passes one result of a host to the runtime. A large state update is first computed in a worker thread."""
         if (update := self.runtime.long_update(answer)) is not None:
-            await self.questions.work_out(update)
+            await self.requests.precompute(update)
         self.host_answered(host, (answer,), ())
 
     def close_host(self, host: HostId) -> None:
@@ -235,15 +235,15 @@ class Engine:
         self.replica.peer_down(peer, now_ns=self._clock_ns())
         self.woken().peer_down(peer)
 
-    def found(self) -> None:
-        """Makes this node the first voter of a new mesh; see `Bootstrap.found`."""
-        self.replica.founding.found(wall_ms=self._wall_ms())
+    def create_mesh(self) -> None:
+        """Makes this node the first voter of a new mesh; see `Bootstrap.create_mesh`."""
+        self.replica.bootstrap.create_mesh(wall_ms=self._wall_ms())
         self.wake()
 
-    def give_way(self) -> int:
-        """Dissolves this node's mesh; see `Bootstrap.give_way`. Actor calls in flight end with `unknown`."""
+    def dissolve_mesh(self) -> int:
+        """Dissolves this node's mesh; see `Bootstrap.dissolve_mesh`. Actor calls in flight end with `unknown`."""
         self.woken().give_way()
-        return self.replica.founding.give_way(wall_ms=self._wall_ms())
+        return self.replica.bootstrap.dissolve_mesh(wall_ms=self._wall_ms())
 
     def peer_message(self, peer: str, channel: Channel, payload: bytes) -> None:
         """Passes a peer's message to the runtime or the replica, depending on its channel."""

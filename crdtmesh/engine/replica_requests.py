@@ -19,7 +19,7 @@ _OFFLOAD_ATTEMPTS_MAX: Final = 4
 
 
 class ReplicaRequests:
-    """Lets asyncio tasks send requests to the replica and await the results; see `Engine.questions`.
+    """Lets asyncio tasks send requests to the replica and await the results; see `Engine.requests`.
 
     Args:
         tickets: the engine's commit tickets, through which the results arrive.
@@ -45,7 +45,7 @@ class ReplicaRequests:
         self._wall_ms = wall_ms
         self._large_updates = asyncio.Lock()
 
-    async def work_out(self, update: Update) -> None:
+    async def precompute(self, update: Update) -> None:
         """Precomputes a large update in the worker thread if possible, so that applying it does not block the loop.
 
         Updates are computed one at a time, because two updates of the same shard would invalidate each other.

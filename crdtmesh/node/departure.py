@@ -61,7 +61,7 @@ async def spread(engine: Engine) -> None:
     the three that stay.
     """
     reads = [
-        engine.questions.read_range_at(system, "", MAJORITY, timeout_ns=SPREAD_TIMEOUT_NS)
+        engine.requests.read_range_at(system, "", MAJORITY, timeout_ns=SPREAD_TIMEOUT_NS)
         for system in engine.replica.systems()
     ]
     await asyncio.gather(*reads, return_exceptions=True)
@@ -75,7 +75,7 @@ async def _await_voter_status(voters: Voters, peers: Collection[str]) -> None:
     """
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(RESPONSE_TIMEOUT_S):
-            while voters.unheard(peers):  # noqa: ASYNC110 - a repair tells nobody
+            while voters.undeclared(peers):  # noqa: ASYNC110 - a repair tells nobody
                 await asyncio.sleep(REPAIR_PERIOD_S)
 
 
@@ -100,8 +100,8 @@ async def leave(
     voters.leave()
     try:
         async with asyncio.timeout(DEPARTURE_TIMEOUT_S):
-            if await removals.take_off(voters.node):
-                await removals.told()
+            if await removals.remove(voters.node):
+                await removals.propagate()
     except (CommitLost, LevelUnreached, TimeoutError):
         logs.event(_LOG, logging.WARNING, "voters.not_departed", staying=len(voters.of(MESH_SYSTEM)) - 1)
 
@@ -158,7 +158,7 @@ async def depart(removals: Removals, peers: Collection[str], *, lacking: Lacking
             if found is None:
                 return False
             voters.leave()
-            systems = await removals.take_off(voters.node)
+            systems = await removals.remove(voters.node)
             await engine.committed()
             # Events that were sent before the question are there when the answer comes.
             await first_answer(engine, [found[0]], key)
@@ -176,7 +176,7 @@ async def remove_member(removals: Removals, membership: Membership, name: str, *
     engine = removals.engine
     await spread(engine)
     try:
-        systems = removals.voters.replace(name) if is_forced else await removals.take_off_lost(name)
+        systems = removals.voters.replace(name) if is_forced else await removals.remove_lost(name)
     except LevelUnreached:
         majority = views.majority_view(engine.replica, views.reached(engine, removals.voters.node))
         raise MajorityMissing(views.removal_refused(name, majority, removals.awaited_for(name))) from None

@@ -59,7 +59,7 @@ from crdtmesh.node.rights.own_rights import OwnRights, begin_run, forget_run
 from crdtmesh.node.rights.rights_requests import RightsRequests
 from crdtmesh.node.security.security import NodeSecurity
 from crdtmesh.node.shutdown import GracePeriod
-from crdtmesh.node.voting.bootstrapper import Bootstrapper, look_s
+from crdtmesh.node.voting.bootstrapper import Bootstrapper, search_s
 from crdtmesh.node.voting.invitation import Invitation
 from crdtmesh.node.voting.removals import Removals
 from crdtmesh.node.voting.voters import Voters
@@ -343,7 +343,7 @@ class Node:
             config.name,
             relink=self._relink,
             invitation=Invitation(config.identity.inviter(config.name)),
-            look_s=look_s(config),
+            search_s=search_s(config),
             is_empty=not replica.systems(),
         )
         self._closing.callback(self._bootstrapper.close)
@@ -369,7 +369,7 @@ class Node:
         self._closing.push_async_callback(self._actors.stop)  # before the endpoint that they answer to
         self._actors.release(self._engine)
         await self._actors.arrive(self._engine, is_stopping=self._stop_requested.is_set)
-        await self._bootstrapper.stated(is_stopping=self._stop_requested.is_set)
+        await self._bootstrapper.wait_for_state(is_stopping=self._stop_requested.is_set)
         logs.event(_LOG, logging.INFO, "node.ready", node=config.name, cluster=config.cluster)
 
     def _set_hooks(self) -> None:

@@ -99,7 +99,7 @@ def majority_view(replica: Replica, present: Collection[str]) -> MajorityStatus:
     """The voters and how many may be away; `present` are those that answer, see `reached`."""
     listed = replica.voter_list()
     return MajorityStatus(
-        list=f"{listed.label:08x}" if listed.voters else "",
+        list=f"{listed.configuration_id:08x}" if listed.voters else "",
         voters=listed.voters,
         missing=tuple(name for name in listed.voters if name not in present),
         may_be_away=max(0, len(listed.voters) - listed.majority),
@@ -129,7 +129,7 @@ def voter_gauges(replica: Replica, present: Collection[str], unable: Collection[
     able = sum(name in present and name not in unable for name in listed.voters)
     if not listed.voters and not listed.awaited:
         able = 1  # a node that is alone counts from its first entry on
-    return VoterGauges(len(listed.voters), missing, able - listed.majority, listed.label)
+    return VoterGauges(len(listed.voters), missing, able - listed.majority, listed.configuration_id)
 
 
 def warnings_of(
@@ -167,8 +167,8 @@ def warnings_of(
         told |= {*older}
     yield from (Condition.VOTER_WITHOUT_DATA.says(name=name) for name in voters.without_disk())
     yield from (Condition.PEER_AWAITED.says(name=name) for name in bootstrapper.awaited)
-    if bootstrapper.values_given:
-        yield Condition.VALUES_GIVEN.says(count=bootstrapper.values_given)
+    if bootstrapper.values_yielded:
+        yield Condition.VALUES_GIVEN.says(count=bootstrapper.values_yielded)
 
 
 def named_counters(
@@ -227,11 +227,11 @@ def named_entry(replica: Replica, key: EntryKey, *, system: str) -> EntryKey:
 async def explained(engine: Engine, key: EntryKey, peer: str, *, system: str) -> tuple[Explanation, Explanation | None]:
     """See `ClusterView.explain`; a key without a system is of the given one."""
     named = named_entry(engine.replica, key, system=system)
-    explanation = await engine.questions.explained(named)
+    explanation = await engine.requests.explained(named)
     await engine.committed()
     if not peer:
         return explanation, None
-    theirs = await engine.questions.explain_at(peer, named, timeout_ns=EXPLAIN_TIMEOUT_NS)
+    theirs = await engine.requests.explain_at(peer, named, timeout_ns=EXPLAIN_TIMEOUT_NS)
     if theirs is None:
         raise PeerSilent(f"{peer!r:.64} has no link to this node, or did not answer in time; see crdtmesh members")
     return explanation, theirs

@@ -80,7 +80,7 @@ class Replica:
         wall_ms: wall clock, milliseconds since 1970.
 
     Attributes:
-        founding: bootstraps a mesh with this node as its first voter, or lets the node join another mesh.
+        bootstrap: bootstraps a mesh with this node as its first voter, or lets the node join another mesh.
         lease: says whether this node may start durable work, and has the voters' median clock.
         recent: the recent changes of all entries; see `changes`.
     """
@@ -111,7 +111,7 @@ class Replica:
         self.takes_long: Final = self._updates.takes_long
         self._repairer: Final = Repairer(kernel, rng)
         self._quorum: Final = Quorum(kernel, self._updates, rng)
-        self.founding: Final = self._quorum.founding
+        self.bootstrap: Final = self._quorum.bootstrap
         self.lease: Final = self._quorum.lease
         self._tokens: Final = Tokens(kernel)
         self._polls: Final = Polls(kernel, self._quorum, self._expiry)
@@ -137,7 +137,7 @@ class Replica:
             Timer.FORWARD: lambda _: kernel.due.add(FlushStep.EVENT_WRITER),
             Timer.PUSH: lambda _: None,  # waking the driver is enough: `take_outgoing` sends the pushes
             Timer.LEASE: lambda _: self._quorum.renew_lease(),
-            Timer.AGE: lambda _: self.founding.grow_older(),
+            Timer.AGE: lambda _: self.bootstrap.grow_older(),
         }
         self._on_flush: Final[Mapping[FlushStep, Callable[[], None]]] = {
             **self._quorum.on_flush,

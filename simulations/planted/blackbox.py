@@ -31,10 +31,10 @@ from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 def take_nodes_off_without_a_majority(patch: Patch) -> None:
     """A majority agrees before a node is taken off the voter list, or both sides of a cut make one of their own."""
 
-    async def take_off(self: Removals, node: str) -> list[str]:
+    async def remove(self: Removals, node: str) -> list[str]:
         return self.voters.remove(node)
 
-    patch.setattr(Removals, "take_off", take_off)
+    patch.setattr(Removals, "remove", remove)
 
 
 def keep_one_token_for_all_disks(patch: Patch) -> None:

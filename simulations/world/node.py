@@ -97,9 +97,9 @@ class RecordedEngine(Engine):
         """Takes a host's answers."""
         super().host_answered(host, self._labelled(answers), failures)
 
-    async def take_long(self, host: HostId, answer: tuple[Any, ...]) -> None:
+    async def take_large(self, host: HostId, answer: tuple[Any, ...]) -> None:
         """Takes an answer whose update is computed in a thread first."""
-        await super().take_long(host, next(self._labelled((answer,))))
+        await super().take_large(host, next(self._labelled((answer,))))
 
     def _labelled(self, answers: Iterable[tuple[Any, ...]]) -> Iterator[tuple[Any, ...]]:
         # The operations carry their call, because the runtime may apply an answer later than it receives it.
@@ -214,7 +214,7 @@ class SimulatedNode:
 
     async def _remove(self, name: str) -> None:
         with contextlib.suppress(LevelUnreached, CommitLost):
-            await self._removals.take_off_lost(name)
+            await self._removals.remove_lost(name)
 
     def _leave(self) -> None:
         self.loop.create_task(self._depart())

@@ -48,7 +48,7 @@ async def history(
     try:
         if request.is_own:
             return _response(engine, key, request, events_after(engine.replica, key, request.after, most=most))
-        await engine.questions.read_at(key, MAJORITY, timeout_ns=timeout_ms * _MS_NS)
+        await engine.requests.read_at(key, MAJORITY, timeout_ns=timeout_ms * _MS_NS)
         page = await _confirmed(engine, pending, key, request.after, most, timeout_ms)
         if not page.events and request.wait_ms:
             page = await _awaited(engine, pending, key, request, most, timeout_ms)
@@ -132,7 +132,7 @@ async def _confirmed(
         ballot = current(engine.replica.written(key))[1]
         assert ballot is not None, "events are written under ballots only"
         try:
-            await engine.questions.confirm(key, ballot, MAJORITY, timeout_ns=timeout_ms * _MS_NS)
+            await engine.requests.confirm(key, ballot, MAJORITY, timeout_ns=timeout_ms * _MS_NS)
         except LevelUnreached as error:
             await written_again(engine, pending, key, error, timeout_ms=timeout_ms)
         else:

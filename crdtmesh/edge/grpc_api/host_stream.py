@@ -204,7 +204,7 @@ class HostStream:
         Later results from this host wait meanwhile, just as their turns waited while the host produced the large one.
         """
         for answer in await asyncio.to_thread(list, answers):
-            await self._engine.take_long(host, answer)
+            await self._engine.take_large(host, answer)
         if failures:
             self._engine.host_answered(host, (), failures)
         if is_leaving:

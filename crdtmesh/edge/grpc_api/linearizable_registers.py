@@ -74,7 +74,7 @@ async def read_confirmed(
     if ballot is None:
         return found
     try:
-        await engine.questions.confirm(key, ballot, level, timeout_ns=timeout_ms * _MS_NS)
+        await engine.requests.confirm(key, ballot, level, timeout_ns=timeout_ms * _MS_NS)
     except LevelUnreached as error:
         written = await written_again(engine, pending, key, error, timeout_ms=timeout_ms)
         return values.plain_from_value(values_pb2.Value.FromString(written))[1]
@@ -96,7 +96,7 @@ async def written_again(
     reply = await pending.update(Update(key, (), timeout_ms=timeout_ms))
     if isinstance(reply, CallFailure):
         raise LevelUnreached(error.acks, error.needed) from None
-    await engine.questions.read_at(key, MAJORITY, timeout_ns=timeout_ms * _MS_NS)
+    await engine.requests.read_at(key, MAJORITY, timeout_ns=timeout_ms * _MS_NS)
     return reply[1]
 
 

@@ -100,7 +100,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
             raise Failed(ErrorCode.INVALID_REQUEST, f"type is empty; name it for a read at level {level}")
         registry.get(key.type_name)
         timeout_ms = timeout_ms_of(context) or TIMEOUT_DEFAULT_MS
-        read = await self._engine.questions.read_at(key, level, timeout_ns=timeout_ms * MS_NS)
+        read = await self._engine.requests.read_at(key, level, timeout_ns=timeout_ms * MS_NS)
         found, value = read.found, None
         if key.type_name == OPAQUE_TYPE:
             value = await read_confirmed(self._engine, self._pending, key, level, timeout_ms=timeout_ms)
@@ -134,7 +134,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
         if asked is not None:
             if len(request.prefix.encode()) > KEY_BYTES_MAX:
                 raise Failed(ErrorCode.INVALID_REQUEST, f"prefix: at most {KEY_BYTES_MAX} bytes expected")
-            await self._engine.questions.read_range_at(system, request.prefix, asked, timeout_ns=timeout_ms * MS_NS)
+            await self._engine.requests.read_range_at(system, request.prefix, asked, timeout_ns=timeout_ms * MS_NS)
         response = state_pb2.ListStateResponse()
         has_more = await self._add_page(response, system, request.prefix, after, size)
         last = response.entries[-1].key if has_more else None
@@ -173,7 +173,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
             wants_value=not (request.without_value or is_read_apart),
         )
         if takes_long:
-            await self._engine.questions.work_out(update)
+            await self._engine.requests.precompute(update)
         reply = await self._pending.update(update)
         if isinstance(reply, CallFailure):
             await self._fail(reply, request, key)
@@ -220,7 +220,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
             timeout_ms = timeout_ms_of(context)
             update = Update(key, (removal,), level=level, ttl_ms=NO_EXPIRY_MS, timeout_ms=timeout_ms, wants_value=False)
             if self._engine.replica.takes_long(update.parts):
-                await self._engine.questions.work_out(update)
+                await self._engine.requests.precompute(update)
             reply = await self._pending.update(update)
             if isinstance(reply, CallFailure):
                 await self._fail(reply, request, key)
@@ -298,7 +298,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
             return
         timeout_ms = timeout_ms_of(context) or TIMEOUT_DEFAULT_MS
         try:
-            await self._engine.questions.await_tokens(
+            await self._engine.requests.await_tokens(
                 [token_of(token) for token in tokens], timeout_ns=timeout_ms * MS_NS
             )
         except TokenInvalid:

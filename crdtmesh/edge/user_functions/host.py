@@ -230,7 +230,7 @@ class HttpHost:
             decode = functools.partial(decode_answer, answer, actor=turn.actor, state=turn.state)
             wall_ms = self._engine.agreed_ms()
             read = await turn.work(lambda: decode(wall_ms=wall_ms), takes_long=len(answer) > OFFLOAD_BYTES_MIN)
-            await self._engine.take_long(host, (turn.number, *read))
+            await self._engine.take_large(host, (turn.number, *read))
         except BadAnswer as error:
             outcome = self._fail(host, turn, ErrorCode.HANDLER_ERROR, str(error))
         except _Failed as error:

@@ -76,7 +76,7 @@ class DocumentCompaction:
 
     async def _rewrite_large(self, key: EntryKey) -> None:
         update = Update(key, [_REWRITE])
-        await self._engine.questions.work_out(update)
+        await self._engine.requests.precompute(update)
         if not self._is_closed:
             self._rewrite(update)
 

@@ -65,14 +65,14 @@ async def _transfer_all(engine: Engine, peers: Iterable[str], rights: dict[Entry
             await asyncio.sleep(0)
     await engine.committed()
     # The rights were sent before the question, so they are there when the answer comes. None comes if the heir stops.
-    return peer if await engine.questions.explain_at(peer, key, timeout_ns=_ASK_TIMEOUT_NS) else None
+    return peer if await engine.requests.explain_at(peer, key, timeout_ns=_ASK_TIMEOUT_NS) else None
 
 
 async def first_answer(engine: Engine, peers: Iterable[str], key: EntryKey) -> tuple[str, bytes] | None:
     """The peer that answers first, and its replica id. One that stops as well does not answer."""
 
     async def ask(peer: str) -> tuple[str, bytes] | None:
-        known = await engine.questions.explain_at(peer, key, timeout_ns=_ASK_TIMEOUT_NS)
+        known = await engine.requests.explain_at(peer, key, timeout_ns=_ASK_TIMEOUT_NS)
         return None if known is None else (peer, known.own_replica_id)
 
     questions = [asyncio.create_task(ask(peer)) for peer in peers]

@@ -46,7 +46,7 @@ _AGAIN_S: Final = 0.05
 _SELDOM_S: Final = 1.0
 
 
-def look_s(config: NodeConfig) -> float:
+def search_s(config: NodeConfig) -> float:
     """Returns how many seconds a node with these settings searches for peers before it bootstraps a mesh."""
     if config.join:
         return CONTACT_S
@@ -59,11 +59,11 @@ class Bootstrapper:
     Args:
         relink: closes all links and dials again.
         invitation: the invitation with which this node joined, if any.
-        look_s: how long to search for peers; 0 if there is no way to find any.
+        search_s: how long to search for peers; 0 if there is no way to find any.
         is_empty: whether this node started without state.
 
     Attributes:
-        values_given: how many values lost their ballot when this node yielded.
+        values_yielded: how many values lost their ballot when this node yielded.
     """
 
     def __init__(
@@ -73,17 +73,17 @@ class Bootstrapper:
         *,
         relink: Callable[[], None],
         invitation: Invitation | None = None,
-        look_s: float = DISCOVERY_WAIT_S,
+        search_s: float = DISCOVERY_WAIT_S,
         is_empty: bool = True,
     ) -> None:
-        self.values_given = 0
+        self.values_yielded = 0
         self._engine = engine
-        self._bootstrap = engine.replica.founding
+        self._bootstrap = engine.replica.bootstrap
         self._node = node
         self._peers: Callable[[], Collection[str]] = tuple
         self._relink = relink
         self._invitation = invitation or Invitation()
-        self._search_s = look_s
+        self._search_s = search_s
         self._awaits_state = is_empty
         self._linked: dict[str, BootstrapStatus] = {}
         self._timer: asyncio.TimerHandle | None = None
@@ -91,9 +91,9 @@ class Bootstrapper:
         self._is_yielding = False
 
     @property
-    def standing(self) -> BootstrapStatus:
+    def status(self) -> BootstrapStatus:
         """This node's bootstrap status."""
-        found = self._bootstrap.standing()
+        found = self._bootstrap.status()
         return INVITED if found.is_new and self._invitation.by else found
 
     def begin(self, peers: Callable[[], Collection[str]]) -> None:
@@ -103,7 +103,7 @@ class Bootstrapper:
 
     def _begin(self) -> None:
         self._began_s = asyncio.get_running_loop().time()
-        if self._invitation.by and self._bootstrap.is_founder and self.standing.step < SEVERAL:
+        if self._invitation.by and self._bootstrap.is_sole_voter and self.status.step < SEVERAL:
             self._yield_to(self._invitation.by)
         else:
             self._search()
@@ -124,7 +124,7 @@ class Bootstrapper:
     @property
     def awaited(self) -> list[str]:
         """The sorted names of the peers that this new node is waiting for instead of bootstrapping a mesh."""
-        if not self.standing.is_new or self._searched_s < self._search_s:
+        if not self.status.is_new or self._searched_s < self._search_s:
             return []
         return [self._invitation.by] if self._invitation.by else sorted(self._unlinked)
 
@@ -135,7 +135,7 @@ class Bootstrapper:
             self._awaits_state = not self._bootstrap.has_first_state and self._may_get_state()
         return self._awaits_state
 
-    async def stated(self, *, is_stopping: Callable[[], bool]) -> None:
+    async def wait_for_state(self, *, is_stopping: Callable[[], bool]) -> None:
         """Waits until `awaits_state` is false or the node is stopping."""
         while self.awaits_state and not is_stopping():  # noqa: ASYNC110 - no event signals arriving state
             await asyncio.sleep(_AGAIN_S)
@@ -143,7 +143,7 @@ class Bootstrapper:
     def _may_get_state(self) -> bool:
         if self._searched_s < (self._search_s if self._search_s > DISCOVERY_WAIT_S else min(self._search_s, REACH_S)):
             return True
-        if any(not theirs.is_new for theirs in self._linked.values()) or not self.standing.is_new:
+        if any(not theirs.is_new for theirs in self._linked.values()) or not self.status.is_new:
             return True
         return self._searched_s < UNLINKED_S and bool(self._unlinked)
 
@@ -151,21 +151,21 @@ class Bootstrapper:
 
     def capabilities(self) -> Sequence[str]:
         """The capabilities for the hello of a link."""
-        return self.standing.capabilities()
+        return self.status.capabilities()
 
     def meets(self, peer: str, capabilities: Sequence[str]) -> str:
         """Handles the capabilities in a peer's hello. Returns the reason to reject the link, or "" to accept it."""
-        theirs, own = status_in(capabilities), self.standing
+        theirs, own = status_in(capabilities), self.status
         if own.yields_to(theirs):
-            if self._bootstrap.is_founder:
+            if self._bootstrap.is_sole_voter:
                 if not self._is_yielding:
                     self._is_yielding = True
                     asyncio.get_running_loop().call_soon(self._yield_to, peer)
                 return "this node must first dissolve its own mesh to join the peer's"
             # This node only replicates a single-node mesh, whose voter decides for both. That mesh may have gained
             # voters meanwhile.
-            if theirs.step < SEVERAL or any(own.founder == each.founder for each in self._linked.values()):
-                return f"{own.founder!r} must first dissolve its own mesh to join the peer's"
+            if theirs.step < SEVERAL or any(own.first_voter == each.first_voter for each in self._linked.values()):
+                return f"{own.first_voter!r} must first dissolve its own mesh to join the peer's"
         if own == INVITED != theirs and theirs.step < SEVERAL and peer != self._invitation.by:
             return f"this node waits for {self._invitation.by!r:.64}, which invited it"
         self._linked[peer] = theirs
@@ -188,24 +188,24 @@ class Bootstrapper:
     def _yield_to(self, peer: str) -> None:
         self._is_yielding = False
         try:
-            values = self._engine.give_way()
+            values = self._engine.dissolve_mesh()
         except ReplicationError as error:
             logs.event(_LOG, logging.ERROR, "mesh.not_joined", peer=peer, reason=str(error))
             return
-        self.values_given += values
+        self.values_yielded += values
         logs.event(_LOG, logging.INFO, "mesh.given_way", peer=peer, values=values)
         self._relink()
         self._begin()
 
     def _search(self) -> None:
         self.close()
-        if not self.standing.is_new:
-            if not self._bootstrap.is_founder:
+        if not self.status.is_new:
+            if not self._bootstrap.is_sole_voter:
                 self._invitation.forget()
             return
         if self._is_first():
             try:
-                self._engine.found()
+                self._engine.create_mesh()
             except ReplicationError as error:
                 logs.event(_LOG, logging.ERROR, "mesh.not_founded", reason=str(error))
             else:

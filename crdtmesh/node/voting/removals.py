@@ -32,7 +32,7 @@ from crdtmesh.observability import logs
 from crdtmesh.replication.agreement.ballots import Ballot
 from crdtmesh.replication.agreement.registers import STAMPS_TAG, current
 from crdtmesh.replication.levels import MAJORITY, MESH_SYSTEM, REMOVAL_KEY, voters_key
-from crdtmesh.replication.quorum.voter_registrations import LABEL_BYTES, VoterList
+from crdtmesh.replication.quorum.voter_registrations import CONFIGURATION_ID_BYTES, VoterList
 from crdtmesh.replication.update import Update
 
 _LOG: Final = logging.getLogger(__name__)
@@ -71,7 +71,7 @@ class Removals:
         self._withdrawal: asyncio.Task[None] | None = None
         voters.withdraw = self.withdraw
 
-    async def take_off(self, node: str) -> list[str]:
+    async def remove(self, node: str) -> list[str]:
         """Removes a node from all voter lists, unless it is the last voter. Returns the systems that listed it.
 
         Raises:
@@ -108,15 +108,15 @@ class Removals:
         """Returns the sorted names of the voters that must be upgraded or removed before `node` can be removed."""
         return sorted({*self._older()} & self.engine.replica.voter_list().registrations.keys() - {node})
 
-    async def take_off_lost(self, node: str) -> list[str]:
-        """Removes a node that an operator has declared gone; see `take_off`.
+    async def remove_lost(self, node: str) -> list[str]:
+        """Removes a node that an operator has declared gone; see `remove`.
 
         If there are only two voters, the survivor is not a majority, so the operator's word replaces the lost vote.
         """
         voters = self.engine.replica.voter_list().voters
         if len(voters) == 2 and {node, self.voters.node} == {*voters}:
             return self.voters.remove(node)
-        return await self.take_off(node)
+        return await self.remove(node)
 
     def withdraw(self) -> None:
         """Starts to remove this node in the background, so that it becomes a non-voter. Retries until that succeeds."""
@@ -132,14 +132,14 @@ class Removals:
         node = self.voters.node
         while len(self.voters.of(MESH_SYSTEM)) > 1 and self.voters.systems_of(node):
             with contextlib.suppress(LevelUnreached, CommitLost):
-                await self.take_off(node)
+                await self.remove(node)
                 continue
             await asyncio.sleep(_WITHDRAWAL_PAUSE_S)
 
-    async def told(self) -> None:
+    async def propagate(self) -> None:
         """Waits until a majority has this node's version of the voter list. Returns without an error on a timeout."""
         try:
-            await self.engine.questions.read_at(voters_key(MESH_SYSTEM), MAJORITY, timeout_ns=REQUEST_TIMEOUT_NS)
+            await self.engine.requests.read_at(voters_key(MESH_SYSTEM), MAJORITY, timeout_ns=REQUEST_TIMEOUT_NS)
         except LevelUnreached:
             return
 
@@ -151,9 +151,9 @@ class Removals:
         engine = self.engine
         ballot = None
         try:
-            ballot = await engine.questions.prepare(REMOVAL_KEY, timeout_ns=REQUEST_TIMEOUT_NS)
+            ballot = await engine.requests.prepare(REMOVAL_KEY, timeout_ns=REQUEST_TIMEOUT_NS)
             target = self._unfinished(voters) or node
-            await engine.questions.take_over(timeout_ns=REQUEST_TIMEOUT_NS)
+            await engine.requests.take_over(timeout_ns=REQUEST_TIMEOUT_NS)
             if not self._is_list(voters):
                 return ballot, ""
             tags: dict[str, PlainValue] = {STAMPS_TAG: ballot.encode() + _FIRST_WRITE}
@@ -161,7 +161,7 @@ class Removals:
             removal = Update(REMOVAL_KEY, [Operation("set", (value,))], is_agreed=True)
             written = engine.replica.apply(removal, wall_ms=self._wall_ms())
             assert written.event is not None
-            await engine.questions.acknowledged(REMOVAL_KEY, written.event, ballot, timeout_ns=REQUEST_TIMEOUT_NS)
+            await engine.requests.acknowledged(REMOVAL_KEY, written.event, ballot, timeout_ns=REQUEST_TIMEOUT_NS)
         except LevelUnreached as error:
             if self._is_list(voters) and not error.is_overtaken:
                 raise
@@ -170,15 +170,15 @@ class Removals:
 
     def _is_list(self, voters: VoterList) -> bool:
         """Returns whether the voter list is unchanged. Responses under two different lists do not form a majority."""
-        return self.engine.replica.voter_list().label == voters.label
+        return self.engine.replica.voter_list().configuration_id == voters.configuration_id
 
     def _unfinished(self, voters: VoterList) -> str:
         """Returns the node whose removal is recorded but was not completed, or "" if there is none."""
         entry = self.engine.replica.read(REMOVAL_KEY)
         match None if entry is None else current(entry.store):
             case [str(url), bytes(data), *_] if url == _REMOVAL_URL:
-                node = data[LABEL_BYTES:].decode()
-                return node if voters.registrations.get(node) == data[:LABEL_BYTES] else ""
+                node = data[CONFIGURATION_ID_BYTES:].decode()
+                return node if voters.registrations.get(node) == data[:CONFIGURATION_ID_BYTES] else ""
         return ""
 
 

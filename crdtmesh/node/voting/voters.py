@@ -66,7 +66,7 @@ class Voters:
         value = view.value() if view is not None else ()
         return sorted(str(name) for name in value) if isinstance(value, list | tuple) else []
 
-    def unheard(self, peers: Iterable[str]) -> set[str]:
+    def undeclared(self, peers: Iterable[str]) -> set[str]:
         """Returns the peers that are on neither the mesh's voter list nor the non-voter list yet."""
         return {*peers} - {*self.of(MESH_SYSTEM)} - self._non_voters()
 

@@ -48,7 +48,7 @@ _STAMPS: Final = STAMPS_TAG.encode()
 class _BootstrapRecord(NamedTuple):
     """The bootstrap record: the first voter, its age (`BootstrapStatus.step`) and its disk tag. Empty if unknown."""
 
-    founder: str = ""
+    first_voter: str = ""
     step: int = 0
     disk_tag: str = ""
 
@@ -71,18 +71,18 @@ class Bootstrap:
         self._recovery = recovery
         self._coordinator = coordinator
 
-    def standing(self) -> BootstrapStatus:
+    def status(self) -> BootstrapStatus:
         """Returns this node's bootstrap status. Complexity: O(1) while the voter list is unchanged."""
         voters = self._voters.of(MESH_SYSTEM)
         if not voters or self._recovery.is_no_majority:
             return NEW
         record = self._read_record()
         # Without a bootstrap record, a single name may be just the part of a longer list that has arrived so far.
-        is_single = voters == {record.founder} and record.step < SEVERAL
+        is_single = voters == {record.first_voter} and record.step < SEVERAL
         return single_node_status(*record) if is_single else BootstrapStatus()
 
     @property
-    def is_founder(self) -> bool:
+    def is_sole_voter(self) -> bool:
         """Whether this node is the only voter, and therefore decides whether its mesh yields."""
         return self._voters.of(MESH_SYSTEM) == {self._kernel.node}
 
@@ -91,7 +91,7 @@ class Bootstrap:
         """Whether this node has received all events of at least one other node, or has counted toward quorum before."""
         return self._recovery.has_first_state
 
-    def found(self, *, wall_ms: int) -> None:
+    def create_mesh(self, *, wall_ms: int) -> None:
         """Makes this node the first voter of a new mesh. The node must not know any voters.
 
         Raises:
@@ -105,13 +105,13 @@ class Bootstrap:
     def loaded(self) -> None:
         """Arms the timer for the next age step if this node is the only voter."""
         record = self._read_record()
-        if record.founder and record.step < LONG_STEP and self.is_founder:
+        if record.first_voter and record.step < LONG_STEP and self.is_sole_voter:
             self._kernel.timers.arm((Timer.AGE, None), self._kernel.now_ns + (_SECOND_NS << record.step))
 
     def grow_older(self) -> None:
         """Records that the time this node has run alone has doubled, unless its disk has failed."""
         record = self._read_record()
-        if self._kernel.read_only_reason is None and self.is_founder and record.step < LONG_STEP:
+        if self._kernel.read_only_reason is None and self.is_sole_voter and record.step < LONG_STEP:
             self._write_record(record.step + 1, record.disk_tag)
             self.loaded()
 
@@ -124,15 +124,17 @@ class Bootstrap:
             return
         voters, record = self._voters.of(MESH_SYSTEM), self._read_record()
         if len(voters) > 1:
-            is_mine = record.founder == self._kernel.node or (not record.founder and self._kernel.node == min(voters))
+            is_mine = record.first_voter == self._kernel.node or (
+                not record.first_voter and self._kernel.node == min(voters)
+            )
             if is_mine and record.step < SEVERAL and self._recovery.is_reconciled:
                 self._write_record(SEVERAL, record.disk_tag)
-        elif not record.founder and self.is_founder and not self._recovery.is_no_majority:
+        elif not record.first_voter and self.is_sole_voter and not self._recovery.is_no_majority:
             self._write_record(LONG_STEP)
 
     # --- yielding
 
-    def give_way(self, *, wall_ms: int) -> int:
+    def dissolve_mesh(self, *, wall_ms: int) -> int:
         """Dissolves this node's single-node mesh, so that it can join another mesh as a new node.
 
         Must be called before a link to the other mesh is up. Calls that wait under a ballot end with `LevelTimeout`.
@@ -208,8 +210,8 @@ class Bootstrap:
     def _read_record(self) -> _BootstrapRecord:
         entry = self._kernel.systems.entry(FOUNDED_KEY)
         match None if entry is None else entry.value():
-            case [str(founder), int(step), str(disk_tag)]:
-                return _BootstrapRecord(founder, step, disk_tag)
+            case [str(first_voter), int(step), str(disk_tag)]:
+                return _BootstrapRecord(first_voter, step, disk_tag)
         return _BootstrapRecord()
 
     def _write_record(self, step: int, disk_tag: str = "") -> None:

@@ -27,7 +27,7 @@ _NEW: Final = "new"
 _INVITED: Final = "invited"
 
 # With the prefix, the step and the separator, the capability is then at most 32 bytes long.
-_FOUNDER_BYTES_MAX: Final = 24
+_FIRST_VOTER_BYTES_MAX: Final = 24
 
 DISK_TAG_CHARS: Final = 8
 
@@ -38,11 +38,11 @@ class BootstrapStatus(NamedTuple):
     Attributes:
         step: the age of a single-node mesh, which has run for about 2**step seconds. Running time is used because a
             machine without a real-time clock can measure it too. Negative if the node belongs to no mesh.
-        founder: for a single-node mesh, the node's name, a dot, and a tag of its disk; otherwise empty.
+        first_voter: for a single-node mesh, the node's name, a dot, and a tag of its disk; otherwise empty.
     """
 
     step: int = SEVERAL
-    founder: str = ""
+    first_voter: str = ""
 
     @property
     def is_new(self) -> bool:
@@ -51,16 +51,16 @@ class BootstrapStatus(NamedTuple):
 
     def yields_to(self, other: "BootstrapStatus") -> bool:
         """Returns whether this mesh must yield to the other mesh. If their steps are equal, the lower name wins."""
-        if self.is_new or other.is_new or self.step == SEVERAL or self.founder == other.founder:
+        if self.is_new or other.is_new or self.step == SEVERAL or self.first_voter == other.first_voter:
             return False
-        return self.step < other.step or (self.step == other.step and self.founder > other.founder)
+        return self.step < other.step or (self.step == other.step and self.first_voter > other.first_voter)
 
     def capabilities(self) -> tuple[str, ...]:
         """Encodes this status as capabilities for a link's hello."""
         if self.step == SEVERAL:
             return ()
         words = {NEW: _NEW, INVITED: _INVITED}
-        return (_CAPABILITY + words.get(self, f"{self.step}={self.founder}"),)
+        return (_CAPABILITY + words.get(self, f"{self.step}={self.first_voter}"),)
 
 
 NEW: Final = BootstrapStatus(-1)
@@ -77,7 +77,7 @@ def single_node_status(name: str, step: int, disk_tag: str) -> BootstrapStatus:
         step: the mesh has run for about 2**step seconds.
         disk_tag: `DISK_TAG_CHARS` characters that distinguish the node's disk from other disks with the same node name.
     """
-    begin = name.encode()[: _FOUNDER_BYTES_MAX - DISK_TAG_CHARS - 1].decode(errors="ignore")
+    begin = name.encode()[: _FIRST_VOTER_BYTES_MAX - DISK_TAG_CHARS - 1].decode(errors="ignore")
     return BootstrapStatus(step, f"{begin}.{disk_tag}")
 
 
@@ -86,9 +86,9 @@ def status_in(capabilities: Iterable[str]) -> BootstrapStatus:
     said = next((each.removeprefix(_CAPABILITY) for each in capabilities if each.startswith(_CAPABILITY)), "")
     if said in (_NEW, _INVITED):
         return NEW if said == _NEW else INVITED
-    step, _, founder = said.partition("=")
+    step, _, first_voter = said.partition("=")
     return (
-        BootstrapStatus(int(step), founder)
-        if founder and step.isdecimal() and int(step) < SEVERAL
+        BootstrapStatus(int(step), first_voter)
+        if first_voter and step.isdecimal() and int(step) < SEVERAL
         else BootstrapStatus()
     )

@@ -88,7 +88,7 @@ class Coordinator:
     ) -> None:
         self._kernel = kernel
         self._registrations = registrations
-        self._label = registrations.label
+        self._configuration_id = registrations.configuration_id
         self._voters = voters
         self._recovery = recovery
         self._ballots = BallotSelection(kernel, voters, promises, rng=rng)
@@ -297,9 +297,9 @@ class Coordinator:
 
     def follow(self) -> None:
         """Restarts all open requests if the voter list has changed. Complexity: O(1) if it has not."""
-        if self._label == self._registrations.label:
+        if self._configuration_id == self._registrations.configuration_id:
             return
-        self._label = self._registrations.label
+        self._configuration_id = self._registrations.configuration_id
         for batch in self._open.values():
             batch.number = self._number(has_no_ballot=batch.has_no_ballot)
             self._at(batch.widen_ns or 0, batch.number)
@@ -518,7 +518,7 @@ class Coordinator:
 
     def _number(self, *, has_no_ballot: bool = False) -> int:
         self._next += 1
-        return quorum_wire.labelled(self._label, self._next, has_no_ballot=has_no_ballot)
+        return quorum_wire.request_number(self._configuration_id, self._next, has_no_ballot=has_no_ballot)
 
     def _at(self, due_ns: int, number: int) -> None:
         self._kernel.timers.arm_by((Timer.LEVEL, number), due_ns)

@@ -284,9 +284,13 @@ class Lease:
         return peer not in self.voters or (asked_ns is not None and self._kernel.now_ns < asked_ns + FRESH_NS)
 
     def _ask_for_marks(self, peer: str, round_number: int) -> None:
-        number = quorum_wire.unlabelled(self._first_number + round_number)
+        number = quorum_wire.plain_request_number(self._first_number + round_number)
         self._kernel.tell(peer, wire.Kind.TELL, body_of(ReplicaTable(), quorum_wire.NUMBER.write, number))
 
     def _targets(self, peer: str, number: int) -> CatchUpTargets | None:
         pull = self._pulls.get(peer)
-        return pull[1] if pull is not None and quorum_wire.unlabelled(self._first_number + pull[0]) == number else None
+        return (
+            pull[1]
+            if pull is not None and quorum_wire.plain_request_number(self._first_number + pull[0]) == number
+            else None
+        )

@@ -46,7 +46,7 @@ from crdtmesh.replication.state.events import EntryName
 NUMBER_MAX: Final = (1 << 60) - 1
 
 # Flags a request number that contains a configuration id. Numbers without an id are below this bit.
-_LABELLED: Final = 1 << 59
+_HAS_CONFIGURATION_ID: Final = 1 << 59
 _COUNTER_BITS: Final = 27
 _WITHOUT_BALLOT: Final = 1 << _COUNTER_BITS - 1
 _COUNTER_MAX: Final = _WITHOUT_BALLOT - 1
@@ -61,28 +61,33 @@ _RESPONSE_MESSAGES_MAX: Final = SYSTEMS_MAX + PROMISES_MAX // PROMISES_PER_MESSA
 CLAIMS_MAX: Final = 65_536
 
 
-def labelled(label: int, counter: int, *, has_no_ballot: bool = False) -> int:
+def request_number(configuration_id: int, counter: int, *, has_no_ballot: bool = False) -> int:
     """Returns a request number made of a configuration id and the low bits of a counter.
 
     `has_no_ballot` marks a request without a ballot for an entry that others may write under a ballot. The flag is part
     of the number so that older voters, which do not know it, still respond.
     """
-    return _LABELLED | label << _COUNTER_BITS | has_no_ballot * _WITHOUT_BALLOT | counter & _COUNTER_MAX
+    return (
+        _HAS_CONFIGURATION_ID
+        | configuration_id << _COUNTER_BITS
+        | has_no_ballot * _WITHOUT_BALLOT
+        | counter & _COUNTER_MAX
+    )
 
 
 def has_no_ballot(number: int) -> bool:
     """Returns whether a voter must refuse this request if it has promised any ballot for the entry."""
-    return bool(number & _LABELLED and number & _WITHOUT_BALLOT)
+    return bool(number & _HAS_CONFIGURATION_ID and number & _WITHOUT_BALLOT)
 
 
-def unlabelled(counter: int) -> int:
+def plain_request_number(counter: int) -> int:
     """Returns a request number without a configuration id, for a request that is valid under any voter list."""
-    return counter & _LABELLED - 1
+    return counter & _HAS_CONFIGURATION_ID - 1
 
 
-def label_of(number: int) -> int | None:
+def configuration_id_of(number: int) -> int | None:
     """Returns the configuration id in a request number, or None if it has none."""
-    return (number & _LABELLED - 1) >> _COUNTER_BITS if number & _LABELLED else None
+    return (number & _HAS_CONFIGURATION_ID - 1) >> _COUNTER_BITS if number & _HAS_CONFIGURATION_ID else None
 
 
 class Claim(NamedTuple):

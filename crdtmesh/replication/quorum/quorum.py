@@ -50,7 +50,7 @@ class Quorum:
         coordinator: sends requests to voters and counts their responses.
         recovery: decides whether this node counts toward quorum.
         lease: says whether this node may start durable work.
-        founding: bootstraps a mesh, and knows which mesh this node belongs to.
+        bootstrap: bootstraps a mesh, and knows which mesh this node belongs to.
         on_flush: for each flush step, the method to call before the commit group is closed.
     """
 
@@ -66,7 +66,7 @@ class Quorum:
         )
         self._voter = Voter(kernel, self.recovery, self._handoff, self.registrations, self.promises)
         self.coordinator = Coordinator(kernel, self.voters, self.recovery, self.registrations, self.promises, rng=rng)
-        self.founding = Bootstrap(kernel, updates, self.voters, self.recovery, self.coordinator)
+        self.bootstrap = Bootstrap(kernel, updates, self.voters, self.recovery, self.coordinator)
         self.lease = Lease(kernel, self.voters, self.recovery, self.coordinator.next_number, number=number ^ _LEASE_BIT)
         self.on_flush: Mapping[FlushStep, Callable[[], None]] = {
             FlushStep.RECOVERY: self._flush_recovery,
@@ -151,7 +151,12 @@ class Quorum:
         majority = needed_of(MAJORITY, voters, self._kernel)
         lost, awaited = self.recovery.lost, self.recovery.awaited
         return VoterList(
-            self.registrations.label, tuple(sorted(voters)), majority, self.registrations.by_name(), lost, awaited
+            self.registrations.configuration_id,
+            tuple(sorted(voters)),
+            majority,
+            self.registrations.by_name(),
+            lost,
+            awaited,
         )
 
     def take_over(self, ticket: Hashable, *, timeout_ns: int, now_ns: int) -> None:
@@ -162,7 +167,7 @@ class Quorum:
     def loaded(self, peers: PeersRow) -> None:
         """Initializes recovery, bootstrap and lease from the state that was loaded from disk."""
         self.recovery.loaded(peers)
-        self.founding.loaded()
+        self.bootstrap.loaded()
         self.lease.loaded()
 
     # --- the disk
@@ -250,7 +255,7 @@ class Quorum:
         self.lease.evaluate()
 
     def _flush_recovery(self) -> None:
-        self.founding.follow()
+        self.bootstrap.follow()
         self.recovery.flush()
 
     def _flush_handoff(self) -> None:

@@ -243,7 +243,7 @@ class Recovery:
 
     def _settle(self) -> None:
         if self._is_whole(self._others()):
-            self._whole = self._registrations.label
+            self._whole = self._registrations.configuration_id
         self._is_reconciled = self._has_history = True
         self._is_new = False
         self._was_alone = not self._others()
@@ -292,11 +292,11 @@ class Recovery:
     def _ask_all(self) -> None:
         """Sends all peers a new request, and discards earlier responses because they do not cover newer events."""
         self._counter += 1
-        is_labelled = self._is_catching_up
+        needs_same_list = self._is_catching_up
         self._number = (
-            quorum_wire.labelled(self._registrations.label, self._counter)
-            if is_labelled
-            else quorum_wire.unlabelled(self._counter)
+            quorum_wire.request_number(self._registrations.configuration_id, self._counter)
+            if needs_same_list
+            else quorum_wire.plain_request_number(self._counter)
         )
         for peers in (self._targets, self._reached, self._uncounted, self._new):
             peers.clear()
@@ -348,7 +348,7 @@ class Recovery:
         targets = self._targets.get(peer)
         if targets is None or told.number != self._number:
             return
-        if quorum_wire.label_of(told.number) is not None and not told.marks:
+        if quorum_wire.configuration_id_of(told.number) is not None and not told.marks:
             self._new.add(peer)
         else:
             targets.end(told.marks)
@@ -383,7 +383,7 @@ class Recovery:
 
         If neither node knows any voters and a node can form a mesh alone, both are new, and the step waits for a list.
         """
-        if not self._has_met and not self._is_catching_up and (self._registrations.label or self._floor > 1):
+        if not self._has_met and not self._is_catching_up and (self._registrations.configuration_id or self._floor > 1):
             self._has_met = True
             self._kernel.due.add(FlushStep.COORDINATOR)
             self._kernel.emit(Reconciled())
@@ -403,11 +403,15 @@ class Recovery:
     def on_tell(self, peer: str, number: int) -> None:
         """Handles TELL: sends the applied set of each shard. A request under another voter list is deferred."""
         self._waiting.pop(peer, None)
-        label, parts, status = quorum_wire.label_of(number), 0, quorum_wire.VoterStatus.COUNTED
-        if label is not None:
+        configuration_id, parts, status = quorum_wire.configuration_id_of(number), 0, quorum_wire.VoterStatus.COUNTED
+        if configuration_id is not None:
             self.follow()
-            is_counted = self._has_history or (label == self.handoff_id and not self._registrations.is_listed)
-            if label != self._registrations.label or not (is_counted or self._is_new or self._is_catching_up):
+            is_counted = self._has_history or (
+                configuration_id == self.handoff_id and not self._registrations.is_listed
+            )
+            if configuration_id != self._registrations.configuration_id or not (
+                is_counted or self._is_new or self._is_catching_up
+            ):
                 self._waiting[peer] = number  # `flush` retries after every relevant change
                 return
             if self._is_new:
@@ -415,7 +419,7 @@ class Recovery:
                 return
             if not is_counted:
                 status = quorum_wire.VoterStatus.UNCOUNTED
-            elif label == self._whole:
+            elif configuration_id == self._whole:
                 status = quorum_wire.VoterStatus.WHOLE
             parts = self._send_promises(peer, number)
         self._send_told(peer, number, parts + self._send_marks(peer, number), status)

@@ -35,7 +35,7 @@ class UnknownVoters:
     def __init__(self, kernel: Kernel, registrations: VoterRegistrations, *, number: int) -> None:
         self._kernel = kernel
         self._registrations = registrations
-        self._number = quorum_wire.unlabelled(number)
+        self._number = quorum_wire.plain_request_number(number)
         self._shard = shard_number(LIST_KEY.key, kernel.systems.shards)
         self._asked: dict[str, CatchUpTargets] = {}
         self._responses: dict[str, CatchUpTargets] = {}

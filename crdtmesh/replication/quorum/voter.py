@@ -57,7 +57,7 @@ class Voter:
         # For each shard with queued requests, its revision when they were last checked.
         self._revisions: dict[Shard, int] = {}
         # The configuration id at the last check of the queued requests. None makes the next flush check all of them.
-        self._label: int | None = None
+        self._configuration_id: int | None = None
 
     def ask(self, peer: str, shard: Shard, request: quorum_wire.Request, *, is_known: bool) -> bool:
         """Responds to a request or queues it. Returns False if it was dropped because the peer's queue is full.
@@ -105,9 +105,12 @@ class Voter:
             return
         self._kernel.due.add(FlushStep.VOTER)
         if not self._recovery.is_reconciled:
-            self._label = None
+            self._configuration_id = None
             return
-        is_news, self._label = self._label != self._registrations.label, self._registrations.label
+        is_news, self._configuration_id = (
+            self._configuration_id != self._registrations.configuration_id,
+            self._registrations.configuration_id,
+        )
         for shard, queued in list(self._queued.items()):
             if is_news or self._revisions.get(shard) != shard.revision:
                 self._revisions[shard] = shard.revision
@@ -121,12 +124,14 @@ class Voter:
 
     def recheck_all(self) -> None:
         """Makes the next `flush` check all queued requests."""
-        self._label = None
+        self._configuration_id = None
 
     def _is_of_another_list(self, peer: str, request: quorum_wire.Request) -> bool:
         """Returns whether the requester would count a response toward a majority of a different voter list."""
-        label, own = quorum_wire.label_of(request.number), self._registrations.label
-        return label != own if label is not None else bool(own) and not self._registrations.has(peer)
+        configuration_id, own = quorum_wire.configuration_id_of(request.number), self._registrations.configuration_id
+        return (
+            configuration_id != own if configuration_id is not None else bool(own) and not self._registrations.has(peer)
+        )
 
     def _respond(self, peer: str, shard: Shard, request: quorum_wire.Request) -> bool:
         if self._is_of_another_list(peer, request):

@@ -77,7 +77,7 @@ class VoterHandoff:
         self._promises = promises
         self._recovery = recovery
         self._counter = number
-        self._label = registrations.label
+        self._configuration_id = registrations.configuration_id
         self._own: _HandoffRequest | None = None
         self._pulls: dict[str, _HandoffRequest] = {}
 
@@ -146,9 +146,9 @@ class VoterHandoff:
 
     def follow(self) -> None:
         """Aborts all handoffs if the voter list has changed. Complexity: O(1) if it has not."""
-        if self._label == self._registrations.label:
+        if self._configuration_id == self._registrations.configuration_id:
             return
-        self._label = self._registrations.label
+        self._configuration_id = self._registrations.configuration_id
         self._recovery.handoff_id = 0
         self._pulls.clear()
         if self._own is not None:
@@ -176,7 +176,7 @@ class VoterHandoff:
 
     def _next(self) -> int:
         self._counter += 1
-        return quorum_wire.labelled(self._registrations.label, self._counter)
+        return quorum_wire.request_number(self._registrations.configuration_id, self._counter)
 
     def _ask_all(self) -> None:
         for peer in self._kernel.outbox.peers:
@@ -199,7 +199,7 @@ class VoterHandoff:
         if own is None or self._acks(own) < self._needed():
             return
         self._own = None
-        self._recovery.handoff_id = self._registrations.label
+        self._recovery.handoff_id = self._registrations.configuration_id
         self._kernel.due.add(FlushStep.RECOVERY)
         self._kernel.timers.cancel((Timer.LEVEL, own.number))
         self._kernel.answer_settled(ReadAt(own.ticket, False, None, 0))

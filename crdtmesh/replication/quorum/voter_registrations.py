@@ -28,7 +28,7 @@ from crdtmesh.replication.update import Update
 from crdtmesh.replication.updates import Updates
 
 # Size of a configuration id. Two different lists collide with probability 2**-32.
-LABEL_BYTES: Final = 4
+CONFIGURATION_ID_BYTES: Final = 4
 
 LIST_KEY: Final = voters_key(MESH_SYSTEM)
 
@@ -40,7 +40,7 @@ class VoterList(NamedTuple):
     """A snapshot of the mesh's voter list, as `status` reports it.
 
     Attributes:
-        label: the configuration id. It is equal on nodes that have the same list, and 0 for an empty list.
+        configuration_id: the configuration id. It is equal on nodes that have the same list, and 0 for an empty list.
         voters: the names, sorted.
         majority: how many voters form a majority.
         registrations: a hash of each voter's registration. It changes if another disk registers under the name.
@@ -48,7 +48,7 @@ class VoterList(NamedTuple):
         awaited: peers that may be voters on another list. This node is new and does not count without them.
     """
 
-    label: int
+    configuration_id: int
     voters: tuple[str, ...]
     majority: int
     registrations: Mapping[str, bytes]
@@ -60,13 +60,23 @@ class VoterRegistrations:
     """This node's view of the mesh's voter list, as of the last `refresh`.
 
     Attributes:
-        label: the configuration id; 0 for an empty list.
+        configuration_id: the configuration id; 0 for an empty list.
         length: the number of names.
         is_listed: whether this node's name is on the list.
         is_foreign: whether another disk has registered this node's name, even if this disk has too.
     """
 
-    __slots__ = ("_element", "_own", "_shard", "_systems", "_version", "is_foreign", "is_listed", "label", "length")
+    __slots__ = (
+        "_element",
+        "_own",
+        "_shard",
+        "_systems",
+        "_version",
+        "configuration_id",
+        "is_foreign",
+        "is_listed",
+        "length",
+    )
 
     def __init__(self, node: str, systems: Systems) -> None:
         self._element = values.encode(node)
@@ -74,7 +84,7 @@ class VoterRegistrations:
         self._shard = shard_number(LIST_KEY.key, systems.shards)
         self._own: frozenset[Registration] = frozenset()
         self._version = 0
-        self.label = 0
+        self.configuration_id = 0
         self.length = 0
         self.is_listed = False
         self.is_foreign = False
@@ -94,7 +104,7 @@ class VoterRegistrations:
             return False
         self._version = version
         registrations = self._registrations()
-        before, self.label = self.label, _label(registrations)
+        before, self.configuration_id = self.configuration_id, _configuration_id(registrations)
         own = registrations.get(self._element, frozenset())
         replica_id = self._systems.clock.replica_id
         self.length = len(registrations)
@@ -102,7 +112,7 @@ class VoterRegistrations:
         self.is_foreign = any(seat not in self._own and seat[0] != replica_id for seat in own)
         if not self.is_foreign:
             self._own = own
-        return self.label != before
+        return self.configuration_id != before
 
     def by_name(self) -> dict[str, bytes]:
         """Returns a hash of each voter's registration. Complexity: O(length)."""
@@ -136,12 +146,12 @@ def register(updates: Updates, node: str, *, wall_ms: int) -> None:
         updates.apply(Update(LIST_KEY, [Operation("add", (node,))]), ticket=None, wall_ms=wall_ms)
 
 
-def _label(registrations: dict[bytes, frozenset[Registration]]) -> int:
+def _configuration_id(registrations: dict[bytes, frozenset[Registration]]) -> int:
     return int.from_bytes(_hash(registrations), "big") if registrations else 0
 
 
 def _hash(registrations: dict[bytes, frozenset[Registration]]) -> bytes:
-    digest = blake2b(digest_size=LABEL_BYTES)
+    digest = blake2b(digest_size=CONFIGURATION_ID_BYTES)
     for name, dots in sorted(registrations.items()):
         digest.update(len(name).to_bytes(4, "big") + name)
         for replica_id, number in sorted(dots):

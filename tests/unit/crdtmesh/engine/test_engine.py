@@ -142,7 +142,7 @@ async def test_other_calls_are_served_while_a_large_update_is_offloaded(
     monkeypatch.setattr(OffloadedUpdate, "work", wait_and_work)
     key, operations = EntryKey("shops", "letter", "JsonDocument"), (Operation("set", (["l"], tuple(range(99)))),)
     update = Update(key, operations)
-    worked_out = asyncio.create_task(bench.engine.questions.work_out(update))
+    worked_out = asyncio.create_task(bench.engine.requests.precompute(update))
     await asyncio.sleep(0)
     try:
         bench.update(5)
@@ -315,7 +315,7 @@ async def test_engine_with_a_failed_disk_stays_idle_while_a_quorum_request_is_op
     bench.engine.persisted(bench.written[-1], "disk full")
     await bench.engine.flushed()
     asking = asyncio.create_task(
-        bench.engine.questions.prepare(EntryKey("shops", "lock", "LWWRegister"), timeout_ns=10**12)
+        bench.engine.requests.prepare(EntryKey("shops", "lock", "LWWRegister"), timeout_ns=10**12)
     )
     await rest()
     turns = bench.engine.counters.turns

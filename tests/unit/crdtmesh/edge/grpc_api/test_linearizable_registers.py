@@ -60,7 +60,7 @@ async def test_page_shows_a_value_only_if_its_ballot_was_not_preempted() -> None
         )
         for key, value in ((SEAT, "anna"), (LIST, ("milk",)))
     ]
-    overtaking = await nodes["b"].questions.prepare(SEAT, timeout_ns=5 * SECOND_NS)
+    overtaking = await nodes["b"].requests.prepare(SEAT, timeout_ns=5 * SECOND_NS)
 
     shown = await confirmed_page(a, pending, page, MAJORITY, timeout_ms=5_000)
 

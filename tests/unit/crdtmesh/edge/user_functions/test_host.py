@@ -33,7 +33,7 @@ class Engine:
     def close_host(self, host: int) -> None:
         self.is_offered = False
 
-    async def take_long(self, host: int, answer: Any) -> None:
+    async def take_large(self, host: int, answer: Any) -> None:
         self.host_answered(host, (answer,), ())
 
     def host_answered(self, host: int, answers: Any, failures: Any) -> None:

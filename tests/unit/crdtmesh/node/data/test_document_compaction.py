@@ -193,7 +193,7 @@ async def test_long_document_is_rewritten_in_a_thread() -> None:
     mesh = Mesh("a", options=ReplicationOptions(offload_bytes_min=300))
     replica, worked_out = mesh["a"].replica, asyncio.Event()
 
-    async def work_out(update: Any) -> None:
+    async def precompute(update: Any) -> None:
         long = replica.begin_long(update, wall_ms=mesh.wall_ms)
         assert long is not None
         long.work()
@@ -202,7 +202,7 @@ async def test_long_document_is_rewritten_in_a_thread() -> None:
 
     timers: list[Callable[[], None]] = []
     rewriting = DocumentCompaction(
-        engine_of(replica, questions=SimpleNamespace(work_out=work_out)),
+        engine_of(replica, requests=SimpleNamespace(precompute=precompute)),
         "a",
         b"key",
         lambda _, timer: timers.append(timer),

@@ -66,7 +66,7 @@ async def test_concurrent_removals_at_two_nodes_are_serialized() -> None:
         engine.hooks.changed = see
 
     places = {"a": "e", "b": "d", "c": "c"}
-    await asyncio.gather(*(removals_at(place, nodes[place]).take_off(gone) for place, gone in places.items()))
+    await asyncio.gather(*(removals_at(place, nodes[place]).remove(gone) for place, gone in places.items()))
 
     await agree(nodes, *"ab")
     lengths = [len(voters) for voters in seen if voters]
@@ -78,28 +78,28 @@ async def test_removal_without_a_majority_leaves_the_list_as_it_is(monkeypatch: 
     nodes = await mesh(*"abc")
     separate(nodes, "a")
     with pytest.raises(LevelUnreached):
-        await removals_at("a", nodes["a"]).take_off("c")
+        await removals_at("a", nodes["a"]).remove("c")
     assert ("a", "b", "c") == nodes["a"].replica.voter_list().voters
 
 
 async def test_last_voter_stays_on_the_list() -> None:
     nodes = await mesh("a")
-    assert [] == await removals_at("a", nodes["a"]).take_off("a")
+    assert [] == await removals_at("a", nodes["a"]).remove("a")
     assert ("a",) == nodes["a"].replica.voter_list().voters
 
 
 async def test_removal_is_refused_until_all_other_voters_are_upgraded() -> None:
     nodes = await mesh(*"abc")
     with pytest.raises(LevelUnreached):
-        await removals_at("a", nodes["a"], older="c").take_off("b")
+        await removals_at("a", nodes["a"], older="c").remove("b")
     assert ("a", "b", "c") == nodes["a"].replica.voter_list().voters
-    assert ["_mesh"] == await removals_at("a", nodes["a"], older="c").take_off("c")
+    assert ["_mesh"] == await removals_at("a", nodes["a"], older="c").remove("c")
     await agree(nodes, *"ab")
 
 
 async def test_one_of_two_voters_leaves_without_confirmation_if_the_other_is_older() -> None:
     nodes = await mesh(*"ab")
-    assert ["_mesh"] == await removals_at("a", nodes["a"], older="b").take_off("a")
+    assert ["_mesh"] == await removals_at("a", nodes["a"], older="b").remove("a")
     await agree(nodes, "b")
 
 
@@ -125,10 +125,10 @@ async def test_recorded_but_unfinished_removal_is_completed_before_the_next(
     nodes = await mesh(*"abcd")
     with monkeypatch.context() as patch:
         patch.setattr(Voters, "remove", lambda *_: [])
-        await removals_at("a", nodes["a"]).take_off("d")
+        await removals_at("a", nodes["a"]).remove("d")
     assert ("a", "b", "c", "d") == nodes["b"].replica.voter_list().voters
 
-    assert ["_mesh"] == await removals_at("b", nodes["b"]).take_off("c")
+    assert ["_mesh"] == await removals_at("b", nodes["b"]).remove("c")
     await agree(nodes, *"ab")
 
 
@@ -136,14 +136,14 @@ async def test_voter_that_confirms_a_removal_has_all_earlier_writes_and_promises
     nodes = await mesh(*"abc")
     separate(nodes, "a")
     nodes["b"].replica.update(LIST, [Operation("add", ("milk",))], ticket=None, wall_ms=1_000)
-    await nodes["b"].questions.read_at(LIST, MAJORITY, timeout_ns=SECOND_NS)
-    ballot = await nodes["b"].questions.prepare(TILL, timeout_ns=SECOND_NS)
+    await nodes["b"].requests.read_at(LIST, MAJORITY, timeout_ns=SECOND_NS)
+    ballot = await nodes["b"].requests.prepare(TILL, timeout_ns=SECOND_NS)
     assert NO_BALLOT == nodes["a"].replica._quorum.promises.of(TILL)
     for one, other in ("ab", "ba"):
         nodes[one].peer_up(other)
     separate(nodes, "c")
 
-    await removals_at("b", nodes["b"]).take_off("c")
+    await removals_at("b", nodes["b"]).remove("c")
 
     read = nodes["a"].replica.read(LIST)
     assert read is not None

@@ -14,7 +14,7 @@ def _replica() -> Replica:
 
 def _founder() -> Replica:
     replica = _replica()
-    replica.founding.found(wall_ms=0)
+    replica.bootstrap.create_mesh(wall_ms=0)
     return replica
 
 
@@ -33,7 +33,7 @@ def test_node_registers_in_systems_that_were_written_before_there_were_voters() 
     voters.changed(LIST.system)
     assert [] == voters.of(LIST.system)
 
-    replica.founding.found(wall_ms=0)
+    replica.bootstrap.create_mesh(wall_ms=0)
     voters.changed(MESH_SYSTEM)
 
     assert ["a"] == voters.of(LIST.system)

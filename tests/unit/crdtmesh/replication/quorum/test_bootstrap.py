@@ -18,15 +18,15 @@ def agreed(person: str, **tags: int) -> Operation:
     return Operation("set", (["url", person.encode(), {**tags, STAMPS_TAG: LATER.encode() + bytes(8)}],))
 
 
-def named(standing: BootstrapStatus) -> tuple[int, str]:
+def named(status: BootstrapStatus) -> tuple[int, str]:
     """How long a node was alone, and its name."""
-    return standing.step, standing.founder.partition(".")[0]
+    return status.step, status.first_voter.partition(".")[0]
 
 
 def founded(names: str = "a") -> Mesh:
     """Nodes of which the first has founded a mesh."""
     mesh = Mesh(names, options=ReplicationOptions(checkpoint_log_rows=1))
-    mesh["a"].replica.founding.found(wall_ms=mesh.wall_ms)
+    mesh["a"].replica.bootstrap.create_mesh(wall_ms=mesh.wall_ms)
     mesh.drain()
     return mesh
 
@@ -34,16 +34,16 @@ def founded(names: str = "a") -> Mesh:
 def test_new_node_counts_toward_quorum_once_it_has_bootstrapped() -> None:
     mesh = Mesh("a")
     replica = mesh["a"].replica
-    assert NEW == replica.founding.standing()
+    assert NEW == replica.bootstrap.status()
     mesh.acknowledge("a", LIST, add("milk"), level="majority", ticket="early")
     mesh.drain()
     assert [] == mesh["a"].committed
 
-    replica.founding.found(wall_ms=mesh.wall_ms)
+    replica.bootstrap.create_mesh(wall_ms=mesh.wall_ms)
     mesh.drain()
 
     assert ["early"] == mesh["a"].committed
-    assert (0, "a") == named(replica.founding.standing())
+    assert (0, "a") == named(replica.bootstrap.status())
 
 
 def test_age_of_a_single_node_grows_in_doubling_steps_and_survives_a_restart() -> None:
@@ -52,11 +52,11 @@ def test_age_of_a_single_node_grows_in_doubling_steps_and_survives_a_restart() -
     for _ in range(7):
         mesh.advance(1)
         mesh.drain()
-        steps.append(mesh["a"].replica.founding.standing().step)
+        steps.append(mesh["a"].replica.bootstrap.status().step)
     assert [1, 1, 2, 2, 2, 2, 3] == steps
 
     mesh.restart("a")
-    assert (3, "a") == named(mesh["a"].replica.founding.standing())
+    assert (3, "a") == named(mesh["a"].replica.bootstrap.status())
 
 
 def test_node_with_a_failed_disk_stops_recording_its_age() -> None:
@@ -70,19 +70,19 @@ def test_node_with_a_failed_disk_stops_recording_its_age() -> None:
     for _ in range(3):  # it would raise, and its driver would stop
         mesh.advance(1)
 
-    assert (0, "a") == named(replica.founding.standing())
+    assert (0, "a") == named(replica.bootstrap.status())
 
 
 def test_mesh_that_had_a_second_voter_never_yields_even_after_that_voter_left() -> None:
     mesh = founded("ab")
     mesh.connect_all()
     mesh.enlist("b")
-    assert BootstrapStatus() == mesh["a"].replica.founding.standing()
+    assert BootstrapStatus() == mesh["a"].replica.bootstrap.status()
 
     mesh.update("a", EntryKey("_mesh", "voters/_mesh", "ORSet"), Operation("remove", ("b",)))
     mesh.drain()
 
-    assert BootstrapStatus() == mesh["a"].replica.founding.standing()
+    assert BootstrapStatus() == mesh["a"].replica.bootstrap.status()
 
 
 def test_yielding_node_keeps_its_values_without_ballots_and_becomes_new() -> None:
@@ -94,14 +94,14 @@ def test_yielding_node_keeps_its_values_without_ballots_and_becomes_new() -> Non
     assert mesh.shard("a", SEAT).entries.packed(0) is not None
     replica = mesh["a"].replica
 
-    assert 1 == replica.founding.give_way(wall_ms=mesh.wall_ms)
+    assert 1 == replica.bootstrap.dissolve_mesh(wall_ms=mesh.wall_ms)
     mesh.drain()
 
     entry = replica.read(SEAT)
     assert entry is not None
     assert ["url", b"bert", {UNTIL_TAG: 10**15}] == list(current(entry.store))
     assert "x" == mesh.value("a", SEAT._replace(key="plain"))
-    assert NEW == replica.founding.standing()
+    assert NEW == replica.bootstrap.status()
     assert not replica.voters("home")
 
 
@@ -113,7 +113,7 @@ def test_yielding_ends_in_flight_writes_and_invalidates_running_turns() -> None:
     view = replica.snapshot(SEAT, is_agreed=True)
     empty = replica.snapshot(SEAT._replace(key="door"), is_agreed=True)
 
-    replica.founding.give_way(wall_ms=mesh.wall_ms)
+    replica.bootstrap.dissolve_mesh(wall_ms=mesh.wall_ms)
     mesh.drain()
 
     assert ["write"] == [event.ticket for event in mesh["a"].of(LevelTimeout)]

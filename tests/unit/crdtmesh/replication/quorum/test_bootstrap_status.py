@@ -36,7 +36,7 @@ def test_node_that_lost_its_disk_yields_to_the_mesh_that_it_had_bootstrapped() -
 
 
 @pytest.mark.parametrize(
-    "standing",
+    "status",
     [
         NEW,
         INVITED,
@@ -45,10 +45,10 @@ def test_node_that_lost_its_disk_yields_to_the_mesh_that_it_had_bootstrapped() -
         single_node_status("ñ" * 64, 25, "01234567"),
     ],
 )
-def test_status_survives_a_round_trip_through_a_hello(standing: BootstrapStatus) -> None:
-    said = standing.capabilities()
+def test_status_survives_a_round_trip_through_a_hello(status: BootstrapStatus) -> None:
+    said = status.capabilities()
     assert all(len(each.encode()) <= CAPABILITY_BYTES_MAX for each in said)
-    assert standing == status_in(("other", *said))
+    assert status == status_in(("other", *said))
 
 
 @pytest.mark.parametrize("said", ["mesh=", "mesh=x=a", "mesh=3", "mesh=-1=a", "mesh=99=a", "mesh=3="])

@@ -230,7 +230,7 @@ def test_voter_is_not_counted_until_its_events_of_the_entry_are_applied() -> Non
 
 def test_node_reconciles_with_the_first_peer_that_it_meets() -> None:
     mesh = Mesh("ab")
-    mesh["a"].replica.founding.found(wall_ms=mesh.wall_ms)
+    mesh["a"].replica.bootstrap.create_mesh(wall_ms=mesh.wall_ms)
     mesh.update("a", LIST, add("milk"))
     mesh["a"].sync()
     assert mesh["a"].replica.is_reconciled, "nobody else is on the lists"
@@ -333,7 +333,7 @@ def test_node_with_its_disk_needs_one_other_to_reconcile() -> None:
 
 def test_lost_catch_up_targets_are_requested_again() -> None:
     mesh = Mesh("ab")
-    mesh["a"].replica.founding.found(wall_ms=mesh.wall_ms)
+    mesh["a"].replica.bootstrap.create_mesh(wall_ms=mesh.wall_ms)
     mesh.update("a", LIST, add("milk"))
     mesh.connect_all()
     for name in "ab":

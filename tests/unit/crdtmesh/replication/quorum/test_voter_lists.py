@@ -200,7 +200,7 @@ def test_removed_older_node_gets_no_response_until_it_is_listed_again() -> None:
     mesh.acknowledge("a", LIST, add("milk"), level="all", ticket="write")
     mesh.settle()
     question = lw.Read(
-        mesh.shard("a", LIST).number, lw.unlabelled(7), EntryName(*LIST[1:]), CausalContext(ReplicaTable())
+        mesh.shard("a", LIST).number, lw.plain_request_number(7), EntryName(*LIST[1:]), CausalContext(ReplicaTable())
     )
     payload = wire.header(wire.Kind.READ, SHARDS_DEFAULT, LIST.system) + body_of(
         ReplicaTable(), lw.READ.write, question
@@ -219,8 +219,8 @@ def test_removed_older_node_gets_no_response_until_it_is_listed_again() -> None:
 
 
 def test_request_number_contains_the_configuration_id() -> None:
-    assert 0xFFFF_FFFF == lw.label_of(lw.labelled(0xFFFF_FFFF, 7))
-    assert 0 == lw.label_of(lw.labelled(0, 1 << 58))
-    assert lw.labelled(1, 7) != lw.labelled(1, 8)
-    assert lw.NUMBER_MAX >= lw.labelled(0xFFFF_FFFF, -1)
-    assert lw.label_of(lw.unlabelled(1 << 59 | 7)) is None
+    assert 0xFFFF_FFFF == lw.configuration_id_of(lw.request_number(0xFFFF_FFFF, 7))
+    assert 0 == lw.configuration_id_of(lw.request_number(0, 1 << 58))
+    assert lw.request_number(1, 7) != lw.request_number(1, 8)
+    assert lw.NUMBER_MAX >= lw.request_number(0xFFFF_FFFF, -1)
+    assert lw.configuration_id_of(lw.plain_request_number(1 << 59 | 7)) is None
