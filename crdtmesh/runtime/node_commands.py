@@ -157,7 +157,7 @@ class Commands:
 
     def _conflict_came(self, turn: Turn, actor: ActorAddress, now_ns: int) -> None:
         """Notifies local hosts that a host on another node has declared their actor differently."""
-        self._conflicts.tell(actor, turn.call[4].decode(errors="replace")[:CONFLICT_CHARS_MAX])
+        self._conflicts.report(actor, turn.call[4].decode(errors="replace")[:CONFLICT_CHARS_MAX])
         self._replies.reply(turn, "", b"")
 
     def tell_conflict(self, conflict: DefinitionConflict, *, now_ns: int) -> None:

@@ -123,7 +123,7 @@ class Runtime:
         try:
             self._conflicts.check(host, definitions)
         except DefinitionConflict as conflict:
-            self._conflicts.tell(conflict.actor, str(conflict))
+            self._conflicts.report(conflict.actor, str(conflict))
             self._commands.tell_conflict(conflict, now_ns=self._kernel.now_ns)
             raise
         self._hosts.declare(definitions)
@@ -405,7 +405,7 @@ class Runtime:
         self._remote_offers.replace(offers)
         self._remote_offers.read_only = read_only
         for actor, _, words in self._conflicts.found(offers):
-            self._conflicts.tell(actor, words)
+            self._conflicts.report(actor, words)
         self._router.names_changed()
         self._channels.names_changed()
         self._channels.offers_changed()
@@ -450,7 +450,7 @@ class Runtime:
             item for item in self._lifecycle.activations if (item.system, item.name) == gone and item.parent
         ]:
             self._scheduler.end(address)
-            self._lifecycle.put_out_idle(address)
+            self._lifecycle.passivate_now(address)
 
     def answered(self, event: TicketEvent) -> None:
         """Handles the outcome of a commit ticket. Tickets that the runtime did not issue are ignored."""
@@ -476,7 +476,7 @@ class Runtime:
         elif isinstance(event, CommitFailed):
             self._replies.commit_failed(ticket, event.reason)
         else:
-            self._replies.level_timeout(ticket, event.acks, event.needed, is_overtaken=event.is_overtaken)
+            self._replies.level_timeout(ticket, event.acks, event.needed, is_preempted=event.is_overtaken)
             self._in_doubt_writes.take(now_ns=now_ns)
             self._do_again()
 
@@ -513,7 +513,7 @@ class Runtime:
 
     def give_way(self) -> None:
         """Releases all ballots and fails in-doubt writes, because this node is about to yield to another mesh."""
-        self._in_doubt_writes.give_up()
+        self._in_doubt_writes.fail_all()
         self._lifecycle.ask_again()
 
     def keep_calls(self, *, are_kept: bool, is_work_kept: bool) -> None:
@@ -575,7 +575,7 @@ class Runtime:
     def _go_on(self) -> None:
         """Carries out the calls, messages and jobs that finished turns have asked for."""
         self._kernel.lease.notify()
-        if self._replies.carrying:
+        if self._replies.awaiting_relay:
             self._moving_out.run(now_ns=self._kernel.now_ns)
             self._in_doubt_writes.take(now_ns=self._kernel.now_ns)
         self._workflows.run(now_ns=self._kernel.now_ns)
@@ -591,7 +591,7 @@ class Runtime:
         if now_ns >= turns.deadlines.first_ns:
             self._router.expire(now_ns=now_ns)
         if now_ns >= turns.overdue.first_ns:
-            self._lifecycle.give_up(now_ns=now_ns)
+            self._lifecycle.abandon_overdue(now_ns=now_ns)
         if now_ns >= self._kernel.timers.due_ns:
             self._duties.work_off(now_ns)
         if wall_ms >= scheduler.due_ms:

@@ -156,7 +156,7 @@ class Parts:
         )
         kernel.takers.update(
             {
-                Need.PLACE: (self.router.place_anew,),
+                Need.PLACE: (self.router.place_one_again,),
                 Need.LATER: (self.scheduler.schedule,),
                 Need.SUBMIT: (submissions.submit,),
                 Need.COMMAND: (self.commands.take,),

@@ -63,7 +63,7 @@ def hand_over_without_draining(patch: Patch) -> None:
         activation.host.turn_count -= len(activation.in_flight)
         activation.happen(LifecycleEvent.REDEFINED)
         activation.happen(LifecycleEvent.DRAINED)
-        self._put_out(activation)
+        self._deactivate(activation)
         self._place_again(turns, now_ns)
 
     patch.setattr(Lifecycle, "_move", move)

@@ -45,7 +45,7 @@ def show_the_latest_by_the_clock(patch: Patch) -> None:
 
 def lose_what_was_written_before_the_agreement(patch: Patch) -> None:
     """A plain write whose node had not heard of the agreement is made again, by agreement."""
-    patch.setattr(RegisterUpdates, "_make_again", lambda self, activation, wall_ms: None)
+    patch.setattr(RegisterUpdates, "_repropose", lambda self, activation, wall_ms: None)
 
 
 def watch_the_latest_by_the_clock(patch: Patch) -> None:
@@ -113,7 +113,7 @@ def deny_what_was_refused(patch: Patch) -> None:
 
     def take(self: InDoubtWrites, *, now_ns: int) -> None:
         del now_ns
-        doubtful, self._replies.doubtful = self._replies.doubtful, []
+        doubtful, self._replies.in_doubt = self._replies.in_doubt, []
         for turn in doubtful:
             self._replies.fail(turn, ErrorCode.PEER_LOST, Outcome.NOT_APPLIED, "")
 
@@ -124,9 +124,9 @@ def write_on_after_a_later_ballot(patch: Patch) -> None:
     """Rule `stop`: an activation that has seen a write of a higher ballot writes only under a new one."""
 
     def account(self: Activation, touched: Any, version: int) -> None:
-        has_news = self.claim.has_news
+        has_news = self.claim.needs_reload
         original(self, touched, version)
-        self.claim.has_news = has_news
+        self.claim.needs_reload = has_news
 
     original = Activation.account
     patch.setattr(Activation, "account", account)

@@ -20,7 +20,7 @@ def take_events_as_they_come(patch: Patch) -> None:
         del self, activation, turn, told, now_ns, wall_ms
         return False
 
-    patch.setattr(StateAccess, "_has_taken", has_taken)
+    patch.setattr(StateAccess, "_screen_delivery", has_taken)
 
 
 def store_offsets_under_method_names(patch: Patch) -> None:

@@ -45,7 +45,7 @@ def keep_calls_before_their_turn_counts(patch: Patch) -> None:
     """Only what a majority has confirmed is moved out."""
 
     def write(replica: Replica, activation: Activation, state: OpaqueState, history: Lineage, **given: Any) -> Any:
-        return write_state(replica, activation, state, history, **given, moved=history.calls)
+        return write_state(replica, activation, state, history, **given, relayed=history.calls)
 
     patch.setattr(results, "write_state", write)
 
@@ -83,7 +83,7 @@ def answer_before_calls_are_moved_out(patch: Patch) -> None:
 
     def run(self: OutboxRelay, *, now_ns: int) -> None:
         del now_ns
-        turns, self._replies.carrying = self._replies.carrying, []
+        turns, self._replies.awaiting_relay = self._replies.awaiting_relay, []
         for turn in turns:  # the next turn of the actor takes along what this one has left
             assert turn.activation is not None
             self._move(turn.activation, confirmed.get(turn.activation, set()))

@@ -25,7 +25,7 @@ def stop_in_the_middle_of_a_turn(patch: Patch) -> None:
             activation.host.turn_count -= len(activation.in_flight)
             activation.happen(LifecycleEvent.REDEFINED)
             activation.happen(LifecycleEvent.DRAINED)
-            self._lifecycle._put_out(activation)
+            self._lifecycle._deactivate(activation)
         original(self, turn, address, now_ns)
 
     original = Commands._stop_here

@@ -89,7 +89,7 @@ MARKS: Final[dict[str, Mark]] = {
         Replies, Replies.fail, lambda self, arguments, result: arguments[1] is ErrorCode.TIMEOUT
     ),
     "runtime lost a host": Mark(Lifecycle, Lifecycle.host_lost),
-    "runtime put an actor out of memory": Mark(Lifecycle, Lifecycle._put_out),
+    "runtime put an actor out of memory": Mark(Lifecycle, Lifecycle._deactivate),
     "runtime refused a call for a full mailbox": Mark(
         Replies, Replies.fail, lambda self, arguments, result: arguments[1] is ErrorCode.MAILBOX_FULL
     ),

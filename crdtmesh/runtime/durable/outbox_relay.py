@@ -41,7 +41,7 @@ class OutboxRelay:
 
     def run(self, *, now_ns: int) -> None:
         """Relays the newly confirmed calls, and releases the replies of turns that did not request any of them."""
-        turns, self._replies.carrying = self._replies.carrying, []
+        turns, self._replies.awaiting_relay = self._replies.awaiting_relay, []
         confirmed: dict[Activation, set[str]] = {}
         for turn in turns:
             assert turn.activation is not None
@@ -57,7 +57,7 @@ class OutboxRelay:
                 turn.run = None
                 self._replies.hold_seen(turn.activation, turn, turn.type_url, turn.payload, now_ns=now_ns)
             else:
-                self._replies.doubtful.append(turn)
+                self._replies.in_doubt.append(turn)
 
     def _move(self, activation: Activation, names: set[str]) -> bool:
         """Moves these calls to companion entries. Returns False if the activation was preempted or a write failed."""

@@ -130,11 +130,11 @@ class Publishing:
         if broadcast.is_kept and not self.is_ready:
             return False
         results, workflow = self._turns.results, Workflow((), broadcast, None)
-        if (problem := results.left.refusal(turn, workflow)) is not None:
+        if (problem := results.outbox.refusal(turn, workflow)) is not None:
             code = ErrorCode.INVALID_REQUEST if problem[0] is ErrorCode.INVALID_OPERATION else problem[0]
             self._replies.fail(turn, code, Outcome.NOT_APPLIED, problem[1])
         else:
-            turn.workflow = results.left.take_stateless(turn, workflow)
+            turn.workflow = results.outbox.take_stateless(turn, workflow)
             results.store_and_reply(turn, "", b"")
         return True
 

@@ -172,7 +172,7 @@ class WorkflowRunner:
         turn = self._caller.calls.get(number)
         if turn is None or turn.phase is not TurnPhase.QUEUED:
             return False
-        turn.is_unheard = False
+        turn.is_one_way = False
         self._router.cancel(self._caller, (number,))
         self._done.pop(number, None)
         self._reads.pop(number, None)

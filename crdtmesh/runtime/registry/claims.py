@@ -44,14 +44,14 @@ class Claim:
         "ballot",
         "ballot_bytes",
         "fresh_until_ns",
-        "has_news",
         "is_agreed",
         "is_refused",
-        "overtaken",
+        "needs_reload",
+        "preemptions",
         "seen_until_ns",
         "stamp",
-        "told_ns",
         "write_count",
+        "write_sent_ns",
     )
 
     def __init__(self, *, asks_majority: bool) -> None:
@@ -60,29 +60,29 @@ class Claim:
         self.ballot_bytes = b""
         self.stamp = NO_STAMP
         self.write_count = 0
-        self.has_news = False
-        self.overtaken = 0
+        self.needs_reload = False
+        self.preemptions = 0
         self.is_refused = False
-        self.asked_ns = self.told_ns = 0
+        self.asked_ns = self.write_sent_ns = 0
 
     def is_fresh(self, now_ns: int) -> bool:
         """Whether the activation may go on without asking a majority."""
-        return self.fresh_until_ns > now_ns and not self.has_news
+        return self.fresh_until_ns > now_ns and not self.needs_reload
 
     def changed(self) -> None:
         """Somebody else changed the entry."""
-        self.has_news = self.is_agreed
+        self.needs_reload = self.is_agreed
 
     def wrote(self, written: bytes) -> None:
         """The activation changed the entry, by a write with this stamp."""
         self.stamp = written
         self.write_count += 1
         if self.write_count >= WRITES_MAX and self.is_agreed:
-            self.has_news = True
+            self.needs_reload = True
 
     def promised(self, ballot: Ballot) -> bool:
         """A majority has promised a ballot; whether it is a new one, under which nothing was written yet."""
-        self.has_news = False
+        self.needs_reload = False
         if ballot == self.ballot:
             return False
         self.ballot, self.is_agreed = ballot, ballot is not NO_BALLOT
@@ -94,8 +94,8 @@ class Claim:
 
     def refused(self) -> None:
         """Others took a higher ballot before a write was confirmed; their own write may have come before this."""
-        self.overtaken += not self.is_refused
-        self.is_refused = self.has_news = True
+        self.preemptions += not self.is_refused
+        self.is_refused = self.needs_reload = True
 
     def confirm(self, asked_ns: int, at_ns: int = 0) -> None:
         """A majority had the state, and no newer one, after it was asked; the answer may count from when it came."""

@@ -29,7 +29,7 @@ class Conflicts:
         self._remote_offers = instances.remote_offers
         self._known: set[Conflict] = set()
 
-    def tell(self, actor: ActorAddress, message: str) -> None:
+    def report(self, actor: ActorAddress, message: str) -> None:
         """Tells the driver of a conflict, and which of the hosts here it concerns."""
         hosts = tuple(host for host, _ in self._hosts.declared(actor))
         self._kernel.emit(DefinitionsConflict(actor, hosts, message))
@@ -48,13 +48,13 @@ class Conflicts:
             address = definition.address
             for other, known in self._hosts.declared(address):
                 if other != host and meaning(known) != meaning(definition):
-                    words = _words(definition, _described(known), "a host of this node")
-                    raise DefinitionConflict(words, actor=address)
+                    message = _conflict_message(definition, _described(known), "a host of this node")
+                    raise DefinitionConflict(message, actor=address)
             offer = self._remote_offers.offer(address)
             if offer is not None and _meaning_of_offer(offer) != meaning(definition):
                 nodes = self._remote_offers.nodes(address)
-                words = _words(definition, _described_offer(offer), f"node {nodes[0]}")
-                raise DefinitionConflict(words, actor=address, nodes=nodes)
+                message = _conflict_message(definition, _described_offer(offer), f"node {nodes[0]}")
+                raise DefinitionConflict(message, actor=address, nodes=nodes)
 
     def found(self, offers: Mapping[str, Offers]) -> list[tuple[ActorAddress, str, str]]:
         """Contradictions with other nodes that are new: the actor, the node, and words. Complexity: O(offers)."""
@@ -68,7 +68,7 @@ class Conflicts:
                 conflict = (offer.address, node)
                 now.add(conflict)
                 if conflict not in self._known:
-                    new.append((*conflict, _words(own, _described_offer(offer), f"node {node}")))
+                    new.append((*conflict, _conflict_message(own, _described_offer(offer), f"node {node}")))
         self._known = now
         return new
 
@@ -83,7 +83,7 @@ def _meaning_of_offer(offer: ActorOffer) -> tuple[bool, StateKind, str]:
     return offer.kind is Kind.UNNAMED, offer.state, type_name
 
 
-def _words(definition: ActorDefinition, known: str, where: str) -> str:
+def _conflict_message(definition: ActorDefinition, known: str, where: str) -> str:
     return (
         f"actor {definition.address}: {known} expected, as {where} has it, got {_described(definition)}; stop the "
         f"hosts that declare it so first, or name it otherwise"

@@ -34,7 +34,7 @@ class TurnPhase(enum.Enum):
 
     QUEUED = enum.auto()
     DISPATCHED = enum.auto()
-    RIDING = enum.auto()
+    READ_PENDING = enum.auto()
     HELD = enum.auto()
     DONE = enum.auto()
 

@@ -100,7 +100,7 @@ class Turn:
     phase = TurnPhase.QUEUED
     activation: "Activation | None" = None
     peer: "Peer | None" = None
-    is_unheard = False
+    is_one_way = False
     is_void = False
     has_written = False
     type_url = ""
@@ -115,12 +115,12 @@ class Turn:
     tried: tuple[str, ...] = ()
     place_until_ns = 0
     stamp = NO_STAMP
-    looked_ns = 0
+    read_check_ns = 0
     ballots: Mapping["EntryKey", "Ballot"] = MappingProxyType({})
-    left: "tuple[DurableCall, ...]" = ()
+    outbox_calls: "tuple[DurableCall, ...]" = ()
     carried: "tuple[DurableCall, ...]" = ()
     answer = NO_ANSWER
-    long: "Update | None" = None
+    large_update: "Update | None" = None
     shown: "tuple[UnconfirmedEvents | UnconfirmedOffsets | UnconfirmedRows, ...]" = ()
 
     def __init__(self, number: int, caller: Caller | None, call: CallTuple, deadline_ns: int) -> None:
@@ -138,7 +138,7 @@ class Turn:
     @property
     def is_read_only_call(self) -> bool:
         """Whether it left all as it was, and did so under no operation id before."""
-        return self.looked_ns > 0 and not self.operation_id
+        return self.read_check_ns > 0 and not self.operation_id
 
     @property
     def is_clients_own(self) -> bool:
@@ -150,7 +150,7 @@ class Turn:
     @property
     def is_due(self) -> bool:
         """Whether it is to be made: its caller waits, or nobody ever did."""
-        return self.caller is not None or self.is_unheard
+        return self.caller is not None or self.is_one_way
 
 
 class Activation:
@@ -187,6 +187,7 @@ class Activation:
     """
 
     __slots__ = (
+        "archive",
         "asks_majority",
         "claim",
         "copy_version",
@@ -200,9 +201,8 @@ class Activation:
         "latest",
         "mailbox",
         "memory",
-        "moving",
+        "offsets",
         "phase",
-        "places",
         "resolved_version",
         "resolves",
         "revised_ms",
@@ -239,8 +239,8 @@ class Activation:
         self.asks_majority = is_opaque and level is not None and not level.is_local
         self.claim = Claim(asks_majority=self.asks_majority)
         self.inside: tuple[DurableCall, ...] = ()
-        self.moving: ArchiveProgress | None = None
-        self.places: OffsetProgress | None = None
+        self.archive: ArchiveProgress | None = None
+        self.offsets: OffsetProgress | None = None
         self.rows: RowProgress | None = None
         self.latest: tuple[int, OpaqueState, Lineage] | None = None
         self.late_answers: tuple[tuple[int, str, bytes, Operations], ...] = ()
@@ -280,7 +280,7 @@ class Activation:
             self.touched = None
         self.seen_version = version
 
-    def note_copy(self, version: int) -> None:
+    def record_copy(self, version: int) -> None:
         """The host's copy is being made equal to the entry at this version."""
         self.copy_version = self.seen_version = version
         self.touched = set()
@@ -298,12 +298,12 @@ class Activation:
     @property
     def shown(self) -> "tuple[UnconfirmedEvents | UnconfirmedOffsets | UnconfirmedRows, ...]":
         """How far its own events, and those that it follows, are as of its latest write."""
-        if self.places is None and self.rows is None:
-            return () if self.moving is None else (self.moving.latest,)
-        return tuple([each.latest for each in (self.moving, self.places, self.rows) if each is not None])
+        if self.offsets is None and self.rows is None:
+            return () if self.archive is None else (self.archive.latest,)
+        return tuple([each.latest for each in (self.archive, self.offsets, self.rows) if each is not None])
 
     @property
-    def is_overtaken(self) -> bool:
+    def is_preempted(self) -> bool:
         """Its turns in flight work on a state that somebody else has changed meanwhile."""
         return self.claim.is_agreed and self.view is not None and self.view.is_detached
 

@@ -74,7 +74,7 @@ class Lifecycle:
 
     def activate(self, definition: ActorDefinition, host: Host, *, now_ns: int) -> Activation | None:
         """Brings an actor into memory; None when the node is at its bound and all that it holds is busy."""
-        if len(self.activations) >= self._activations_max and not self.make_room(1, now_ns=now_ns):
+        if len(self.activations) >= self._activations_max and not self.evict(1, now_ns=now_ns):
             return None
         if definition.address.parent:
             self._remember(definition.address)
@@ -87,7 +87,7 @@ class Lifecycle:
         waiting = [] if kept is None else list(kept.mailbox)
         if kept is not None:
             kept.happen(LifecycleEvent.HOST_LOST)
-            self._put_out(kept)
+            self._deactivate(kept)
         self._begin(activation, now_ns)
         self.activations[definition.address] = activation
         host.activations[definition.address] = activation
@@ -121,7 +121,7 @@ class Lifecycle:
 
         It gives way to one with a host. None when the node is at its bound.
         """
-        if len(self.by_key) >= self._activations_max and not self.make_room(1, now_ns=now_ns):
+        if len(self.by_key) >= self._activations_max and not self.evict(1, now_ns=now_ns):
             return None
         definition = ActorDefinition(address=address_of(key.system, key.key), is_stateful=True)
         activation = Activation(definition, self._nobody, now_ns=now_ns)
@@ -194,7 +194,7 @@ class Lifecycle:
         activation.happen(LifecycleEvent.LOAD_FAILED)
         for turn in list(activation.mailbox):
             self._replies.fail(turn, problem[0], Outcome.NOT_APPLIED, problem[1])
-        self._put_out(activation)
+        self._deactivate(activation)
 
     # --- move
 
@@ -261,7 +261,7 @@ class Lifecycle:
             if activation.phase is Phase.DRAINING and not activation.in_flight:
                 waiting = list(activation.mailbox)
                 activation.happen(LifecycleEvent.DRAINED)
-                self._put_out(activation)
+                self._deactivate(activation)
                 self._place_again(waiting, now_ns)
 
     # --- end
@@ -279,7 +279,7 @@ class Lifecycle:
         """Ends an activation whose turns in flight are lost; gives the calls that waited behind them."""
         waiting: list[Turn] = []
         for turn in activation.in_flight:
-            if turn.phase is TurnPhase.RIDING:
+            if turn.phase is TurnPhase.READ_PENDING:
                 waiting.append(turn)
             else:
                 activation.host.turn_count -= 1
@@ -287,10 +287,10 @@ class Lifecycle:
                 self._replies.fail(turn, ErrorCode.HOST_LOST, Outcome.UNKNOWN, message)
         waiting.extend(activation.mailbox)
         activation.happen(LifecycleEvent.HOST_LOST)
-        self._put_out(activation)
+        self._deactivate(activation)
         return waiting
 
-    def give_up(self, *, now_ns: int) -> None:
+    def abandon_overdue(self, *, now_ns: int) -> None:
         """Gives up turns that their hosts have not ended long after their deadline; their actors begin anew.
 
         A handler that can't be stopped, or an answer that a host has lost, would hold an actor for ever. A later
@@ -320,7 +320,7 @@ class Lifecycle:
         for turn in turns:
             self._kernel.pass_on(Need.PLACE, turn, now_ns)
 
-    def _put_out(self, activation: Activation) -> None:
+    def _deactivate(self, activation: Activation) -> None:
         """Takes an activation out of memory; nothing of it is in flight any more."""
         address, host = activation.definition.address, activation.host
         activation.mailbox.clear()
@@ -331,14 +331,14 @@ class Lifecycle:
         if host is self._nobody:
             return
         if host.activations.get(address) is not activation:
-            self._put_out_apart(activation)
+            self._deactivate_apart(activation)
             return
         if self.activations.get(address) is activation:
             del self.activations[address]
         del host.activations[address]
         self._turns.columns(host).released.append(address)
 
-    def _put_out_apart(self, activation: Activation) -> None:
+    def _deactivate_apart(self, activation: Activation) -> None:
         """The one turn of an activation has ended that went on beside others: the next one may have its place."""
         address, host = activation.definition.address, activation.host
         for kind in [kind for kind, beside in host.apart.items() if activation in beside]:
@@ -349,19 +349,19 @@ class Lifecycle:
         if main is not None and main.mailbox:
             self._turns.pump(main, now_ns=self._kernel.now_ns)
 
-    def put_out_idle(self, address: ActorAddress) -> bool:
+    def passivate_now(self, address: ActorAddress) -> bool:
         """Takes an activation out of memory now, unless it has something to do; whether it did."""
         activation = self.activations.get(address)
-        return activation is not None and self._put_out_if_idle(activation)
+        return activation is not None and self._passivate_if_idle(activation)
 
-    def _put_out_if_idle(self, activation: Activation) -> bool:
+    def _passivate_if_idle(self, activation: Activation) -> bool:
         if activation.phase is not Phase.ACTIVE or not activation.is_idle:
             return False
         activation.happen(LifecycleEvent.IDLE)
-        self._put_out(activation)
+        self._deactivate(activation)
         return True
 
-    def make_room(self, wanted: int, *, now_ns: int) -> int:
+    def evict(self, wanted: int, *, now_ns: int) -> int:
         """Puts idle activations out of memory before their time, those first that would be put out first anyway.
 
         Returns:
@@ -379,7 +379,7 @@ class Lifecycle:
             if activation.idle_deadline_ns > deadline_ns:
                 # It was used since: its place in the order is another one.
                 heappush(idle, (activation.idle_deadline_ns, order, activation))
-            elif self._put_out_if_idle(activation):
+            elif self._passivate_if_idle(activation):
                 made += 1
             else:
                 later_ns = max(deadline_ns, now_ns + activation.definition.idle_timeout_ns // 2)
@@ -391,7 +391,7 @@ class Lifecycle:
 
     def relieve(self, *, now_ns: int) -> int:
         """Puts a part of the actors out of memory, the longest idle ones first; how many it found."""
-        return self.make_room(-(-len(self.activations) // EVICTION_DIVISOR), now_ns=now_ns)
+        return self.evict(-(-len(self.activations) // EVICTION_DIVISOR), now_ns=now_ns)
 
     def passivate(self, *, now_ns: int) -> None:
         """Puts activations out of memory that were idle for their timeout. Complexity: O(log n) for each due."""
@@ -400,7 +400,7 @@ class Lifecycle:
             _, order, activation = heappop(idle)
             if activation.phase is Phase.COLD:
                 continue
-            if activation.idle_deadline_ns <= now_ns and self._put_out_if_idle(activation):
+            if activation.idle_deadline_ns <= now_ns and self._passivate_if_idle(activation):
                 continue
             # Busy for longer than its timeout: look again after half of it.
             later_ns = max(activation.idle_deadline_ns, now_ns + activation.definition.idle_timeout_ns // 2)

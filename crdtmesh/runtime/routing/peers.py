@@ -141,7 +141,7 @@ class PeerCalls:
             turn = peer.sent.pop(number, None)
             if turn is not None:
                 self._replies.reply(turn, type_url, payload)
-        for number, code, outcome, words, _ in message.failures:
+        for number, code, outcome, reason, _ in message.failures:
             turn = peer.sent.pop(number, None)
             if turn is None:
                 continue
@@ -150,7 +150,7 @@ class PeerCalls:
                 turn.tried = (*turn.tried, peer.name)
                 moved.append(turn)
             else:
-                self._replies.fail(turn, code, outcome, words)
+                self._replies.fail(turn, code, outcome, reason)
         return moved
 
     def refused(self, message: ToPeer) -> None:
@@ -159,8 +159,8 @@ class PeerCalls:
         for number in message.calls:
             turn = None if peer is None else peer.sent.pop(number, None)
             if turn is not None:
-                words = f"the link to {message.peer} takes no more; call later, or send less"
-                self._replies.fail(turn, ErrorCode.MAILBOX_FULL, Outcome.NOT_APPLIED, words)
+                reason = f"the link to {message.peer} takes no more; call later, or send less"
+                self._replies.fail(turn, ErrorCode.MAILBOX_FULL, Outcome.NOT_APPLIED, reason)
 
     # --- out
 
@@ -186,7 +186,7 @@ class PeerCalls:
 def _outgoing(turn: Turn, now_ns: int) -> CallTuple:
     """The call as the peer is told it: by our number, with the time that is left."""
     _, address, action, type_url, payload, _, extra = turn.call
-    timeout_ms = ONE_WAY_TIMEOUT_MS if turn.is_unheard else max(1, (turn.deadline_ns - now_ns) // MS_NS)
+    timeout_ms = ONE_WAY_TIMEOUT_MS if turn.is_one_way else max(1, (turn.deadline_ns - now_ns) // MS_NS)
     return turn.number, address, action, type_url, payload, timeout_ms, extra
 
 

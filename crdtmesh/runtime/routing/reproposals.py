@@ -22,9 +22,9 @@ from crdtmesh.runtime.turns.dispatch import Turns
 _SECOND_NS: Final = 1_000_000_000
 
 # Of one try, and until the next one.
-_TRY_NS: Final = 5 * _SECOND_NS
+_ATTEMPT_NS: Final = 5 * _SECOND_NS
 
-_OTHERS_NS: Final = 10 * _SECOND_NS
+_FALLBACK_DELAY_NS: Final = 10 * _SECOND_NS
 
 
 class Reproposals:
@@ -46,7 +46,7 @@ class Reproposals:
         cell = None if entry is None else unheard(entry.store)
         if cell is not None:
             is_own = cell[1] == self._replica.replica_id
-            due_ns = self._due_ns[key] = now_ns if is_own else now_ns + _OTHERS_NS
+            due_ns = self._due_ns[key] = now_ns if is_own else now_ns + _FALLBACK_DELAY_NS
             self._kernel.timers.arm_by(TimedTask.REPEAT, due_ns)
 
     def tick(self, *, now_ns: int) -> None:
@@ -56,11 +56,11 @@ class Reproposals:
             if entry is None or unheard(entry.store) is None:
                 del self._due_ns[key]
                 continue
-            self._due_ns[key] = now_ns + _TRY_NS
+            self._due_ns[key] = now_ns + _ATTEMPT_NS
             number = next(self._turns.numbers)
             call = (number, address_of(key.system, key.key), "", "", b"", 0, None)
-            turn = self._kernel.live[number] = Turn(number, None, call, now_ns + _TRY_NS)
-            turn.kind, turn.is_unheard = TurnKind.UPDATE, True
+            turn = self._kernel.live[number] = Turn(number, None, call, now_ns + _ATTEMPT_NS)
+            turn.kind, turn.is_one_way = TurnKind.UPDATE, True
             turn.update = Update(key, (), wants_value=False)  # it changes nothing but what it finds
             self._router.place_update(turn, turn.update, now_ns=now_ns)
 

@@ -124,7 +124,7 @@ class Router:
         number = next(self._numbers)
         turn = Turn(number, caller, call, now_ns + timeout_ms * MS_NS)
         if call[5] == ONE_WAY_TIMEOUT_MS:
-            turn.is_unheard = True
+            turn.is_one_way = True
         if terms is not None:
             turn.write_level = level_in(terms.metadata, WRITE_LEVEL_METADATA)
             turn.operation_id = terms.metadata.get(OPERATION_METADATA, "")
@@ -146,7 +146,7 @@ class Router:
     def enqueue(self, activation: Activation, turn: Turn, *, now_ns: int) -> None:
         """Puts a turn into an actor's mailbox, and hands out the turns that can go."""
         count = len(activation.mailbox)
-        if count >= self._options.mailbox_max and not (_is_untold(turn) and count < self._options.unheard_max):
+        if count >= self._options.mailbox_max and not (_is_refusal_silent(turn) and count < self._options.unheard_max):
             message = f"{count} calls wait for actor {activation.definition.address} (mailbox_max); call later"
             self._replies.fail(turn, ErrorCode.MAILBOX_FULL, Outcome.NOT_APPLIED, message)
             return
@@ -171,7 +171,7 @@ class Router:
         address = address_of(update.key.system, update.key.key)
         turn = self.admit(caller, (number, address, "", "", b"", update.timeout_ms, None), now_ns=now_ns)
         if turn is not None:
-            turn.kind, turn.update, turn.left = TurnKind.UPDATE, update, left
+            turn.kind, turn.update, turn.outbox_calls = TurnKind.UPDATE, update, left
             turn.operation_id, turn.write_level = update.operation_id, update.level
             self.place_update(turn, update, now_ns=now_ns)
 
@@ -183,7 +183,7 @@ class Router:
             if busy is not None and busy.in_flight:
                 activation = busy
         keys = self._turns.own_work.agreed_keys(update)
-        if update.only_looks and self._is_left_to_owner(turn, is_agreed=bool(keys)):
+        if update.only_looks and self._defers_to_owner(turn, is_agreed=bool(keys)):
             return
         agreed: list[Activation] = []
         for each in keys:
@@ -200,7 +200,7 @@ class Router:
         else:
             self.enqueue(activation, turn, now_ns=now_ns)
 
-    def _is_left_to_owner(self, turn: Turn, *, is_agreed: bool) -> bool:
+    def _defers_to_owner(self, turn: Turn, *, is_agreed: bool) -> bool:
         """Sends a look at an actor's opaque state to the actor's owner; False where it is for this node to answer.
 
         Readers look when nobody confirms a value, most often since an activation has just begun and not written yet. A
@@ -209,8 +209,8 @@ class Router:
         caller, address = turn.caller, turn.call[1]
         if caller is not None and caller.peer is not None:
             if not is_agreed:
-                words = f"node {self._placement.node} has not got the state of actor {address} yet"
-                self._replies.fail(turn, ErrorCode.NO_HOST, Outcome.NOT_APPLIED, words)
+                message = f"node {self._placement.node} has not got the state of actor {address} yet"
+                self._replies.fail(turn, ErrorCode.NO_HOST, Outcome.NOT_APPLIED, message)
             return not is_agreed
         if caller is None or turn.tried or not is_agreed or not self._kernel.keeps_work:
             return False
@@ -399,14 +399,14 @@ class Router:
         """Why an actor can't be called at a node of the caller's choice; None where it can."""
         offer = self._hosts.definition(address) or self._remote_offers.offer(address)
         if offer is not None and offer.state is StateKind.OPAQUE:
-            words = f"actor {address} has an opaque state, which lives at one place; call it without naming a node"
-            return ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, words
+            message = f"actor {address} has an opaque state, which lives at one place; call it without naming a node"
+            return ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message
         own = [self._placement.node] if self._hosts.has_host(address) else []
         nodes = [*own, *self._remote_offers.nodes(address)]
         if node in nodes:
             return None
-        words = f"node {node[:64]!r} has no host of actor {address}; these have: {', '.join(nodes[:8]) or 'none'}"
-        return ErrorCode.NO_HOST, Outcome.NOT_APPLIED, words
+        message = f"node {node[:64]!r} has no host of actor {address}; these have: {', '.join(nodes[:8]) or 'none'}"
+        return ErrorCode.NO_HOST, Outcome.NOT_APPLIED, message
 
     def _named(self, turn: Turn, *, has_local_host: bool) -> Place:
         """The place of a turn whose caller has named the node."""
@@ -464,23 +464,23 @@ class Router:
     def place_again(self, turns: Iterable[Turn], *, now_ns: int) -> None:
         """Places turns whose place went away before they were handed out."""
         for turn in turns:
-            self.place_anew(turn, now_ns)
+            self.place_one_again(turn, now_ns)
 
-    def place_anew(self, turn: Turn, now_ns: int) -> None:
+    def place_one_again(self, turn: Turn, now_ns: int) -> None:
         """Places one turn whose place went away before it was handed out."""
         turn.phase = TurnPhase.QUEUED
         if turn.activation is not None:  # it had a place, so it may wait for the next one as long as for the first
             turn.activation = None
             turn.place_until_ns = 0
         turn.peer = None
-        turn.run, turn.has_written, turn.stamp, turn.looked_ns = None, False, NO_STAMP, 0
+        turn.run, turn.has_written, turn.stamp, turn.read_check_ns = None, False, NO_STAMP, 0
         if not turn.is_due:
             turn.phase = TurnPhase.DONE
             self._live.pop(turn.number, None)
         elif turn.update is not None:
             self.place_update(turn, turn.update, now_ns=now_ns)
         else:
-            if turn.is_unheard:
+            if turn.is_one_way:
                 self._unplaced.accept(turn, now_ns)
             self._place(turn, now_ns)
 
@@ -544,17 +544,17 @@ class Router:
                 elif turn.place_until_ns and turn.activation is None:
                     message += "; no host of its actor was within reach"
                 self._replies.fail(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, message)
-            elif turn.phase is TurnPhase.RIDING or turn.kind is TurnKind.READ:
+            elif turn.phase is TurnPhase.READ_PENDING or turn.kind is TurnKind.READ:
                 message = "the deadline passed before the state could be read"
-                self._replies.tell_failure(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, message)
+                self._replies.report_failure(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, message)
             else:
                 message = "the deadline passed; the call may have had its effect, or still get it"
-                self._replies.tell_failure(turn, ErrorCode.TIMEOUT, Outcome.UNKNOWN, message)
+                self._replies.report_failure(turn, ErrorCode.TIMEOUT, Outcome.UNKNOWN, message)
                 self._abandon(turn)
 
     def let_go(self, caller: Caller) -> None:
         """The caller is gone; its calls that nobody waits for go on without it."""
-        for turn in [turn for turn in caller.calls.values() if turn.is_unheard]:
+        for turn in [turn for turn in caller.calls.values() if turn.is_one_way]:
             del caller.calls[turn.id]
             turn.caller = None
 
@@ -601,9 +601,9 @@ def _is_durable_effect(turn: Turn) -> bool:
     return extra is not None and extra.scheduled_ms > 0 and not extra.is_kept and caller is not None and caller.is_node
 
 
-def _is_untold(turn: Turn) -> bool:
+def _is_refusal_silent(turn: Turn) -> bool:
     """Whether nobody would hear that a call is refused: it is an effect or a message, or was accepted before."""
-    return turn.is_unheard and (turn.caller is None or turn.caller.id is None or turn.place_until_ns > 0)
+    return turn.is_one_way and (turn.caller is None or turn.caller.id is None or turn.place_until_ns > 0)
 
 
 def _may_wait(turn: Turn, place: Place) -> bool:
@@ -616,8 +616,8 @@ def _may_wait(turn: Turn, place: Place) -> bool:
     if extra is not None and extra.guard is not None:
         return False
     if caller is None:
-        return turn.is_unheard
-    is_accepted = turn.is_unheard and (caller.is_node or turn.place_until_ns > 0)
+        return turn.is_one_way
+    is_accepted = turn.is_one_way and (caller.is_node or turn.place_until_ns > 0)
     return bool(place.peer) or (is_accepted and caller.peer is None)
 
 

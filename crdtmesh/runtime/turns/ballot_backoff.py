@@ -31,8 +31,8 @@ class BallotBackoff:
         """Has an activation wait; the longer, the more often it was overtaken since a write of it counted."""
         # Ballots are of one node each, so no two nodes draw the same times.
         claim = activation.claim
-        drawn = blake2b(claim.ballot_bytes + bytes([claim.overtaken & 0xFF]), digest_size=4).digest()
-        longest_ns = _PAUSE_NS << min(claim.overtaken, _DOUBLINGS_MAX)
+        drawn = blake2b(claim.ballot_bytes + bytes([claim.preemptions & 0xFF]), digest_size=4).digest()
+        longest_ns = _PAUSE_NS << min(claim.preemptions, _DOUBLINGS_MAX)
         self._last += 1
         until_ns = now_ns + (int.from_bytes(drawn, "big") * longest_ns >> 32)
         heappush(self._waiting, (until_ns, self._last, activation))

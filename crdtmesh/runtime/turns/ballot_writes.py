@@ -24,11 +24,11 @@ def write_state(  # noqa: PLR0913 - options by name
     replica: Replica,
     activation: Activation,
     state: OpaqueState,
-    history: Lineage,
+    lineage: Lineage,
     *,
     operation_id: str = "",
     until_ms: int | None = None,
-    moved: Sequence[DurableCall] = (),
+    relayed: Sequence[DurableCall] = (),
     answer: Answer = NO_ANSWER,
     wall_ms: int,
 ) -> EventRun | None:
@@ -52,10 +52,10 @@ def write_state(  # noqa: PLR0913 - options by name
     beside: list[Part] = []
     if activation.claim.is_agreed:
         written = stamp(activation.claim.ballot_bytes, activation.claim.write_count)
-        history = history.written(written)
+        lineage = lineage.written(written)
         if operation_id:
             ids_ms = replica.ids_until_ms(wall_ms)
-            history = history.noting(operation_id, wall_ms=wall_ms, until_ms=ids_ms)
+            lineage = lineage.noting(operation_id, wall_ms=wall_ms, until_ms=ids_ms)
             if any(answer):
                 ids = operation_ids.beside(activation.key)
                 answer = answer._replace(stamp=written)
@@ -63,54 +63,54 @@ def write_state(  # noqa: PLR0913 - options by name
                 note = operation_ids.noting(kept, operation_id, answer=answer, wall_ms=wall_ms, until_ms=ids_ms)
                 beside.append((ids, note))
             operation_id = ""
-    elif history.stamps:
-        history = history.following()  # an actor that has changed its level, say
+    elif lineage.stamps:
+        lineage = lineage.following()  # an actor that has changed its level, say
     if until_ms is not None:
-        history = history._replace(until_ms=until_ms)
-    if history.calls:
+        lineage = lineage._replace(until_ms=until_ms)
+    if lineage.calls:
         if not activation.claim.is_agreed:
-            moved = history.calls  # there is no majority to wait for
-        history = history._replace(calls=tuple(call for call in history.calls if call not in moved))
-    if history.events.last and activation.claim.is_agreed:
-        if activation.moving is None or activation.moving.life != history.events.life:
-            activation.moving = ArchiveProgress(history.events.life)
-        events, copied = activation.moving.step(replica, activation.key, history.events)
-        if events is not history.events:
-            history = history.with_events(events)
+            relayed = lineage.calls  # there is no majority to wait for
+        lineage = lineage._replace(calls=tuple(call for call in lineage.calls if call not in relayed))
+    if lineage.events.last and activation.claim.is_agreed:
+        if activation.archive is None or activation.archive.life != lineage.events.life:
+            activation.archive = ArchiveProgress(lineage.events.life)
+        events, copied = activation.archive.step(replica, activation.key, lineage.events)
+        if events is not lineage.events:
+            lineage = lineage.with_events(events)
         beside += copied
-    if history.places:
-        activation.places = activation.places or OffsetProgress()
-        places, copied_places = activation.places.step(activation.key, history.places)
-        history = history._replace(places=places)
-        beside += copied_places
-    if history.rows is not None and activation.claim.is_agreed:
-        if activation.rows is None or activation.rows.epoch != history.rows.epoch:
-            activation.rows = RowProgress(history.rows.epoch)
-        rows, moved_rows = activation.rows.step(replica, activation.key, history.rows)
-        history = history._replace(rows=rows)
+    if lineage.places:
+        activation.offsets = activation.offsets or OffsetProgress()
+        places, copied_offsets = activation.offsets.step(activation.key, lineage.places)
+        lineage = lineage._replace(places=places)
+        beside += copied_offsets
+    if lineage.rows is not None and activation.claim.is_agreed:
+        if activation.rows is None or activation.rows.epoch != lineage.rows.epoch:
+            activation.rows = RowProgress(lineage.rows.epoch)
+        rows, moved_rows = activation.rows.step(replica, activation.key, lineage.rows)
+        lineage = lineage._replace(rows=rows)
         beside += moved_rows
     update = Update(
         activation.key,
-        [Operation("set", (opaque.to_plain(state, history),))],
+        [Operation("set", (opaque.to_plain(state, lineage),))],
         operation_id=operation_id,
         view=activation.view,
         is_agreed=activation.claim.is_agreed,
         inside=(activation.key,) if until_ms else (),
-        beside=[*beside, *parts_beside(activation.key, moved)],
+        beside=[*beside, *parts_beside(activation.key, relayed)],
         answer=answer,
     )
     result = replica.apply(update, wall_ms=wall_ms)
-    activation.inside = history.calls
+    activation.inside = lineage.calls
     version = result.entry.version
     activation.wrote(written, version)
-    activation.latest = None if activation.view is None else (version, state, history)
+    activation.latest = None if activation.view is None else (version, state, lineage)
     return result.event
 
 
-def is_newest(activations: Mapping[EntryKey, Activation], activation: Activation, history: Lineage) -> bool:
+def is_newest(activations: Mapping[EntryKey, Activation], activation: Activation, lineage: Lineage) -> bool:
     """Whether nobody has gone on from an activation's last write: it may still write, even if it has just ended."""
     assert activation.key is not None
-    return activations.get(activation.key, activation) is activation and history.stamp == activation.claim.stamp
+    return activations.get(activation.key, activation) is activation and lineage.stamp == activation.claim.stamp
 
 
 def write_calls_out(replica: Replica, activation: Activation, calls: Sequence[DurableCall], *, wall_ms: int) -> None:
@@ -122,10 +122,10 @@ def write_calls_out(replica: Replica, activation: Activation, calls: Sequence[Du
     assert activation.key is not None
     entry = activation.view or replica.written(activation.key)
     assert entry is not None
-    _write_again(replica, activation, entry, moved=calls, wall_ms=wall_ms)
+    _write_again(replica, activation, entry, relayed=calls, wall_ms=wall_ms)
 
 
-def write_found(replica: Replica, activation: Activation, *, wall_ms: int) -> None:
+def write_adopted(replica: Replica, activation: Activation, *, wall_ms: int) -> None:
     """Writes the state that an activation found under its own ballot, before it is shown to anybody.
 
         B finds at n0 a value that A wrote there, and tells it. C was promised a higher ballot by n1 and n2 meanwhile,
@@ -145,13 +145,13 @@ def write_found(replica: Replica, activation: Activation, *, wall_ms: int) -> No
 
 
 def _write_again(
-    replica: Replica, activation: Activation, entry: EntryView, *, moved: Sequence[DurableCall] = (), wall_ms: int
+    replica: Replica, activation: Activation, entry: EntryView, *, relayed: Sequence[DurableCall] = (), wall_ms: int
 ) -> None:
     """Writes the entry's present state under the ballot of an activation; its host's copy is as good as before."""
     kept = opaque.current(entry.store)
     is_host_equal = activation.view is None and activation.copy_version == entry.version
     activation.unconfirmed = write_state(
-        replica, activation, opaque.from_plain(kept), opaque.lineage_of(kept), moved=moved, wall_ms=wall_ms
+        replica, activation, opaque.from_plain(kept), opaque.lineage_of(kept), relayed=relayed, wall_ms=wall_ms
     )
     if is_host_equal:
         activation.copy_version = activation.seen_version

@@ -89,20 +89,20 @@ class Turns:
         own_work: the node's own reads, updates and loads of states.
     """
 
-    def __init__(self, kernel: Kernel, replies: Replies, left: OutboxCalls, encode_state: StateEncoder) -> None:
+    def __init__(self, kernel: Kernel, replies: Replies, outbox: OutboxCalls, encode_state: StateEncoder) -> None:
         options, live = kernel.options, kernel.live
         self._kernel = kernel
         self._host_turns_max = options.host_turns_max
         self._timeout_ns = options.timeout_default_ms * MS_NS
         self._overdue_ns = options.overdue_max_ms * MS_NS
-        self._unheard_ns = options.timeout_unheard_ms * MS_NS
+        self._one_way_ns = options.timeout_unheard_ms * MS_NS
         self.deadlines = Deadlines(live)
         self.overdue = Deadlines(live)
         self.numbers = itertools.count(1)
         self._replica = kernel.replica
         self._replies = replies
         self._live = live
-        self.results = Results(kernel, replies, left)
+        self.results = Results(kernel, replies, outbox)
         self.own_work = StateAccess(kernel, replies, self.results, encode_state)
         # By kind of turn, what begins the next one of a mailbox, or ends it; False when it is to wait.
         self._begin: Final[Mapping[TurnKind, Callable[[Activation, Turn, int], bool]]] = {
@@ -123,9 +123,9 @@ class Turns:
         """Hands out a turn if nothing is before it and the rules allow it; else it waits in the mailbox."""
         turn.activation = activation
         mailbox = activation.mailbox
-        is_plain = turn.kind is TurnKind.HANDLER and not turn.operation_id and not turn.is_unheard
+        is_plain = turn.kind is TurnKind.HANDLER and not turn.operation_id and not turn.is_one_way
         is_special = activation.resolves or activation.runs_apart
-        if mailbox or not is_plain or is_special or not self._has_room(activation, now_ns):
+        if mailbox or not is_plain or is_special or not self._has_capacity(activation, now_ns):
             mailbox.append(turn)
             self.pump(activation, now_ns=now_ns)
         elif activation.key is None or self._prepare(activation, turn):
@@ -138,7 +138,7 @@ class Turns:
             self._ask_again(activation, now_ns)
             return
         if activation.resolves and mailbox and not in_flight:
-            self._show_losers(activation, now_ns)
+            self._queue_resolves(activation, now_ns)
         while mailbox and activation.phase is Phase.ACTIVE:
             turn = mailbox[0]
             if turn.deadline_ns <= now_ns:
@@ -155,7 +155,7 @@ class Turns:
 
     def _hand_out(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
         """Hands a handler's turn out, or ends it, if the rules allow it now; False when it is to wait."""
-        if not self._has_room(activation, now_ns):
+        if not self._has_capacity(activation, now_ns):
             return False
         if activation.runs_apart and turn.kind is TurnKind.HANDLER:
             definition, host = activation.definition, activation.host
@@ -166,7 +166,7 @@ class Turns:
             self.hand_apart(definition, host, turn, now_ns=now_ns)
             return True
         if activation.in_flight and (
-            (turn.is_unheard and not _is_kept(turn)) or (turn.operation_id and self._may_be_done(activation, turn))
+            (turn.is_one_way and not _is_kept(turn)) or (turn.operation_id and self._may_be_done(activation, turn))
         ):
             return False
         extra = turn.call[6]
@@ -189,7 +189,7 @@ class Turns:
     def _read(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
         """Answers a read, or has it ride behind the turns before it."""
         if activation.in_flight:
-            turn.phase = TurnPhase.RIDING
+            turn.phase = TurnPhase.READ_PENDING
             activation.in_flight.append(turn)
         else:
             self.own_work.read_of(activation, turn, now_ns=now_ns, wall_ms=self._kernel.wall_ms)
@@ -198,12 +198,12 @@ class Turns:
     def _update(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
         if activation.in_flight:
             return False
-        if activation.claim.has_news:  # the update before it took the last number of the ballot
+        if activation.claim.needs_reload:  # the update before it took the last number of the ballot
             self._ask_again(activation, now_ns)
             return False
         assert turn.update is not None
         self.own_work.apply(turn, turn.update, activation, now_ns=now_ns, wall_ms=self._kernel.wall_ms)
-        self._have_folded(activation, now_ns)
+        self._queue_fold(activation, now_ns)
         return True
 
     def _stop(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
@@ -225,7 +225,7 @@ class Turns:
         activation.happen(LifecycleEvent.REDEFINED)
         self.drained.append(activation)
 
-    def _show_losers(self, activation: Activation, now_ns: int) -> None:
+    def _queue_resolves(self, activation: Activation, now_ns: int) -> None:
         """Puts a turn of the action `resolve` before the mailbox for each value that it may bring back."""
         assert activation.key is not None
         entry = self._replica.read(activation.key)
@@ -257,7 +257,7 @@ class Turns:
         """Sees to it that a turn that nobody waits for does not go on for ever."""
         self.overdue.add(turn.deadline_ns + self._overdue_ns, turn.number)
 
-    def _has_room(self, activation: Activation, now_ns: int) -> bool:
+    def _has_capacity(self, activation: Activation, now_ns: int) -> bool:
         """Whether one more turn may be in flight (rules 2, 3 and 7)."""
         host = activation.host
         if activation.phase is not Phase.ACTIVE or len(activation.in_flight) >= host.window_max:
@@ -269,8 +269,8 @@ class Turns:
             return False
         view = activation.view
         if view is None:  # `is_fresh`, which is asked for each call
-            return activation.claim.fresh_until_ns > now_ns and not activation.claim.has_news
-        if activation.moving is not None and activation.moving.is_large and activation.in_flight:
+            return activation.claim.fresh_until_ns > now_ns and not activation.claim.needs_reload
+        if activation.archive is not None and activation.archive.is_large and activation.in_flight:
             return False
         return not view.is_detached and activation.copy_version != STALE
 
@@ -282,8 +282,8 @@ class Turns:
         try:
             view = activation.view = self._replica.snapshot(activation.key, is_agreed=activation.claim.is_agreed)
         except (CrdtError, ReplicationError) as error:
-            code, words = refusal(error)
-            self._replies.fail(turn, code, Outcome.NOT_APPLIED, words)
+            code, message = refusal(error)
+            self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
             return False
         if activation.copy_version != view.version:
             update = bring_up_to_date(activation, view, self._replica)
@@ -305,8 +305,8 @@ class Turns:
         out.actions.append(action)
         out.type_urls.append(type_url)
         out.payloads.append(payload)
-        if turn.is_unheard:  # its time begins when those before it have ended, at the latest when theirs is over
-            turn.deadline_ns = now_ns + self._unheard_ns * len(activation.in_flight)
+        if turn.is_one_way:  # its time begins when those before it have ended, at the latest when theirs is over
+            turn.deadline_ns = now_ns + self._one_way_ns * len(activation.in_flight)
             self.deadlines.add(turn.deadline_ns, turn.number)
         out.timeouts_ms.append((turn.deadline_ns - now_ns) // MS_NS or 1)
         if extra is not None:
@@ -325,7 +325,7 @@ class Turns:
         turn.activation = own
         host.apart.setdefault((definition.address, turn.call[2]), []).append(own)
         self._dispatch(own, turn, now_ns)
-        if turn.is_unheard:
+        if turn.is_one_way:
             turn.deadline_ns = NEVER_NS
         if turn.deadline_ns == NEVER_NS:
             self.columns(host).timeouts_ms[-1] = 0
@@ -365,8 +365,8 @@ class Turns:
     def answered(self, host: Host, answers: Iterable[tuple[int, str, bytes, Operations]], *, now_ns: int) -> None:
         """Takes answers, in the host's order."""
         live, replies = self._live, self._replies
-        for number, type_url, payload, did in answers:
-            turn, operations = live.get(number), did
+        for number, type_url, payload, changes in answers:
+            turn, operations = live.get(number), changes
             if turn is None or turn.phase is not TurnPhase.DISPATCHED:
                 self.answers_unasked += 1
                 continue
@@ -374,8 +374,8 @@ class Turns:
             if activation is None or activation.host is not host:
                 self.answers_unasked += 1
                 continue
-            is_overtaken = activation.is_overtaken
-            if activation.claim.fresh_until_ns <= now_ns and not is_overtaken:
+            is_preempted = activation.is_preempted
+            if activation.claim.fresh_until_ns <= now_ns and not is_preempted:
                 if not activation.late_answers:
                     self.own_work.load(activation, now_ns=now_ns)
                 activation.late_answers += ((number, type_url, payload, operations),)
@@ -383,17 +383,17 @@ class Turns:
             self._leave(activation, turn)
             if turn.is_void:
                 self._end(turn)
-                self._go_on(activation, now_ns)
+                self._advance(activation, now_ns)
                 continue
             workflow = operations.workflow if isinstance(operations, TurnEffects) else None
-            has_effects = workflow is not None and turn.kind is not TurnKind.OWN and not is_overtaken
+            has_effects = workflow is not None and turn.kind is not TurnKind.OWN and not is_preempted
             if workflow is not None and has_effects and not self.results.take_workflow(activation, turn, workflow):
-                self._go_on(activation, now_ns)
+                self._advance(activation, now_ns)
                 continue
             if turn.operation_id:
-                self.results.left.note_answer(turn, type_url, payload, operations)
-            if is_overtaken:
-                self.results.refuse_overtaken(activation, turn)
+                self.results.outbox.note_answer(turn, type_url, payload, operations)
+            if is_preempted:
+                self.results.refuse_preempted(activation, turn)
             elif activation.key is None:
                 if operations:
                     self.results.end_stateless(activation, turn, operations, type_url, payload)
@@ -403,7 +403,7 @@ class Turns:
                 activation, turn, operations, wall_ms=self._kernel.wall_ms
             ):
                 self.results.show(activation, turn, type_url, payload, now_ns=now_ns, wall_ms=self._kernel.wall_ms)
-            self._go_on(activation, now_ns)
+            self._advance(activation, now_ns)
 
     def answered_late(self, activation: Activation, problem: tuple[ErrorCode, str] | None, *, now_ns: int) -> None:
         """Takes the answers that waited for word of a majority; where there is none they count for nothing."""
@@ -420,11 +420,11 @@ class Turns:
                 self._end(turn)
             else:
                 self.results.refuse(activation, turn, *problem)
-            self._go_on(activation, now_ns)
+            self._advance(activation, now_ns)
 
     def failed(self, host: Host, failures: Iterable[tuple[int, str, int]], *, now_ns: int) -> None:
         """Takes turns that left nothing."""
-        for number, message, code in failures:
+        for number, text, code in failures:
             turn = self._live.get(number)
             activation = None if turn is None else turn.activation
             if (
@@ -436,26 +436,26 @@ class Turns:
                 self.answers_unasked += 1
                 continue
             self._leave(activation, turn)
-            words = message[:WORDS_CHARS_MAX]
+            message = text[:WORDS_CHARS_MAX]
             if turn.is_void:
                 self._end(turn)
             elif code in _HOST_PROBLEMS:
-                self._replies.fail(turn, ErrorCode(code), _HOST_PROBLEMS[code], words)
+                self._replies.fail(turn, ErrorCode(code), _HOST_PROBLEMS[code], message)
             elif code == ErrorCode.INVALID_OPERATION and activation.key is not None:
-                self.results.refuse(activation, turn, ErrorCode.INVALID_OPERATION, words)
+                self.results.refuse(activation, turn, ErrorCode.INVALID_OPERATION, message)
             elif code == ErrorCode.UNKNOWN_ACTION:
-                self._replies.fail(turn, ErrorCode.UNKNOWN_ACTION, Outcome.NOT_APPLIED, words)
+                self._replies.fail(turn, ErrorCode.UNKNOWN_ACTION, Outcome.NOT_APPLIED, message)
             elif turn.deadline_ns <= now_ns + _ROUNDED_NS:  # its host came to it too late, and left it out
-                self._replies.fail(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, words)
+                self._replies.fail(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, message)
             elif activation.key is None:
-                self._replies.fail(turn, ErrorCode.HANDLER_ERROR, Outcome.NOT_APPLIED, words)
-            elif activation.is_overtaken:
-                self.results.refuse_overtaken(activation, turn)
+                self._replies.fail(turn, ErrorCode.HANDLER_ERROR, Outcome.NOT_APPLIED, message)
+            elif activation.is_preempted:
+                self.results.refuse_preempted(activation, turn)
             else:
                 self.results.show_failure(
-                    activation, turn, ErrorCode.HANDLER_ERROR, words, now_ns=now_ns, wall_ms=self._kernel.wall_ms
+                    activation, turn, ErrorCode.HANDLER_ERROR, message, now_ns=now_ns, wall_ms=self._kernel.wall_ms
                 )
-            self._go_on(activation, now_ns)
+            self._advance(activation, now_ns)
 
     def _leave(self, activation: Activation, turn: Turn) -> None:
         """The host has answered: the turn is in flight no more."""
@@ -472,30 +472,30 @@ class Turns:
         turn.phase = TurnPhase.DONE
         del self._live[turn.number]
 
-    def _go_on(self, activation: Activation, now_ns: int) -> None:
+    def _advance(self, activation: Activation, now_ns: int) -> None:
         """After an answer: reads that rode behind it, then the next turns."""
         activation.used_ns = now_ns
         in_flight = activation.in_flight
-        while in_flight and in_flight[0].phase is TurnPhase.RIDING:
-            self._answer_rider(activation, in_flight.popleft(), now_ns)
-        if in_flight and in_flight[0].is_unheard:
-            in_flight[0].deadline_ns = now_ns + self._unheard_ns
+        while in_flight and in_flight[0].phase is TurnPhase.READ_PENDING:
+            self._answer_pending_read(activation, in_flight.popleft(), now_ns)
+        if in_flight and in_flight[0].is_one_way:
+            in_flight[0].deadline_ns = now_ns + self._one_way_ns
             self.deadlines.add(in_flight[0].deadline_ns, in_flight[0].number)
         if not in_flight:
             if activation.view is not None:
                 self.close_view(activation)
             if activation.phase is Phase.DRAINING:
                 self.drained.append(activation)
-        if activation.moving is not None:
-            self._have_folded(activation, now_ns)
+        if activation.archive is not None:
+            self._queue_fold(activation, now_ns)
         if activation.mailbox:
             self.pump(activation, now_ns=now_ns)
 
-    def _have_folded(self, activation: Activation, now_ns: int) -> None:
+    def _queue_fold(self, activation: Activation, now_ns: int) -> None:
         """Has the host fold events that are over: it asks for them, and answers with the state that they had led to."""
-        if (moving := activation.moving) is not None and moving.unfolded:
-            turn = self.internal(activation.definition, FOLD_ACTION, NO_STATE, now_ns=now_ns, place=moving.unfolded)
-            turn.activation, moving.unfolded = activation, 0
+        if (archive := activation.archive) is not None and archive.unfolded:
+            turn = self.internal(activation.definition, FOLD_ACTION, NO_STATE, now_ns=now_ns, place=archive.unfolded)
+            turn.activation, archive.unfolded = activation, 0
             activation.mailbox.append(turn)
 
     def unblock(self, host: Host, *, now_ns: int) -> None:
@@ -511,10 +511,10 @@ class Turns:
 
     # --- by the node itself
 
-    def _answer_rider(self, activation: Activation, turn: Turn, now_ns: int) -> None:
+    def _answer_pending_read(self, activation: Activation, turn: Turn, now_ns: int) -> None:
         if turn.caller is None:
             self._end(turn)
-        elif activation.claim.has_news:
+        elif activation.claim.needs_reload:
             turn.phase = TurnPhase.QUEUED  # the present state may be of a higher ballot
             activation.mailbox.appendleft(turn)
         else:

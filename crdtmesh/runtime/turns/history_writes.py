@@ -68,11 +68,11 @@ def may_truncate(kernel: Kernel) -> bool:
 
 def progress_of(kernel: Kernel, activation: Activation, life: int) -> ArchiveProgress:
     """Returns an activation's progress in the history of this generation."""
-    moving = activation.moving
-    if moving is None or moving.life != life:
-        moving = activation.moving = ArchiveProgress(life)
-    moving.may_split = has_new_format(kernel)
-    return moving
+    archive = activation.archive
+    if archive is None or archive.life != life:
+        archive = activation.archive = ArchiveProgress(life)
+    archive.may_split = has_new_format(kernel)
+    return archive
 
 
 def record_turn(
@@ -97,9 +97,9 @@ def record_turn(
     """
     before, after = states
     definition, tail = activation.definition, lineage.events
-    moving = activation.moving
-    if tail.last and (moving is None or moving.is_large):
-        lineage = _make_room(kernel, activation, lineage, before)
+    archive = activation.archive
+    if tail.last and (archive is None or archive.is_large):
+        lineage = _archive_large_tail(kernel, activation, lineage, before)
     caller = kernel.name_of(turn)
     if definition.tells_states and has_new_format(kernel) and (metadata := _metadata_json(turn, after)):
         caller += METADATA_SEPARATOR + metadata
@@ -109,9 +109,9 @@ def record_turn(
     size_bytes = len(after.data) + result.events.size_bytes + _RESERVED_BYTES
     if size_bytes > VALUE_SIZE_BYTES_MAX and lineage.events.full_parts(tail.last):
         raise TailFull(f"the earlier events of actor {definition.address} are still being stored; call again")
-    moving = progress_of(kernel, activation, result.events.life)
+    archive = progress_of(kernel, activation, result.events.life)
     if not tail.last and FOLD_ACTION in definition.actions and before[:2] != definition.initial[:2]:
-        moving.beginning = storable(BaseSnapshot(0, before.type_url, before.data), size_bytes)
+        archive.beginning = storable(BaseSnapshot(0, before.type_url, before.data), size_bytes)
     return result
 
 
@@ -186,11 +186,11 @@ def skip_event(kernel: Kernel, activation: Activation, turn: Turn) -> None:
     activation.forget_copy()
 
 
-def _make_room(kernel: Kernel, activation: Activation, lineage: Lineage, state: OpaqueState) -> Lineage:
+def _archive_large_tail(kernel: Kernel, activation: Activation, lineage: Lineage, state: OpaqueState) -> Lineage:
     """Archives the confirmed part of a large tail by a write of its own, if it could crowd out the turn's events."""
     tail = lineage.events
-    moving = progress_of(kernel, activation, tail.life)
-    archivable_bytes = sum([len(part) for _, part in tail.full_parts(moving.confirmed)])
+    archive = progress_of(kernel, activation, tail.life)
+    archivable_bytes = sum([len(part) for _, part in tail.full_parts(archive.confirmed)])
     if archivable_bytes < VALUE_SIZE_BYTES_MAX // 8 or activation.claim.write_count >= WRITES_MAX:
         return lineage
     activation.unconfirmed = write_state(kernel.replica, activation, state, lineage, wall_ms=kernel.wall_ms)
@@ -214,14 +214,14 @@ def record_update(kernel: Kernel, activation: Activation, turn: Turn, lineage: L
 
 def check_retention(kernel: Kernel, activation: Activation) -> None:
     """Schedules the truncation of expired events, if a check is due."""
-    moving, key, definition = activation.moving, activation.key, activation.definition
-    if moving is None or key is None or not definition.history_ms or kernel.now_ns < moving.check_ns:
+    archive, key, definition = activation.archive, activation.key, activation.definition
+    if archive is None or key is None or not definition.history_ms or kernel.now_ns < archive.check_ns:
         return
     if not may_truncate(kernel):
         return
-    moving.check_ns = kernel.now_ns + check_interval_ms(definition.history_ms) * _MS_NS
+    archive.check_ns = kernel.now_ns + check_interval_ms(definition.history_ms) * _MS_NS
     is_folded, now_ms = FOLD_ACTION in definition.actions, history_time_ms(kernel)
-    last = moving.expire(kernel.replica, key, definition.history_ms, is_folded=is_folded, now_ms=now_ms)
+    last = archive.expire(kernel.replica, key, definition.history_ms, is_folded=is_folded, now_ms=now_ms)
     if last:
         kernel.pass_on(Need.EVENTS_LOST, EventsLost(key, last), kernel.now_ns)
 
@@ -245,5 +245,5 @@ def end_generation(activation: Activation, deleted: Lineage) -> None:
     """
     if deleted.events.last or deleted.places or deleted.rows is not None:
         activation.claim.write_count = max(activation.claim.write_count, WRITES_MAX)
-        activation.claim.has_news = True
-        activation.places = None
+        activation.claim.needs_reload = True
+        activation.offsets = None

@@ -61,7 +61,7 @@ def bring_up_to_date(activation: Activation, view: Snapshot, replica: Replica) -
         return _opaque(activation, view)
     touched = activation.touched
     is_accounted = touched is not None and activation.seen_version == view.version
-    activation.note_copy(view.version)
+    activation.record_copy(view.version)
     if touched is not None and is_accounted:
         if not touched:
             return None
@@ -75,7 +75,7 @@ def bring_up_to_date(activation: Activation, view: Snapshot, replica: Replica) -
 
 
 def _opaque(activation: Activation, view: Snapshot) -> StateUpdate:
-    activation.note_copy(view.version)
+    activation.record_copy(view.version)
     return StateUpdate(activation.definition.address, "", True, None, opaque=opaque_state(activation.definition, view))
 
 

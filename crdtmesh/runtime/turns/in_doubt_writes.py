@@ -59,11 +59,11 @@ class InDoubtWrites:
     """
 
     def __init__(
-        self, kernel: Kernel, replies: Replies, left: OutboxCalls, activations: Mapping[EntryKey, Activation]
+        self, kernel: Kernel, replies: Replies, outbox: OutboxCalls, activations: Mapping[EntryKey, Activation]
     ) -> None:
         self._kernel = kernel
         self._activations = activations
-        self._left = left
+        self._outbox = outbox
         self._timers = kernel.timers
         self._replica = kernel.replica
         self._replies = replies
@@ -77,19 +77,19 @@ class InDoubtWrites:
 
     def take(self, *, now_ns: int) -> None:
         """Takes over the turns that were refused since the last call."""
-        doubtful, self._replies.doubtful = self._replies.doubtful, []
+        in_doubt, self._replies.in_doubt = self._replies.in_doubt, []
         if not self._turns:
             self._next_ns = now_ns + _RETRY_NS
-            if doubtful:
+            if in_doubt:
                 self._timers.arm(TimedTask.DECIDE, self._next_ns)
-        for turn in doubtful:
+        for turn in in_doubt:
             if turn.kind in _NODE_OPERATIONS and not turn.has_written:
                 self.again.append(turn)
                 continue
             assert turn.activation is not None
             if turn.is_read_only_call:
-                words = f"actor {turn.call[1]} went on at another node while this call looked at it; call again"
-                self._replies.fail(turn, ErrorCode.PEER_LOST, Outcome.NOT_APPLIED, words)
+                message = f"actor {turn.call[1]} went on at another node while this call looked at it; call again"
+                self._replies.fail(turn, ErrorCode.PEER_LOST, Outcome.NOT_APPLIED, message)
                 continue
             assert turn.activation.key is not None
             self._turns.setdefault(turn.activation.key, []).append(turn)
@@ -100,28 +100,28 @@ class InDoubtWrites:
         if key in self._turns:
             self._ask(key, now_ns)
 
-    def give_up(self) -> None:
+    def fail_all(self) -> None:
         """Nobody will know whether the writes that are under way count: this node joins another mesh."""
         turns = [turn for turns in self._turns.values() for turn in turns]
         self._turns.clear()
         for turn in (*turns, *self._replies.take_stamped()):
-            words = f"actor {turn.call[1]} was called while its node joined a mesh, which may have another state"
-            self._replies.fail(turn, ErrorCode.TIMEOUT, Outcome.UNKNOWN, words)
+            message = f"actor {turn.call[1]} was called while its node joined a mesh, which may have another state"
+            self._replies.fail(turn, ErrorCode.TIMEOUT, Outcome.UNKNOWN, message)
 
     def _ask(self, key: EntryKey, now_ns: int) -> None:
         """Has a majority confirm the value of an entry, under the ballot that it was written with."""
-        history = self._history(key)
-        if key in self._busy or not history.stamps:
+        lineage = self._lineage(key)
+        if key in self._busy or not lineage.stamps:
             return
         self._last += 1
         ticket = ("fate", self._last)
-        self._asked[ticket] = key, history
+        self._asked[ticket] = key, lineage
         self._busy.add(key)
         self._replica.acknowledge(
-            ticket, key, None, level=MAJORITY, timeout_ns=_RETRY_NS, now_ns=now_ns, ballots={key: history.ballot}
+            ticket, key, None, level=MAJORITY, timeout_ns=_RETRY_NS, now_ns=now_ns, ballots={key: lineage.ballot}
         )
 
-    def _history(self, key: EntryKey) -> Lineage:
+    def _lineage(self, key: EntryKey) -> Lineage:
         entry = self._replica.written(key)
         return opaque.NO_LINEAGE if entry is None else opaque.lineage_in(entry.store)
 
@@ -130,28 +130,28 @@ class InDoubtWrites:
         asked = self._asked.pop(ticket, None)
         if asked is None:
             return
-        key, history = asked
+        key, lineage = asked
         self._busy.discard(key)
         turns = self._turns.pop(key, [])
         if is_confirmed:
-            turns = [turn for turn in turns if not self._decide(turn, history)]
+            turns = [turn for turn in turns if not self._resolve(turn, lineage)]
         if turns:
             self._turns[key] = turns
-            if self._history(key) != history:  # it changed while the question was on its way
+            if self._lineage(key) != lineage:  # it changed while the question was on its way
                 self._ask(key, now_ns)
 
-    def _decide(self, turn: Turn, history: Lineage) -> bool:
+    def _resolve(self, turn: Turn, lineage: Lineage) -> bool:
         """Ends a turn if a value that a majority has confirmed decides the turn's fate; whether it does."""
-        is_included = history.includes(turn.stamp) if turn.stamp else None
+        is_included = lineage.includes(turn.stamp) if turn.stamp else None
         if is_included:
-            if any(call.name.startswith(self._left.turn_name(turn)) for call in history.calls):
-                return self._is_moved_here(turn, history)
+            if any(call.name.startswith(self._outbox.turn_name(turn)) for call in lineage.calls):
+                return self._relay_here(turn, lineage)
             turn.carried = ()
             self._replies.end_held(turn)
             return True
         is_update = turn.kind is TurnKind.UPDATE
-        if turn.operation_id and not is_update and history.has_done(turn.operation_id, wall_ms=0):
-            if any(call.name.startswith(self._left.turn_name(turn)) for call in history.calls):
+        if turn.operation_id and not is_update and lineage.has_done(turn.operation_id, wall_ms=0):
+            if any(call.name.startswith(self._outbox.turn_name(turn)) for call in lineage.calls):
                 return False
             turn.workflow = None
             assert turn.activation is not None
@@ -159,27 +159,27 @@ class InDoubtWrites:
             answer = self._replica.answer_to(turn.activation.key, turn.operation_id, wall_ms=0)
             self._replies.reply(turn, answer.type_url, answer.payload)
             return True
-        if history.ballot <= ballot_of(turn.stamp):
+        if lineage.ballot <= ballot_of(turn.stamp):
             return False
         if is_update and not turn.others and is_included is False:
             self.again.append(turn)
             return True
-        words = f"actor {turn.call[1]} went on at another node while this call ran"
+        message = f"actor {turn.call[1]} went on at another node while this call ran"
         if is_included is None:
-            words += "; whether the call counts is not known there any more"
-            self._replies.fail(turn, ErrorCode.PEER_LOST, Outcome.UNKNOWN, words)
+            message += "; whether the call counts is not known there any more"
+            self._replies.fail(turn, ErrorCode.PEER_LOST, Outcome.UNKNOWN, message)
         else:
             # Another try under the same operation id may still count; of several entries the others have changed.
             outcome = Outcome.UNKNOWN if turn.operation_id or turn.others else Outcome.NOT_APPLIED
-            self._replies.fail(turn, ErrorCode.PEER_LOST, outcome, words + ", and without it; call again")
+            self._replies.fail(turn, ErrorCode.PEER_LOST, outcome, message + ", and without it; call again")
         return True
 
-    def _is_moved_here(self, turn: Turn, history: Lineage) -> bool:
+    def _relay_here(self, turn: Turn, lineage: Lineage) -> bool:
         """Has the calls that a turn left moved out, unless another activation is to do it."""
         assert turn.activation is not None
-        if not is_newest(self._activations, turn.activation, history):
+        if not is_newest(self._activations, turn.activation, lineage):
             return False
-        turn.carried = history.calls
+        turn.carried = lineage.calls
         self._replies.end_held(turn)
         return True
 
@@ -198,7 +198,7 @@ class InDoubtWrites:
                 self._turns[key] = waiting
                 self._ask(key, now_ns)
                 last = waiting[-1].activation
-                if last is not None and is_newest(self._activations, last, self._history(key)):
+                if last is not None and is_newest(self._activations, last, self._lineage(key)):
                     self._kernel.pass_on(Need.CONFIRM, key, now_ns)
             else:
                 del self._turns[key]

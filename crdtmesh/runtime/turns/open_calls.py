@@ -11,7 +11,7 @@ from crdtmesh.runtime.turns.results import Cause, cause_of
 _PHASES: Final = {
     TurnPhase.QUEUED: "waiting",
     TurnPhase.DISPATCHED: "running",
-    TurnPhase.RIDING: "waiting",
+    TurnPhase.READ_PENDING: "waiting",
     TurnPhase.HELD: "confirming",
 }
 _MS_NS: Final = 1_000_000

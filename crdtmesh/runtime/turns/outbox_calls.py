@@ -82,18 +82,18 @@ class OutboxCalls:
         has_message = workflow.broadcast is not None and workflow.broadcast.is_kept
         if not self.are_kept or not (has_message or any(effect.scheduled_ms for effect in workflow.effects)):
             return workflow
-        if not turn.left:
+        if not turn.outbox_calls:
             kept = [pair for pair in enumerate(workflow.effects) if pair[1].scheduled_ms]
             self._kernel.replica.note_kept_calls()
-            left: list[DurableCall] = []
+            calls: list[DurableCall] = []
             for number, effect in kept:
                 if CALL_ID_METADATA in effect.metadata:
-                    left = self._cancelling(turn, number, effect, left, state)
+                    calls = self._cancelling(turn, number, effect, calls, state)
                 if effect.action != CANCEL_ACTION:
-                    left.append(self._kept(turn, number, effect))
+                    calls.append(self._kept(turn, number, effect))
             if workflow.broadcast is not None and has_message:
-                left += self._messages.calls(workflow.broadcast, turn.call[1], self.turn_name(turn), state)
-            turn.left = tuple(left)
+                calls += self._messages.calls(workflow.broadcast, turn.call[1], self.turn_name(turn), state)
+            turn.outbox_calls = tuple(calls)
         rest = workflow._replace(effects=[effect for effect in workflow.effects if not effect.scheduled_ms])
         return rest if rest.effects or rest.broadcast or rest.route else None
 
@@ -107,7 +107,7 @@ class OutboxCalls:
         Raises:
             CrdtError, ReplicationError: nothing was changed.
         """
-        (key, operations), *others = parts_beside(_anchor(turn, turn.workflow), turn.left)
+        (key, operations), *others = parts_beside(_anchor(turn, turn.workflow), turn.outbox_calls)
         self._kernel.replica.apply(Update(key, operations, beside=others), wall_ms=self._kernel.wall_ms)
         turn.has_written = True
 
@@ -126,20 +126,20 @@ class OutboxCalls:
             return None
         return ErrorCode.INVALID_OPERATION, _UPGRADE_NEEDED
 
-    def note_answer(self, turn: Turn, type_url: str, payload: bytes, did: Operations) -> None:
+    def note_answer(self, turn: Turn, type_url: str, payload: bytes, changes: Operations) -> None:
         """Has the answer of a turn with an operation id kept with the turn's changes, unless another actor gives it."""
         if turn.operation_id and self.are_kept and told_in(turn.operation_id) is None:
-            workflow = did.workflow if isinstance(did, TurnEffects) else None
+            workflow = changes.workflow if isinstance(changes, TurnEffects) else None
             is_own = workflow is None or workflow.route is None
             is_short = len(type_url) + len(payload) <= ANSWER_BYTES_MAX
             turn.answer = Answer(type_url, payload) if is_own and is_short else Answer(STATE_REPEATED)
 
     def _cancelling(
-        self, turn: Turn, number: int, effect: Invocation, left: list[DurableCall], state: EntryKey
+        self, turn: Turn, number: int, effect: Invocation, calls: list[DurableCall], state: EntryKey
     ) -> list[DurableCall]:
         """Returns the turn's calls so far without those that have the effect's call id, and cancels earlier ones."""
         system, call_id = effect.actor.system or turn.call[1].system, effect.metadata[CALL_ID_METADATA]
-        left = [call for call in left if not is_named(call, system, call_id)]
+        calls = [call for call in calls if not is_named(call, system, call_id)]
         keys = self.calls_named(system, call_id)
         entry = self._kernel.replica.written(state) if state.type_name == OPAQUE_TYPE else None
         if entry is not None:  # calls that are still inside the value are relayed before the cancellation
@@ -148,10 +148,10 @@ class OutboxCalls:
         if extra is not None and extra.guard is not None:  # its own completion must remove it, to release its pin
             keys = [key for key in keys if pin_of(key) != extra.guard.pin]
         if not keys:
-            return left
+            return calls
         nobody, payload = ActorAddress(system, ""), encode([list(key) for key in keys])
         name = call_name(self.turn_name(turn), number, nobody, CANCEL_COMMAND, payload)
-        return [*left, DurableCall(0, name, plain(nobody, CANCEL_COMMAND, "", payload, {}, turn.call[1]))]
+        return [*calls, DurableCall(0, name, plain(nobody, CANCEL_COMMAND, "", payload, {}, turn.call[1]))]
 
     def _kept(self, turn: Turn, number: int, effect: Invocation) -> DurableCall:
         name = self._name(turn, number, effect)

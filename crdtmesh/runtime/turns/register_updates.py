@@ -36,7 +36,7 @@ from crdtmesh.runtime.turns.ballot_writes import write_state
 from crdtmesh.runtime.turns.history_writes import end_generation, needs_truncation, record_update
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import refusal
-from crdtmesh.runtime.turns.superseded_states import put_aside
+from crdtmesh.runtime.turns.superseded_states import save_superseded
 
 StateEncoder = Callable[[str, PlainValue], bytes]
 """`(type name, plain value) -> bytes` of a `crdtmesh.v1.Value`."""
@@ -60,7 +60,7 @@ class _CurrentValue(NamedTuple):
     """The value and history under a key, for a write that goes on from them."""
 
     found: RegisterValue
-    history: Lineage
+    lineage: Lineage
 
 
 class RegisterUpdates:
@@ -76,37 +76,37 @@ class RegisterUpdates:
         """Applies an update of one entry; the activation has a ballot, and no turn of it is in flight."""
         assert activation.key is not None
         try:
-            self._make_again(activation, wall_ms)
-            standing = self._standing(activation.key)
-            found = standing.found
-            kind, value = self._decide(update, standing, wall_ms)
+            self._repropose(activation, wall_ms)
+            current = self._current_value(activation.key)
+            found = current.found
+            kind, value = self._decide(update, current, wall_ms)
             if kind is STATE_CHANGED:
                 after = RegisterValue(value, version_of(activation.claim.ballot, activation.claim.write_count))
-                until_ms = self._until_ms(update, standing, wall_ms)
-                if turn.left:
-                    history = standing.history
-                    standing = standing._replace(history=history._replace(calls=(*history.calls, *turn.left)))
-                if last := standing.history.events.last:  # every change of an actor's state is in its history
+                until_ms = self._until_ms(update, current, wall_ms)
+                if turn.outbox_calls:
+                    lineage = current.lineage
+                    current = current._replace(lineage=lineage._replace(calls=(*lineage.calls, *turn.outbox_calls)))
+                if last := current.lineage.events.last:  # every change of an actor's state is in its history
                     if value is None:
                         self._kernel.pass_on(Need.EVENTS_LOST, EventsLost(activation.key, last, True), now_ns)
-                    history = record_update(self._kernel, activation, turn, standing.history)
-                    standing = standing._replace(history=history)
+                    lineage = record_update(self._kernel, activation, turn, current.lineage)
+                    current = current._replace(lineage=lineage)
                 turn.run = self._write(
-                    activation, after, standing, update.operation_id, until_ms=until_ms, wall_ms=wall_ms
+                    activation, after, current, update.operation_id, until_ms=until_ms, wall_ms=wall_ms
                 )
                 turn.has_written = True
                 if value is None:
-                    end_generation(activation, standing.history)
+                    end_generation(activation, current.lineage)
             else:
                 after = found
-                if needs_truncation(self._kernel, activation, standing.history):
-                    turn.run = self._write(activation, found, standing, wall_ms=wall_ms)
+                if needs_truncation(self._kernel, activation, current.lineage):
+                    turn.run = self._write(activation, found, current, wall_ms=wall_ms)
                     turn.has_written = True
                 elif not activation.claim.stamp:  # a found value is confirmed under its own ballot only
-                    activation.unconfirmed = self._write(activation, found, standing, wall_ms=wall_ms)
+                    activation.unconfirmed = self._write(activation, found, current, wall_ms=wall_ms)
         except (CrdtError, ReplicationError) as error:
-            code, words = refusal(error)
-            self._replies.fail(turn, code, Outcome.NOT_APPLIED, words)
+            code, message = refusal(error)
+            self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
             return
         is_swap = has_swap(update.operations)
         payload = self._encode_state(OPAQUE_TYPE, found.value if is_swap else after.value)
@@ -114,7 +114,7 @@ class RegisterUpdates:
             payload = after.version.to_bytes(VERSION_BYTES, "big") + payload
         self._hold(activation, turn, kind, payload, now_ns=now_ns)
 
-    def _make_again(self, activation: Activation, wall_ms: int) -> None:
+    def _repropose(self, activation: Activation, wall_ms: int) -> None:
         """Writes a plain value again that was acknowledged where nobody had heard of the agreement yet."""
         assert activation.key is not None
         entry = self._replica.written(activation.key)
@@ -124,7 +124,7 @@ class RegisterUpdates:
         beside = self._replica.written(cell_of(activation.key))
         after = RegisterValue(decoded(cell), version_of(activation.claim.ballot, activation.claim.write_count))
         activation.unconfirmed = self._write(
-            activation, after, self._standing(activation.key), until_ms=expires_ms(beside) or 0, wall_ms=wall_ms
+            activation, after, self._current_value(activation.key), until_ms=expires_ms(beside) or 0, wall_ms=wall_ms
         )
 
     def write_beside(
@@ -137,18 +137,18 @@ class RegisterUpdates:
                 which has its own order of writes.
         """
         assert activation.key is not None
-        standing = self._standing(activation.key)
-        found, value = standing.found, standing.found.value
+        current = self._current_value(activation.key)
+        found, value = current.found, current.found.value
         if found.version and value is not None:
             name = activation.key.key
             raise InvalidOperation(f"{name!r:.64} holds a value that all voters agree on: change it by itself")
         for operation in operations:
             require_operation(OPAQUE_TYPE, operation, _PLAIN_OPERATIONS)
             value = operation.arguments[0] if operation.arguments else None
-        until_ms = GONE_MS if value is None else self._until_ms(update, standing, wall_ms)
+        until_ms = GONE_MS if value is None else self._until_ms(update, current, wall_ms)
         version = version_of(activation.claim.ballot, activation.claim.write_count)
-        history = standing.history.written(stamp(activation.claim.ballot_bytes, activation.claim.write_count))
-        state = opaque.to_plain(state_of(value, version), history._replace(until_ms=until_ms))
+        lineage = current.lineage.written(stamp(activation.claim.ballot_bytes, activation.claim.write_count))
+        state = opaque.to_plain(state_of(value, version), lineage._replace(until_ms=until_ms))
         return Operation("set", (state,)), until_ms
 
     def found(self, key: EntryKey, *, wall_ms: int) -> None:
@@ -167,7 +167,7 @@ class RegisterUpdates:
         if not self._replica.voters(key.system) and self._replica.written(key) is None:
             self._replica.update(key, [Operation("set", (None,)), Operation("clear")], ticket=None, wall_ms=wall_ms)
 
-    def _standing(self, key: EntryKey) -> _CurrentValue:
+    def _current_value(self, key: EntryKey) -> _CurrentValue:
         entry = self._replica.written(key)
         kept = None if entry is None else opaque.current(entry.store)
         found = found_in(kept)
@@ -175,11 +175,11 @@ class RegisterUpdates:
             found = found._replace(value=None)
         return _CurrentValue(found, opaque.lineage_of(kept))
 
-    def _decide(self, update: Update, standing: _CurrentValue, wall_ms: int) -> tuple[str, PlainValue]:
+    def _decide(self, update: Update, current: _CurrentValue, wall_ms: int) -> tuple[str, PlainValue]:
         """Whether an update changes anything, and the value that it leaves."""
-        before = standing.found.value
+        before = current.found.value
         if update.operation_id and (
-            standing.history.has_done(update.operation_id, wall_ms=wall_ms)
+            current.lineage.has_done(update.operation_id, wall_ms=wall_ms)
             or self._replica.has_done(update.key, update.operation_id, wall_ms=wall_ms)
         ):
             return STATE_REPEATED, before
@@ -196,7 +196,7 @@ class RegisterUpdates:
         self,
         activation: Activation,
         after: RegisterValue,
-        standing: _CurrentValue,
+        current: _CurrentValue,
         operation_id: str = "",
         *,
         until_ms: int | None = None,
@@ -206,22 +206,22 @@ class RegisterUpdates:
         entry = self._replica.written(activation.key)
         lost = [] if entry is None else opaque.given_way(entry.store)
         if lost:
-            aside = activation.key._replace(type_name=opaque.LOSERS_TYPE)
+            superseded_key = activation.key._replace(type_name=opaque.LOSERS_TYPE)
             put = [Operation("put", (name, found_in(kept).value)) for name, kept in lost[::-1]]
-            put_aside(self._replica, aside, put, wall_ms=wall_ms)
+            save_superseded(self._replica, superseded_key, put, wall_ms=wall_ms)
         return write_state(
             self._replica,
             activation,
             state_of(*after),
-            standing.history if after.value is not None else standing.history.beginning_anew(),
+            current.lineage if after.value is not None else current.lineage.beginning_anew(),
             operation_id=operation_id,
             until_ms=GONE_MS if after.value is None else until_ms,
             wall_ms=wall_ms,
         )
 
-    def _until_ms(self, update: Update, standing: _CurrentValue, wall_ms: int) -> int:
+    def _until_ms(self, update: Update, current: _CurrentValue, wall_ms: int) -> int:
         """When the value is over; an update that is no swap makes it live longer, and never shorter."""
-        before_ms = 0 if standing.found.value is None else standing.history.until_ms
+        before_ms = 0 if current.found.value is None else current.lineage.until_ms
         if update.ttl_ms is None:
             return before_ms
         until_ms = wall_ms + update.ttl_ms if update.ttl_ms else 0
@@ -231,4 +231,4 @@ class RegisterUpdates:
         if turn.has_written:
             self._replies.hold_seen(activation, turn, kind, payload, now_ns=now_ns)
             return
-        self._replies.hold_looked(activation, turn, kind, payload, now_ns=now_ns)
+        self._replies.hold_read_only(activation, turn, kind, payload, now_ns=now_ns)

@@ -44,9 +44,9 @@ class Replies:
         self._open: list[Turn] = []
         self._held: dict[Hashable, list[Turn]] = {}
         self._ticket = 0
-        self.doubtful: list[Turn] = []
+        self.in_doubt: list[Turn] = []
         self.flowing: list[Turn] = []
-        self.carrying: list[Turn] = []
+        self.awaiting_relay: list[Turn] = []
 
     # --- callers
 
@@ -106,9 +106,9 @@ class Replies:
         """Ends a turn badly; its caller, if there is one, is told now."""
         self._live.pop(turn.number, None)
         turn.phase = TurnPhase.DONE
-        self.tell_failure(turn, code, outcome, message)
+        self.report_failure(turn, code, outcome, message)
 
-    def tell_failure(self, turn: Turn, code: ErrorCode, outcome: Outcome, message: str) -> None:
+    def report_failure(self, turn: Turn, code: ErrorCode, outcome: Outcome, message: str) -> None:
         """Tells the caller, if there is one; the turn itself may go on."""
         caller = turn.caller
         if caller is not None:
@@ -166,7 +166,7 @@ class Replies:
         if is_agreed:
             turn.stamp = activation.claim.stamp
             if activation.inside:
-                if turn.left or turn.operation_id:
+                if turn.outbox_calls or turn.operation_id:
                     level = MAJORITY if level is None or level.kind in _LOWER else level
                 if level is not None and level.kind not in _LOWER:
                     turn.carried = activation.inside
@@ -175,7 +175,7 @@ class Replies:
                 if turn.run is None:
                     turn.run = activation.unconfirmed
                 else:
-                    activation.claim.told_ns = 0 if level.kind is LevelKind.TO else now_ns
+                    activation.claim.write_sent_ns = 0 if level.kind is LevelKind.TO else now_ns
                 activation.unconfirmed = turn.run
             if turn.run is not None:
                 assert activation.key is not None
@@ -184,21 +184,21 @@ class Replies:
                 self.hold_until_level(turn, activation.key, level, type_url, payload, now_ns=now_ns)
                 return
             if is_agreed and activation.claim.seen_until_ns <= now_ns:
-                self.hold_looked(activation, turn, type_url, payload, now_ns=now_ns)
+                self.hold_read_only(activation, turn, type_url, payload, now_ns=now_ns)
                 return
         elif is_agreed and turn.run is not None:
             # The call does not wait for a majority; those after it do.
             activation.unconfirmed, turn.run = turn.run, None
         self.hold(turn, type_url, payload)
 
-    def hold_looked(self, activation: Activation, turn: Turn, type_url: str, payload: bytes, *, now_ns: int) -> None:
+    def hold_read_only(self, activation: Activation, turn: Turn, type_url: str, payload: bytes, *, now_ns: int) -> None:
         """Ends a turn that changed nothing; its caller is told when a majority has confirmed the state that it saw.
 
         n3 has an actor and is cut off, and n2 takes it over and writes. The cut heals, and n3 is asked before it hears
         of that: it would show less than the caller of n2 was told.
         """
         assert activation.key is not None
-        turn.stamp, turn.looked_ns = activation.claim.stamp, now_ns
+        turn.stamp, turn.read_check_ns = activation.claim.stamp, now_ns
         self.hold_until_level(turn, activation.key, MAJORITY, type_url, payload, now_ns=now_ns)
 
     def hold_seen_failure(
@@ -218,25 +218,25 @@ class Replies:
         self._held[ticket] = [turn]
         return ticket
 
-    def level_timeout(self, ticket: Hashable, acks: int, needed: int, *, is_overtaken: bool) -> None:
+    def level_timeout(self, ticket: Hashable, acks: int, needed: int, *, is_preempted: bool) -> None:
         """The level of a ticket was not reached; tickets of others are ignored."""
         for turn in self._held.pop(ticket, ()):
-            if is_overtaken:
+            if is_preempted:
                 if turn.activation is not None:
                     turn.activation.claim.refused()
                 if len(turn.ballots) > 1:
                     message = f"an actor went on elsewhere while {len(turn.ballots)} states were written; look at each"
                     self.fail(turn, ErrorCode.PEER_LOST, Outcome.UNKNOWN, message)
                 else:
-                    self.doubtful.append(turn)
+                    self.in_doubt.append(turn)
             elif turn.kind is TurnKind.READ or turn.failure is not None or turn.is_read_only_call:
                 message = f"{needed} voters expected, {acks} answered in time; read at a lower level, or later"
                 self.fail(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, message)
             else:
                 message = f"{acks} of {needed} voters have the update so far; it stays, and spreads when they are there"
-                self.tell_failure(turn, ErrorCode.TIMEOUT, Outcome.UNKNOWN, message)
+                self.report_failure(turn, ErrorCode.TIMEOUT, Outcome.UNKNOWN, message)
                 if turn.stamp:
-                    self.doubtful.append(turn)
+                    self.in_doubt.append(turn)
                 else:
                     self.reply(turn, turn.type_url, turn.payload)  # the state stays, so what it asked for next is due
 
@@ -271,17 +271,17 @@ class Replies:
                 shown.confirm()
             if turn.run is not None and activation is not None and activation.unconfirmed == turn.run:
                 activation.unconfirmed = None
-                activation.claim.overtaken = 0
-                activation.claim.confirm(activation.claim.told_ns)
-            elif turn.looked_ns and activation is not None:
-                activation.claim.overtaken = 0  # a majority has what it found, under its ballot
-                activation.claim.confirm(turn.looked_ns)
+                activation.claim.preemptions = 0
+                activation.claim.confirm(activation.claim.write_sent_ns)
+            elif turn.read_check_ns and activation is not None:
+                activation.claim.preemptions = 0  # a majority has what it found, under its ballot
+                activation.claim.confirm(turn.read_check_ns)
             self.end_held(turn)
 
     def end_held(self, turn: Turn) -> None:
         """Lets a held reply go, be it good or bad; one that shows kept calls goes once these were moved out."""
         if turn.carried:
-            self.carrying.append(turn)
+            self.awaiting_relay.append(turn)
             return
         failure = turn.failure
         if failure is None:

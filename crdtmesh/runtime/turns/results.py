@@ -27,7 +27,7 @@ from crdtmesh.runtime.state.linearizable_registers import is_nothing
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.state.state_lineage import Lineage, stamp
 from crdtmesh.runtime.turns import revisions
-from crdtmesh.runtime.turns.ballot_writes import write_found, write_state
+from crdtmesh.runtime.turns.ballot_writes import write_adopted, write_state
 from crdtmesh.runtime.turns.history_writes import (
     TailFull,
     check_retention,
@@ -39,7 +39,7 @@ from crdtmesh.runtime.turns.history_writes import (
 from crdtmesh.runtime.turns.host_copies import is_foreseen
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.turns.replies import Replies
-from crdtmesh.runtime.turns.superseded_states import put_aside
+from crdtmesh.runtime.turns.superseded_states import save_superseded
 from crdtmesh.runtime.turns.task_pins import TaskPins
 from crdtmesh.runtime.workflow import Workflow
 
@@ -82,29 +82,29 @@ class Results:
         pins: keeps opaque states from applying a durable task twice.
     """
 
-    def __init__(self, kernel: Kernel, replies: Replies, left: OutboxCalls) -> None:
-        self.left = left
+    def __init__(self, kernel: Kernel, replies: Replies, outbox: OutboxCalls) -> None:
+        self.outbox = outbox
         self.pins = TaskPins(kernel)
         self._kernel = kernel
         self._replica = kernel.replica
         self._replies = replies
 
-    def long_update(self, turn: Turn, did: Operations) -> Update | None:
+    def long_update(self, turn: Turn, changes: Operations) -> Update | None:
         """A turn's update of a replicated state, if that takes long to apply; else None."""
         activation = turn.activation
-        if not did or activation is None or activation.view is None or activation.state is not StateKind.MERGED:
+        if not changes or activation is None or activation.view is None or activation.state is not StateKind.MERGED:
             return None
-        operations = did.operations if isinstance(did, TurnEffects) else did
-        if isinstance(did, TurnEffects) and did.workflow is not None:
-            if self.left.refusal(turn, did.workflow) is not None:
+        operations = changes.operations if isinstance(changes, TurnEffects) else changes
+        if isinstance(changes, TurnEffects) and changes.workflow is not None:
+            if self.outbox.refusal(turn, changes.workflow) is not None:
                 return None
-            self.left.take(turn, did.workflow, activation.view.key)
+            self.outbox.take(turn, changes.workflow, activation.view.key)
         if isinstance(operations, InvalidOperation) or not self._replica.takes_long(
             ((activation.view.key, operations),)
         ):
             return None
-        turn.long = _update_of(activation.view, turn, operations)
-        return turn.long
+        turn.large_update = _update_of(activation.view, turn, operations)
+        return turn.large_update
 
     def apply(self, activation: Activation, turn: Turn, operations: Operations, *, wall_ms: int) -> bool:
         """Puts a turn's operations into view and entry; False, and the turn has ended, when they are refused."""
@@ -123,8 +123,8 @@ class Results:
         if isinstance(operations, TurnEffects):
             if operations.state is not None:
                 address = activation.definition.address
-                words = f"actor {address} has a {key.type_name} for its state; change it by mutations"
-                self.refuse(activation, turn, ErrorCode.INVALID_OPERATION, words)
+                message = f"actor {address} has a {key.type_name} for its state; change it by mutations"
+                self.refuse(activation, turn, ErrorCode.INVALID_OPERATION, message)
                 return False
             operations = operations.operations
         try:
@@ -133,8 +133,8 @@ class Results:
             assert activation.view is not None
             result = self._replica.apply(_update_of(activation.view, turn, operations), wall_ms=wall_ms)
         except (CrdtError, ReplicationError) as error:
-            code, words = refusal(error)
-            self.refuse(activation, turn, code, words)
+            code, message = refusal(error)
+            self.refuse(activation, turn, code, message)
             return False
         if result.event is not None:
             turn.has_written = True
@@ -144,18 +144,18 @@ class Results:
             activation.forget_copy()
         return True
 
-    def _replace(self, activation: Activation, turn: Turn, did: Operations, wall_ms: int) -> bool:
+    def _replace(self, activation: Activation, turn: Turn, changes: Operations, wall_ms: int) -> bool:
         """Puts the opaque state that a turn left into view and entry, and puts aside states it supersedes unseen."""
         key, view, definition = activation.key, activation.view, activation.definition
         assert key is not None
         assert view is not None
-        effects = did if isinstance(did, TurnEffects) else None
-        if did and (effects is None or effects.operations):
-            words = f"actor {definition.address} has an opaque state; answer with the state that it leaves"
-            self.refuse(activation, turn, ErrorCode.INVALID_OPERATION, _unreadable(did) or words)
+        effects = changes if isinstance(changes, TurnEffects) else None
+        if changes and (effects is None or effects.operations):
+            message = f"actor {definition.address} has an opaque state; answer with the state that it leaves"
+            self.refuse(activation, turn, ErrorCode.INVALID_OPERATION, _unreadable(changes) or message)
             return False
         latest = activation.latest
-        _, before, history = latest if latest is not None and latest[0] == view.version else _decode(activation, view)
+        _, before, lineage = latest if latest is not None and latest[0] == view.version else _decode(activation, view)
         after = before if effects is None or effects.state is None else before.followed_by(effects.state)
         emitted = () if effects is None else effects.events
         if definition.tells_states:
@@ -165,29 +165,29 @@ class Results:
         # A turn that was shown what lost has decided, even if it leaves things as they are.
         is_noted = bool(turn.operation_id)
         has_resolved = bool(losers) and turn.kind is TurnKind.OWN and turn.call[2] == RESOLVE_ACTION
-        if after == before and not (is_noted or has_resolved or turn.left or emitted or beginning):
+        if after == before and not (is_noted or has_resolved or turn.outbox_calls or emitted or beginning):
             return True
         if activation.asks_majority and view.is_detached:
-            self.refuse_overtaken(activation, turn)
+            self.refuse_preempted(activation, turn)
             return False
         is_kept = activation.claim.is_agreed and self._kernel.keeps_work
         has_events = bool(emitted) or (definition.keeps_calls and after != before)
         if has_events and not is_kept:
             self.refuse(activation, turn, ErrorCode.NO_HOST, f"actor {definition.address} {UPGRADE_NEEDED}")
             return False
-        if activation.moving is not None:
-            value_bytes = len(after.data) + history.events.size_bytes
-            activation.moving.beginning = None if beginning is None else storable(beginning, value_bytes)
+        if activation.archive is not None:
+            value_bytes = len(after.data) + lineage.events.size_bytes
+            activation.archive.beginning = None if beginning is None else storable(beginning, value_bytes)
         try:
             if has_events:
-                history = record_turn(self._kernel, activation, turn, history, emitted, (before, after))
-            has_table = history.rows is not None or definition.address in self._kernel.view_tables
+                lineage = record_turn(self._kernel, activation, turn, lineage, emitted, (before, after))
+            has_table = lineage.rows is not None or definition.address in self._kernel.view_tables
             if has_table and effects is not None and effects.state is not None and effects.state.type_url:
-                history = record_row(self._kernel, activation, history, (before, after))
+                lineage = record_row(self._kernel, activation, lineage, (before, after))
             if losers:
-                aside = key._replace(type_name=opaque.LOSERS_TYPE)
+                superseded_key = key._replace(type_name=opaque.LOSERS_TYPE)
                 put = [opaque.set_aside(*loser) for loser in reversed(losers)]
-                put_aside(self._replica, aside, put, wall_ms=wall_ms)
+                save_superseded(self._replica, superseded_key, put, wall_ms=wall_ms)
                 self._kernel.emit(StateConflict(definition.address, len(losers)))
             if definition.revisions_max:
                 self._revise(activation, view.value() is not None, before, wall_ms)
@@ -195,7 +195,7 @@ class Results:
                 self._replica,
                 activation,
                 after,
-                self._with_tasks(activation, turn, history),
+                self._with_tasks(activation, turn, lineage),
                 operation_id=turn.operation_id,
                 answer=turn.answer,
                 wall_ms=wall_ms,
@@ -208,24 +208,24 @@ class Results:
             self._void_later(activation)
             return False
         except (CrdtError, ReplicationError) as error:
-            code, words = refusal(error)
-            self.refuse(activation, turn, code, words)
+            code, message = refusal(error)
+            self.refuse(activation, turn, code, message)
             return False
         turn.has_written = True
-        if activation.moving is not None:
+        if activation.archive is not None:
             check_retention(self._kernel, activation)
         return True
 
-    def _with_tasks(self, activation: Activation, turn: Turn, history: Lineage) -> Lineage:
+    def _with_tasks(self, activation: Activation, turn: Turn, lineage: Lineage) -> Lineage:
         """Returns the lineage with the turn's outbox calls, and with a pin if the turn runs a durable task."""
-        if turn.left:
-            history = history._replace(calls=(*history.calls, *turn.left))
+        if turn.outbox_calls:
+            lineage = lineage._replace(calls=(*lineage.calls, *turn.outbox_calls))
         extra, claim = turn.call[6], activation.claim
         if extra is None or extra.guard is None or not claim.is_agreed:
-            return history
+            return lineage
         assert activation.key is not None
         written = stamp(claim.ballot_bytes, claim.write_count)
-        return history._replace(pins=self.pins.updated(activation.key, extra.guard, history.pins, written))
+        return lineage._replace(pins=self.pins.updated(activation.key, extra.guard, lineage.pins, written))
 
     def _revise(self, activation: Activation, is_written: bool, before: OpaqueState, wall_ms: int) -> None:
         """Keeps the state that a turn replaces, if it is time for a revision and a turn had left it."""
@@ -236,44 +236,46 @@ class Results:
         activation.revised_ms = wall_ms + interval_ms
         if is_written:
             assert activation.key is not None
-            aside = activation.key._replace(type_name=opaque.LOSERS_TYPE)
-            entry = self._replica.read(aside)
+            superseded_key = activation.key._replace(type_name=opaque.LOSERS_TYPE)
+            entry = self._replica.read(superseded_key)
             kept = None if entry is None else entry.value()
             put = revisions.keep(kept, before, activation.definition.revisions_max)
-            put_aside(self._replica, aside, put, wall_ms=wall_ms)
+            save_superseded(self._replica, superseded_key, put, wall_ms=wall_ms)
 
     def take_workflow(self, activation: Activation, turn: Turn, workflow: Workflow) -> bool:
         """Splits a turn's workflow into outbox calls and the rest. Returns False, and ends the turn, if refused."""
-        if (problem := self.left.refusal(turn, workflow)) is not None:
+        if (problem := self.outbox.refusal(turn, workflow)) is not None:
             if activation.key is None:
                 self._replies.fail(turn, problem[0], Outcome.NOT_APPLIED, problem[1])
             else:
                 self.refuse(activation, turn, *problem)
             return False
         if activation.key is None:
-            turn.workflow = self.left.take_stateless(turn, workflow)
+            turn.workflow = self.outbox.take_stateless(turn, workflow)
         else:
-            turn.workflow = self.left.take(turn, workflow, activation.key)
+            turn.workflow = self.outbox.take(turn, workflow, activation.key)
         return True
 
-    def end_stateless(self, activation: Activation, turn: Turn, did: Operations, type_url: str, payload: bytes) -> None:
+    def end_stateless(
+        self, activation: Activation, turn: Turn, changes: Operations, type_url: str, payload: bytes
+    ) -> None:
         """Ends the turn of an actor without a stored state, whose new state stays in the activation's memory."""
-        if not isinstance(did, TurnEffects) or did.operations:
-            message = _unreadable(did) or f"actor {activation.definition.address} has no state to change"
+        if not isinstance(changes, TurnEffects) or changes.operations:
+            message = _unreadable(changes) or f"actor {activation.definition.address} has no state to change"
             self._replies.fail(turn, ErrorCode.INVALID_OPERATION, Outcome.NOT_APPLIED, message)
-        elif self.store_and_reply(turn, type_url, payload) and did.state is not None:
-            activation.memory = activation.memory.followed_by(did.state)
+        elif self.store_and_reply(turn, type_url, payload) and changes.state is not None:
+            activation.memory = activation.memory.followed_by(changes.state)
 
     def store_and_reply(self, turn: Turn, type_url: str, payload: bytes) -> bool:
         """Replies once the outbox calls of a stateless turn are on disk. Returns False if the turn failed instead."""
-        if not turn.left:
+        if not turn.outbox_calls:
             self._replies.reply(turn, type_url, payload)
             return True
         try:
-            self.left.store(turn)
+            self.outbox.store(turn)
         except (CrdtError, ReplicationError) as error:
-            code, words = refusal(error)
-            self._replies.fail(turn, code, Outcome.NOT_APPLIED, words)
+            code, message = refusal(error)
+            self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
             return False
         self._replies.hold(turn, type_url, payload)
         return True
@@ -282,41 +284,41 @@ class Results:
         self, activation: Activation, turn: Turn, type_url: str, payload: bytes, *, now_ns: int, wall_ms: int
     ) -> None:
         """Holds the reply of a turn until the state that it shows is confirmed."""
-        if not activation.claim.is_agreed or self._has_found(activation, turn, wall_ms):
+        if not activation.claim.is_agreed or self._write_adopted(activation, turn, wall_ms):
             self._replies.hold_seen(activation, turn, type_url, payload, now_ns=now_ns)
 
     def show_failure(
-        self, activation: Activation, turn: Turn, code: ErrorCode, words: str, *, now_ns: int, wall_ms: int
+        self, activation: Activation, turn: Turn, code: ErrorCode, message: str, *, now_ns: int, wall_ms: int
     ) -> None:
         """Holds the words of a turn that failed until the state that they may show is confirmed."""
-        if not activation.claim.is_agreed or self._has_found(activation, turn, wall_ms):
-            self._replies.hold_seen_failure(activation, turn, code, words, now_ns=now_ns)
+        if not activation.claim.is_agreed or self._write_adopted(activation, turn, wall_ms):
+            self._replies.hold_seen_failure(activation, turn, code, message, now_ns=now_ns)
 
-    def _has_found(self, activation: Activation, turn: Turn, wall_ms: int) -> bool:
+    def _write_adopted(self, activation: Activation, turn: Turn, wall_ms: int) -> bool:
         """Writes the state that an activation found, if need be; False, and the turn has ended, when refused."""
         if activation.claim.write_count:
             return True
         try:
-            write_found(self._replica, activation, wall_ms=wall_ms)
+            write_adopted(self._replica, activation, wall_ms=wall_ms)
         except (CrdtError, ReplicationError) as error:
-            code, words = refusal(error)
-            self._replies.fail(turn, code, Outcome.NOT_APPLIED, words)
+            code, message = refusal(error)
+            self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
             return False
         return True
 
-    def refuse_overtaken(self, activation: Activation, turn: Turn) -> None:
+    def refuse_preempted(self, activation: Activation, turn: Turn) -> None:
         """Ends a turn that ran while the state was changed elsewhere: there is nothing to merge its own with."""
-        words = f"actor {activation.definition.address} went on at another node while this call ran; call again"
-        self.refuse(activation, turn, ErrorCode.PEER_LOST, words)
+        message = f"actor {activation.definition.address} went on at another node while this call ran; call again"
+        self.refuse(activation, turn, ErrorCode.PEER_LOST, message)
 
-    def refuse(self, activation: Activation, turn: Turn, code: ErrorCode, words: str) -> None:
+    def refuse(self, activation: Activation, turn: Turn, code: ErrorCode, message: str) -> None:
         """Rule 3: ends a turn, and voids those behind it.
 
         Of an operation that is repeated nobody knows here whether the first try counts: it may, at another node.
         """
         replies = self._replies
         is_unsure = bool(turn.operation_id) and code in {ErrorCode.PEER_LOST, ErrorCode.TIMEOUT}
-        replies.fail(turn, code, Outcome.UNKNOWN if is_unsure else Outcome.NOT_APPLIED, words)
+        replies.fail(turn, code, Outcome.UNKNOWN if is_unsure else Outcome.NOT_APPLIED, message)
         self._void_later(activation)
 
     def _void_later(self, activation: Activation) -> None:
@@ -326,7 +328,7 @@ class Results:
         for later in activation.in_flight:
             if later.phase is TurnPhase.DISPATCHED and not later.is_void:
                 later.is_void = True
-                replies.tell_failure(later, ErrorCode.UNDONE, Outcome.NOT_APPLIED, _UNDONE)
+                replies.report_failure(later, ErrorCode.UNDONE, Outcome.NOT_APPLIED, _UNDONE)
 
 
 def _decode(activation: Activation, view: Snapshot) -> tuple[int, OpaqueState, Lineage]:
@@ -342,23 +344,23 @@ def _decode(activation: Activation, view: Snapshot) -> tuple[int, OpaqueState, L
 def _update_of(view: Snapshot, turn: Turn, operations: Sequence[Operation]) -> Update:
     """A turn's update of a replicated state."""
     key = view.key
-    beside = parts_beside(key, turn.left) if turn.left else ()
+    beside = parts_beside(key, turn.outbox_calls) if turn.outbox_calls else ()
     update = Update(key, operations, operation_id=turn.operation_id, view=view, beside=beside, answer=turn.answer)
-    if turn.long is not None:
-        update.worked_out = turn.long.worked_out
+    if turn.large_update is not None:
+        update.worked_out = turn.large_update.worked_out
     return update
 
 
-def _unreadable(did: Operations) -> str:
+def _unreadable(changes: Operations) -> str:
     """Why an answer can't be read; empty when it can."""
-    return str(did) if isinstance(did, InvalidOperation) else ""
+    return str(changes) if isinstance(changes, InvalidOperation) else ""
 
 
 def refusal(error: CrdtError | ReplicationError) -> tuple[ErrorCode, str]:
     """The code and the words for an update that the replica refused."""
     if isinstance(error, StorageFailed | ReplicaIdLost):
         return ErrorCode.STORAGE_FAILED, str(error)
-    words = str(error)
+    message = str(error)
     return ErrorCode.INVALID_OPERATION, (
-        with_refusal(words, INSUFFICIENT_RIGHTS) if isinstance(error, InsufficientRights) else words
+        with_refusal(message, INSUFFICIENT_RIGHTS) if isinstance(error, InsufficientRights) else message
     )

@@ -33,7 +33,7 @@ from crdtmesh.runtime.turns.host_copies import opaque_state
 from crdtmesh.runtime.turns.register_updates import RegisterUpdates, StateEncoder, has_swap
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import Results, cause_of, refusal
-from crdtmesh.runtime.turns.superseded_states import put_aside
+from crdtmesh.runtime.turns.superseded_states import save_superseded
 from crdtmesh.runtime.turns.task_pins import Admission
 
 __all__ = ["StateAccess", "StateEncoder"]
@@ -69,7 +69,7 @@ class StateAccess:
         self._results = results
         self._replies = replies
         self._encode_state = encode_state
-        self._agreed = RegisterUpdates(kernel, replies, encode_state)
+        self._registers = RegisterUpdates(kernel, replies, encode_state)
         self._timers = kernel.timers
         self._loads = 0
         self.activations: dict[EntryKey, Activation] = {}
@@ -82,7 +82,7 @@ class StateAccess:
         """Begins to ask a majority for an opaque state; False when it may be taken as it is here."""
         if activation.key is None or not activation.asks_majority:
             return False
-        if activation.claim.overtaken:
+        if activation.claim.preemptions:
             self.pauses.begin(activation, now_ns=now_ns)
         else:
             self.ask(activation, now_ns=now_ns)
@@ -119,14 +119,14 @@ class StateAccess:
             return False
         activation.promised(ballot)
         if found == ballot:
-            activation.claim.write_count = max(activation.claim.write_count, self._history(activation.key).number + 1)
+            activation.claim.write_count = max(activation.claim.write_count, self._lineage(activation.key).number + 1)
         return True
 
     def _ballot(self, key: EntryKey) -> Ballot:
         entry = self._replica.written(key)
         return NO_BALLOT if entry is None else ballot_in(entry.store)
 
-    def _history(self, key: EntryKey) -> Lineage:
+    def _lineage(self, key: EntryKey) -> Lineage:
         entry = self._replica.written(key)
         return opaque.NO_LINEAGE if entry is None else opaque.lineage_in(entry.store)
 
@@ -165,14 +165,14 @@ class StateAccess:
             answer(turn, *NOTHING_SHOWN)
         elif self._replica.is_long(entry):
 
-            def tell(payload: bytes | None) -> None:
+            def deliver(payload: bytes | None) -> None:
                 if payload is None:
                     self._replies.fail(turn, ErrorCode.INVALID_OPERATION, Outcome.NOT_APPLIED, _UNREADABLE)
                 else:
                     answer(turn, STATE_VALUE, payload)
 
             turn.phase = TurnPhase.HELD
-            self._replica.work_apart(DeferredMessage(partial(self._written, entry.copied()), tell, is_answer=True))
+            self._replica.work_apart(DeferredMessage(partial(self._written, entry.copied()), deliver, is_answer=True))
         else:
             answer(turn, STATE_VALUE, self._written(entry))
 
@@ -185,7 +185,7 @@ class StateAccess:
         self._replica.recent.cause = cause_of(turn)
         try:
             if activation is not None and activation.claim.is_agreed and activation.key == key and not update.others:
-                self._agreed.apply(activation, turn, update, now_ns=now_ns, wall_ms=wall_ms)
+                self._registers.apply(activation, turn, update, now_ns=now_ns, wall_ms=wall_ms)
                 return
             if has_swap(update.operations):
                 self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, _NO_BALLOT)
@@ -209,8 +209,8 @@ class StateAccess:
             if isinstance(error, InsufficientRights) and any(each in awaited for each, _ in update.parts):
                 self._kernel.pass_on(Need.RIGHTS, turn, now_ns)
                 return
-            code, words = refusal(error)
-            self._replies.fail(turn, code, Outcome.NOT_APPLIED, words)
+            code, message = refusal(error)
+            self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
             return
         finally:
             self._replica.recent.cause = None
@@ -218,7 +218,7 @@ class StateAccess:
         if result.event is not None:
             type_url, turn.run, turn.has_written = STATE_CHANGED, result.event, True
             if update.is_batch:  # actors in memory hear of it by the replica's events
-                self._note_written(agreed, turn, (entry, *result.others))
+                self._record_written(agreed, turn, (entry, *result.others))
             elif activation is not None:
                 activation.account(result.touched, entry.version)
         payload = self._encode_state(key.type_name, entry.value()) if update.wants_value else b""
@@ -228,13 +228,13 @@ class StateAccess:
     def has_done(self, activation: Activation, turn: Turn, *, now_ns: int, wall_ms: int) -> bool:
         """Ends a turn that was done before under its operation id, with the answer that is kept; whether it ended."""
         key = activation.key
-        if (told := told_in(turn.operation_id)) is not None:
-            return self._has_taken(activation, turn, told, now_ns=now_ns, wall_ms=wall_ms)
+        if (delivery := told_in(turn.operation_id)) is not None:
+            return self._screen_delivery(activation, turn, delivery, now_ns=now_ns, wall_ms=wall_ms)
         if key is None:
             if turn.is_clients_own:
                 self.refuse_id(turn)
             return turn.is_clients_own  # others see their ids, and keep none
-        if activation.claim.is_agreed and self._history(key).has_done(turn.operation_id, wall_ms=wall_ms):
+        if activation.claim.is_agreed and self._lineage(key).has_done(turn.operation_id, wall_ms=wall_ms):
             self._results.show(activation, turn, *self._answer(turn, key, wall_ms), now_ns=now_ns, wall_ms=wall_ms)
             return True
         if not self._replica.has_done(key, turn.operation_id, wall_ms=wall_ms):
@@ -246,7 +246,7 @@ class StateAccess:
     def admit_task(self, activation: Activation, turn: Turn, guard: TaskGuard, *, now_ns: int) -> Admission:
         """Checks a durable task against the pins of an opaque state, and ends its turn if it must not run."""
         assert activation.key is not None
-        admission = self._results.pins.admission(activation, guard, self._history(activation.key).pins)
+        admission = self._results.pins.admission(activation, guard, self._lineage(activation.key).pins)
         wall_ms = self._kernel.wall_ms
         if admission is Admission.SKIP:
             answer = self._answer(turn, activation.key, wall_ms)
@@ -255,26 +255,28 @@ class StateAccess:
             self._replies.fail(turn, ErrorCode.UNDONE, Outcome.NOT_APPLIED, "the task was completed or cancelled")
         return admission
 
-    def _has_taken(self, activation: Activation, turn: Turn, told: EventDelivery, *, now_ns: int, wall_ms: int) -> bool:
+    def _screen_delivery(
+        self, activation: Activation, turn: Turn, delivery: EventDelivery, *, now_ns: int, wall_ms: int
+    ) -> bool:
         """Ends a turn that tells a follower an event, unless that is the one which comes next; whether it ended."""
         if activation.key is None or not activation.claim.is_agreed:
-            words = f"actor {activation.definition.address} has no state that all voters agree on, so it can't follow"
-            self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, words)
+            message = f"actor {activation.definition.address} has no state that all voters agree on, so it can't follow"
+            self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message)
             return True
-        places = standing_history(self._replica.written(activation.key)).places
-        place, is_sure = place_in(self._replica, activation.key, places, told.source, told.life)
-        if place is None or told.place <= place:
+        offsets = standing_history(self._replica.written(activation.key)).places
+        offset, is_sure = place_in(self._replica, activation.key, offsets, delivery.source, delivery.life)
+        if offset is None or delivery.place <= offset:
             self._results.show(activation, turn, NO_PAYLOAD, b"", now_ns=now_ns, wall_ms=wall_ms)
             return True
-        if told.before == place and (is_sure or told.ballot == activation.claim.ballot.counter):
+        if delivery.before == offset and (is_sure or delivery.ballot == activation.claim.ballot.counter):
             extra = turn.call[6]
             if extra is None or SKIP_METADATA not in extra.metadata or turn.is_clients_own:
                 return False
             try:
                 skip_event(self._kernel, activation, turn)
             except (CrdtError, ReplicationError) as error:
-                code, words = refusal(error)
-                self._replies.fail(turn, code, Outcome.NOT_APPLIED, words)
+                code, message = refusal(error)
+                self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
             else:
                 self._replies.hold_seen(activation, turn, NO_PAYLOAD, b"", now_ns=now_ns)
             return True
@@ -300,8 +302,8 @@ class StateAccess:
             message = f"actor {definition.address} has no opaque state; there are revisions of those only"
             self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message)
             return False
-        aside = key._replace(type_name=opaque.LOSERS_TYPE)
-        entry = self._replica.read(aside)
+        superseded_key = key._replace(type_name=opaque.LOSERS_TYPE)
+        entry = self._replica.read(superseded_key)
         kept = None if entry is None else entry.value()
         number = revisions.number_in(turn.call[4])
         state = revisions.find(kept, number)
@@ -314,11 +316,11 @@ class StateAccess:
         put += revisions.keep(kept, opaque_state(definition, view), definition.revisions_max)
         view.close()
         try:
-            put_aside(self._replica, aside, put, wall_ms=wall_ms)
-            turn.run = write_state(self._replica, activation, state, self._history(key), wall_ms=wall_ms)
+            save_superseded(self._replica, superseded_key, put, wall_ms=wall_ms)
+            turn.run = write_state(self._replica, activation, state, self._lineage(key), wall_ms=wall_ms)
         except (CrdtError, ReplicationError) as error:
-            code, words = refusal(error)
-            self._replies.fail(turn, code, Outcome.NOT_APPLIED, words)
+            code, message = refusal(error)
+            self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
             return False
         turn.has_written = True
         self._replies.hold_seen(activation, turn, STATE_CHANGED, b"", now_ns=now_ns)
@@ -339,7 +341,7 @@ class StateAccess:
         inside: list[EntryKey] = []
         for key, operations in update.parts:
             if key in agreed:
-                write, until_ms = self._agreed.write_beside(agreed[key], update, operations, wall_ms=wall_ms)
+                write, until_ms = self._registers.write_beside(agreed[key], update, operations, wall_ms=wall_ms)
                 parts.append((key, [write]))
                 inside += [key] * bool(until_ms)
             else:
@@ -353,7 +355,7 @@ class StateAccess:
         return [
             each
             for each, operations in update.parts
-            if each.type_name == OPAQUE_TYPE and (has_swap(operations) or self._history(each).stamps)
+            if each.type_name == OPAQUE_TYPE and (has_swap(operations) or self._lineage(each).stamps)
         ]
 
     def _owners(self, update: Update) -> list[Activation]:
@@ -362,9 +364,9 @@ class StateAccess:
 
     def found(self, key: EntryKey, *, wall_ms: int) -> None:
         """Sees to it that there are voters for a system; see `RegisterUpdates.found`."""
-        self._agreed.found(key, wall_ms=wall_ms)
+        self._registers.found(key, wall_ms=wall_ms)
 
-    def _note_written(
+    def _record_written(
         self, agreed: Mapping[EntryKey | None, Activation], turn: Turn, entries: Sequence[EntryView]
     ) -> None:
         """An update of several entries has written the states of these activations, under their ballots."""
@@ -379,9 +381,9 @@ class StateAccess:
 
     def _stamped(self, key: EntryKey, operations: Sequence[Operation]) -> Sequence[Operation]:
         """Operations without a ballot: a new opaque state takes over the history, or an old one would hide it."""
-        if key.type_name != OPAQUE_TYPE or not (history := self._history(key)).stamps:
+        if key.type_name != OPAQUE_TYPE or not (lineage := self._lineage(key)).stamps:
             return operations
-        following = history.following()
+        following = lineage.following()
         return [
             Operation("set", (opaque.to_plain(opaque.from_plain(each.arguments[0]), following),))
             if each.name == "set" and opaque.is_state(*each.arguments)

@@ -9,7 +9,7 @@ from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.turns import revisions
 
 
-def put_aside(replica: Replica, key: EntryKey, operations: Sequence[Operation], *, wall_ms: int) -> None:
+def save_superseded(replica: Replica, key: EntryKey, operations: Sequence[Operation], *, wall_ms: int) -> None:
     """Updates the map that keeps them; where the entry is full the oldest in it give way, revisions before losers.
 
     Raises:
@@ -20,10 +20,10 @@ def put_aside(replica: Replica, key: EntryKey, operations: Sequence[Operation], 
     except LimitExceeded:
         # One after the other, since together they may be more than an entry holds.
         for operation in operations:
-            _make_room_for(replica, key, operation, wall_ms)
+            _apply_evicting(replica, key, operation, wall_ms)
 
 
-def _make_room_for(replica: Replica, key: EntryKey, operation: Operation, wall_ms: int) -> None:
+def _apply_evicting(replica: Replica, key: EntryKey, operation: Operation, wall_ms: int) -> None:
     while True:
         try:
             replica.update(key, [operation], ticket=None, wall_ms=wall_ms)

@@ -142,7 +142,7 @@ def pin_of(task: EntryKey) -> bytes:
 
 
 def _contains(pins: bytes, wanted: bytes) -> bool:
-    place = pins.find(wanted, _MARK_BYTES)
-    while place >= 0 and (place - _MARK_BYTES) % _PIN_BYTES != _SECOND_BYTES:
-        place = pins.find(wanted, place + 1)
-    return place >= 0
+    index = pins.find(wanted, _MARK_BYTES)
+    while index >= 0 and (index - _MARK_BYTES) % _PIN_BYTES != _SECOND_BYTES:
+        index = pins.find(wanted, index + 1)
+    return index >= 0

@@ -300,7 +300,7 @@ def test_activations_that_outbid_each_other_wait_for_times_of_their_own() -> Non
     for name, node in mesh.nodes.items():
         mesh.take(name, name)
         activation = node.runtime._lifecycle.by_key[SEAT]
-        activation.claim.overtaken = 3
+        activation.claim.preemptions = 3
         pauses = BallotBackoff(Timers())
         pauses.begin(activation, now_ns=0)
         wait_ns = pauses.next_ns()
@@ -318,13 +318,13 @@ def test_activation_that_hears_of_the_other_s_write_before_its_refusal_pauses_to
     mesh.take("a", "anna")
     activation = mesh.nodes["a"].runtime._lifecycle.by_key[SEAT]
     mesh.ask("b", "swap", "bob")
-    assert activation.claim.has_news
+    assert activation.claim.needs_reload
     for _ in range(2):  # two writes of one ballot are refused together
         activation.claim.refused()
-        assert 1 == activation.claim.overtaken
+        assert 1 == activation.claim.preemptions
     activation.promised(activation.claim.ballot._replace(counter=activation.claim.ballot.counter + 9))
     activation.claim.refused()
-    assert 2 == activation.claim.overtaken
+    assert 2 == activation.claim.preemptions
 
 
 def test_activation_that_only_looks_pauses_no_longer_when_a_majority_has_confirmed_that() -> None:
@@ -336,7 +336,7 @@ def test_activation_that_only_looks_pauses_no_longer_when_a_majority_has_confirm
     taken = mesh.ask("a", "compare_and_set", None, "bob")
     mesh.advance(10)
     assert (STATE_UNCHANGED, "anna") == mesh.told("a", taken)
-    assert 0 == activation.claim.overtaken
+    assert 0 == activation.claim.preemptions
 
 
 def test_agreed_value_changes_alone() -> None:

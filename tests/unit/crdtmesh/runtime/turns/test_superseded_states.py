@@ -2,7 +2,7 @@
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.runtime.turns.superseded_states import put_aside
+from crdtmesh.runtime.turns.superseded_states import save_superseded
 from tests.unit.crdtmesh.replication.mesh import Mesh
 
 KEY = EntryKey("shop", "till", "LWWMap")
@@ -23,13 +23,13 @@ def test_losers_give_way_to_later_ones_and_revisions_before_losers() -> None:
     mesh = Mesh("a")
     replica = mesh["a"].replica
     for name in ("0001-a", "revision 1", "0002-b"):
-        put_aside(replica, KEY, [put(name)], wall_ms=mesh.wall_ms)
+        save_superseded(replica, KEY, [put(name)], wall_ms=mesh.wall_ms)
     assert ["0001-a", "0002-b"] == kept(mesh)
-    put_aside(replica, KEY, [put("0003-c")], wall_ms=mesh.wall_ms)
+    save_superseded(replica, KEY, [put("0003-c")], wall_ms=mesh.wall_ms)
     assert ["0002-b", "0003-c"] == kept(mesh)
 
 
 def test_of_what_is_larger_together_than_an_entry_the_last_is_kept() -> None:
     mesh = Mesh("a")
-    put_aside(mesh["a"].replica, KEY, [put("0001-a"), put("0002-b"), put("0003-c")], wall_ms=mesh.wall_ms)
+    save_superseded(mesh["a"].replica, KEY, [put("0001-a"), put("0002-b"), put("0003-c")], wall_ms=mesh.wall_ms)
     assert ["0002-b", "0003-c"] == kept(mesh)
