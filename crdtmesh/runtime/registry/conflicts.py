@@ -86,7 +86,7 @@ def _meaning_of_offer(offer: ActorOffer) -> tuple[bool, StateKind, str]:
 def _conflict_message(definition: ActorDefinition, known: str, where: str) -> str:
     return (
         f"actor {definition.address}: {known} expected, as {where} has it, got {_described(definition)}; stop the "
-        f"hosts that declare it so first, or name it otherwise"
+        f"hosts with the other definition first, or rename the actor"
     )
 
 

@@ -46,7 +46,7 @@ class Hosts:
                 del known[address]
         if len(known) + len(new) > self._definitions_max:
             raise RegistrationRefused(
-                f"{len(new)} more actors make more than definitions_max={self._definitions_max}; raise it on this node"
+                f"{len(new)} more actors would exceed definitions_max={self._definitions_max}; raise it on this node"
             )
         for definition in definitions:
             known[definition.address] = definition

@@ -101,7 +101,7 @@ def hint(name: str, known: Iterable[str]) -> str:
         return ""
     # macOS writes such a letter as two signs.
     looks_same = unicodedata.normalize("NFC", name) == unicodedata.normalize("NFC", nearest)
-    why = ", which looks the same and has its accents as other signs (Unicode NFC and NFD)" if looks_same else ""
+    why = ", which looks the same but encodes its accents differently (Unicode NFC and NFD)" if looks_same else ""
     return f"; did you mean {nearest!r}{why}?"
 
 

@@ -306,10 +306,12 @@ class Lifecycle:
             if (due_ns := first.deadline_ns + self._overdue_ns) > now_ns:
                 overdue.add(due_ns, turn.number)
                 continue
-            waiting = self._take_from_host(activation, "did not end a call before it; it was given up")
+            waiting = self._take_from_host(
+                activation, "did not end this call or an earlier one, so the turn was abandoned"
+            )
             message = (
                 f"actor {activation.definition.address}: action {first.call[2][:256]!r} did not end long after its "
-                "deadline and was given up; let handlers end when they are cancelled, and block in threads only"
+                "deadline and was abandoned; let handlers end when they are cancelled, and block in threads only"
             )
             self._kernel.emit(TurnAbandoned(activation.definition.address, (host.id,), message))
             self._turns.unblock(host, now_ns=now_ns)

@@ -92,8 +92,8 @@ class PeerCalls:
             return
         if not fits(turn.call):
             message = (
-                f"a call to another node expects texts of {TEXT_CHARS_MAX} characters and {MESSAGE_BYTES_MAX} bytes in "
-                "all at most; send less at a time, or ask the actor's own node"
+                f"a call to another node is limited to {TEXT_CHARS_MAX} characters per text and {MESSAGE_BYTES_MAX} "
+                "bytes in all; send less at a time, or ask the actor's own node"
             )
             self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message)
             return
@@ -159,7 +159,7 @@ class PeerCalls:
         for number in message.calls:
             turn = None if peer is None else peer.sent.pop(number, None)
             if turn is not None:
-                reason = f"the link to {message.peer} takes no more; call later, or send less"
+                reason = f"the link to {message.peer} is full; call later, or send less"
                 self._replies.fail(turn, ErrorCode.MAILBOX_FULL, Outcome.NOT_APPLIED, reason)
 
     # --- out
@@ -231,7 +231,7 @@ def reply_messages(peer: str, columns: ReplyColumns) -> list[ToPeer]:
         if len(type_url) > TEXT_CHARS_MAX or not holds(len(payload), len(type_url)):
             message = (
                 f"the answer has {len(payload)} bytes and a type URL of {len(type_url)} characters; between nodes "
-                f"{MESSAGE_BYTES_MAX} bytes in all are expected at most; ask for less, or ask the actor's own node"
+                f"{MESSAGE_BYTES_MAX} bytes in all are the limit; ask for less, or ask the actor's own node"
             )
             columns.failures.append(CallFailure(call_id, ErrorCode.INVALID_REQUEST, Outcome.UNKNOWN, message))
             continue

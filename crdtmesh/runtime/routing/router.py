@@ -209,7 +209,7 @@ class Router:
         caller, address = turn.caller, turn.call[1]
         if caller is not None and caller.peer is not None:
             if not is_agreed:
-                message = f"node {self._placement.node} has not got the state of actor {address} yet"
+                message = f"node {self._placement.node} does not have the state of actor {address} yet"
                 self._replies.fail(turn, ErrorCode.NO_HOST, Outcome.NOT_APPLIED, message)
             return not is_agreed
         if caller is None or turn.tried or not is_agreed or not self._kernel.keeps_work:
@@ -321,7 +321,9 @@ class Router:
         """Ends a turn of an actor that nobody knows, or that can't have this name or operation id; whether it did."""
         if not self._is_known(address):
             if self.awaits_host:
-                message = f"actor {address} is unknown so far: the host of node {self._placement.node} is not there yet"
+                message = (
+                    f"actor {address} is unknown so far: the host of node {self._placement.node} has not connected"
+                )
                 self._replies.fail(turn, ErrorCode.NO_HOST, Outcome.NOT_APPLIED, message)
             else:
                 self._replies.fail(turn, ErrorCode.UNKNOWN_ACTOR, Outcome.NOT_APPLIED, self._unknown(address))
@@ -405,7 +407,9 @@ class Router:
         nodes = [*own, *self._remote_offers.nodes(address)]
         if node in nodes:
             return None
-        message = f"node {node[:64]!r} has no host of actor {address}; these have: {', '.join(nodes[:8]) or 'none'}"
+        message = (
+            f"node {node[:64]!r} has no host of actor {address}; nodes with a host: {', '.join(nodes[:8]) or 'none'}"
+        )
         return ErrorCode.NO_HOST, Outcome.NOT_APPLIED, message
 
     def _named(self, turn: Turn, *, has_local_host: bool) -> Place:
@@ -454,10 +458,10 @@ class Router:
             self._turns.own_work.read(turn, EntryKey(address.system, state_key(address), type_name), now_ns=now_ns)
             return
         if owner:
-            message = f"actor {address} is node {owner}'s to run, which is out of reach"
+            message = f"actor {address} runs on node {owner}, which is unreachable"
         else:
             nodes = ", ".join(self._remote_offers.nodes(address)[:8])
-            where_else = f"; offered by {nodes}, out of reach" if nodes else ""
+            where_else = f"; offered by {nodes} (unreachable)" if nodes else ""
             message = f"no host of actor {address} is connected to node {self._placement.node}{where_else}"
         self._replies.fail(turn, ErrorCode.NO_HOST, Outcome.NOT_APPLIED, message)
 
@@ -542,7 +546,7 @@ class Router:
                 if turn.place_until_ns and self._kernel.awaits_rights(turn.call[1]):
                     message = _RIGHTS_AWAITED
                 elif turn.place_until_ns and turn.activation is None:
-                    message += "; no host of its actor was within reach"
+                    message += "; no host of its actor was reachable"
                 self._replies.fail(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, message)
             elif turn.phase is TurnPhase.READ_PENDING or turn.kind is TurnKind.READ:
                 message = "the deadline passed before the state could be read"

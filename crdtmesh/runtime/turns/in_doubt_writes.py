@@ -88,7 +88,7 @@ class InDoubtWrites:
                 continue
             assert turn.activation is not None
             if turn.is_read_only_call:
-                message = f"actor {turn.call[1]} went on at another node while this call looked at it; call again"
+                message = f"actor {turn.call[1]} was taken over by another node while this call read it; call again"
                 self._replies.fail(turn, ErrorCode.PEER_LOST, Outcome.NOT_APPLIED, message)
                 continue
             assert turn.activation.key is not None
@@ -164,14 +164,14 @@ class InDoubtWrites:
         if is_update and not turn.others and is_included is False:
             self.again.append(turn)
             return True
-        message = f"actor {turn.call[1]} went on at another node while this call ran"
+        message = f"actor {turn.call[1]} was taken over by another node while this call ran"
         if is_included is None:
-            message += "; whether the call counts is not known there any more"
+            message += "; it is no longer known whether the call took effect"
             self._replies.fail(turn, ErrorCode.PEER_LOST, Outcome.UNKNOWN, message)
         else:
             # Another try under the same operation id may still count; of several entries the others have changed.
             outcome = Outcome.UNKNOWN if turn.operation_id or turn.others else Outcome.NOT_APPLIED
-            self._replies.fail(turn, ErrorCode.PEER_LOST, outcome, message + ", and without it; call again")
+            self._replies.fail(turn, ErrorCode.PEER_LOST, outcome, message + ", without this call's write; call again")
         return True
 
     def _relay_here(self, turn: Turn, lineage: Lineage) -> bool:

@@ -48,7 +48,8 @@ from crdtmesh.runtime.workflow import Broadcast, Invocation, Workflow
 _OWN: Final = ONE_CALL | NOT_INHERITED
 
 _UPGRADE_NEEDED: Final = (
-    "not all nodes are known to keep messages and jobs; call again, or upgrade those that crdtmesh status names"
+    "not all nodes are known to support durable messages and jobs; call again, or upgrade the nodes that "
+    "crdtmesh status lists"
 )
 
 

@@ -141,7 +141,9 @@ class RegisterUpdates:
         found, value = current.found, current.found.value
         if found.version and value is not None:
             name = activation.key.key
-            raise InvalidOperation(f"{name!r:.64} holds a value that all voters agree on: change it by itself")
+            raise InvalidOperation(
+                f"{name!r:.64} holds a value that all voters agree on: change it in a separate update"
+            )
         for operation in operations:
             require_operation(OPAQUE_TYPE, operation, _PLAIN_OPERATIONS)
             value = operation.arguments[0] if operation.arguments else None

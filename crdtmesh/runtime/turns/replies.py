@@ -225,7 +225,7 @@ class Replies:
                 if turn.activation is not None:
                     turn.activation.claim.refused()
                 if len(turn.ballots) > 1:
-                    message = f"an actor went on elsewhere while {len(turn.ballots)} states were written; look at each"
+                    message = f"an actor was taken over while {len(turn.ballots)} states were written; check each state"
                     self.fail(turn, ErrorCode.PEER_LOST, Outcome.UNKNOWN, message)
                 else:
                     self.in_doubt.append(turn)
@@ -233,7 +233,9 @@ class Replies:
                 message = f"{needed} voters expected, {acks} answered in time; read at a lower level, or later"
                 self.fail(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, message)
             else:
-                message = f"{acks} of {needed} voters have the update so far; it stays, and spreads when they are there"
+                message = (
+                    f"{acks} of {needed} voters have the update so far; it is stored, and the others will get it later"
+                )
                 self.report_failure(turn, ErrorCode.TIMEOUT, Outcome.UNKNOWN, message)
                 if turn.stamp:
                     self.in_doubt.append(turn)

@@ -43,7 +43,7 @@ from crdtmesh.runtime.turns.superseded_states import save_superseded
 from crdtmesh.runtime.turns.task_pins import TaskPins
 from crdtmesh.runtime.workflow import Workflow
 
-_UNDONE: Final = "a turn before it was refused, so its own was undone; call again"
+_UNDONE: Final = "an earlier turn of the actor was refused, so this turn was undone; call again"
 """Why a turn that had nothing wrong with it left nothing."""
 
 
@@ -151,7 +151,7 @@ class Results:
         assert view is not None
         effects = changes if isinstance(changes, TurnEffects) else None
         if changes and (effects is None or effects.operations):
-            message = f"actor {definition.address} has an opaque state; answer with the state that it leaves"
+            message = f"actor {definition.address} has an opaque state; return the new state instead of operations"
             self.refuse(activation, turn, ErrorCode.INVALID_OPERATION, _unreadable(changes) or message)
             return False
         latest = activation.latest
@@ -308,7 +308,9 @@ class Results:
 
     def refuse_preempted(self, activation: Activation, turn: Turn) -> None:
         """Ends a turn that ran while the state was changed elsewhere: there is nothing to merge its own with."""
-        message = f"actor {activation.definition.address} went on at another node while this call ran; call again"
+        message = (
+            f"actor {activation.definition.address} was taken over by another node while this call ran; call again"
+        )
         self.refuse(activation, turn, ErrorCode.PEER_LOST, message)
 
     def refuse(self, activation: Activation, turn: Turn, code: ErrorCode, message: str) -> None:

@@ -52,10 +52,10 @@ def missing(kept: Any, number: int, most: int) -> str:
     """Why a revision is not there, and which revisions could be asked for."""
     numbers = _numbers(kept)
     if numbers:
-        return f"revision {number} is not kept; kept are {numbers[0]} to {numbers[-1]}"
+        return f"revision {number} is not kept; the available revisions are {numbers[0]} to {numbers[-1]}"
     if most:
-        return f"revision {number} is not kept, and no other is so far"
-    return f"revision {number} is not kept; register the actor with the tag crdtmesh.revisions, how many to keep"
+        return f"revision {number} is not kept, and the actor has no revisions yet"
+    return f"revision {number} is not kept; set the actor's tag crdtmesh.revisions to the number to keep"
 
 
 def _numbers(kept: Any) -> list[int]:

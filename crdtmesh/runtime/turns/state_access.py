@@ -41,11 +41,11 @@ __all__ = ["StateAccess", "StateEncoder"]
 # The answer of a read action when there is no state.
 NOTHING_SHOWN: Final = (NO_PAYLOAD, b"")
 
-_UNREADABLE: Final = "the state could not be written; the node's log says why"
+_UNREADABLE: Final = "the state could not be encoded; the node's log says why"
 
 _NO_BALLOT: Final = (
-    "compare_and_set and swap go by the ballots of all voters: update those that crdtmesh status names; "
-    "an actor that writes without a majority uses none"
+    "compare_and_set and swap need ballots on all voters: upgrade the nodes that crdtmesh status lists; "
+    "an actor that writes without a majority has no ballots"
 )
 
 # Five seconds: a majority that is there answers within a round trip, and calls that wait have a minute.
@@ -260,7 +260,7 @@ class StateAccess:
     ) -> bool:
         """Ends a turn that tells a follower an event, unless that is the one which comes next; whether it ended."""
         if activation.key is None or not activation.claim.is_agreed:
-            message = f"actor {activation.definition.address} has no state that all voters agree on, so it can't follow"
+            message = f"actor {activation.definition.address} needs an opaque state at level majority to follow events"
             self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message)
             return True
         offsets = standing_history(self._replica.written(activation.key)).places
@@ -280,7 +280,7 @@ class StateAccess:
             else:
                 self._replies.hold_seen(activation, turn, NO_PAYLOAD, b"", now_ns=now_ns)
             return True
-        self._replies.fail(turn, ErrorCode.UNDONE, Outcome.NOT_APPLIED, "an event before it was not taken yet")
+        self._replies.fail(turn, ErrorCode.UNDONE, Outcome.NOT_APPLIED, "an earlier event has not been applied yet")
         return True
 
     def _answer(self, turn: Turn, key: EntryKey, wall_ms: int) -> tuple[str, bytes]:
@@ -299,7 +299,7 @@ class StateAccess:
         """
         definition, key = activation.definition, activation.key
         if key is None or definition.state is not StateKind.OPAQUE:
-            message = f"actor {definition.address} has no opaque state; there are revisions of those only"
+            message = f"actor {definition.address} has no opaque state; only opaque states have revisions"
             self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message)
             return False
         superseded_key = key._replace(type_name=opaque.LOSERS_TYPE)

@@ -189,7 +189,7 @@ def test_call_waits_while_the_owner_is_out_of_reach_and_is_told_in_the_end() -> 
     assert (ErrorCode.TIMEOUT, Outcome.NOT_APPLIED) == other.failure(hurried)[1:3]
     other.advance(25_000)
     assert (ErrorCode.NO_HOST, Outcome.NOT_APPLIED) == other.failure(gives_up)[1:3]
-    assert f"node {owner.name}'s to run, which is out of reach" in other.failure(gives_up).message
+    assert f"runs on node {owner.name}, which is unreachable" in other.failure(gives_up).message
     again = other.call(TILL, "echo")
     link(owner, other)
     other.advance(200)

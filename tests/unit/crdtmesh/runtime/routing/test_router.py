@@ -59,7 +59,7 @@ def test_a_caller_may_name_the_node() -> None:
 
     nobody = a.failure(ask(STOCK, "c"))
     assert (ErrorCode.NO_HOST, NOT_APPLIED) == nobody[1:3]
-    assert nobody.message.endswith("node 'c' has no host of actor shop/stock; these have: a, b")
+    assert nobody.message.endswith("node 'c' has no host of actor shop/stock; nodes with a host: a, b")
 
 
 def test_failure_at_the_peer_comes_back_as_it_is() -> None:
@@ -207,7 +207,7 @@ def test_actor_offered_out_of_reach_has_no_host_and_can_be_read() -> None:
     unlink(a, b)
     failure = a.failure(a.call(STOCK, "increment"))
     assert (ErrorCode.NO_HOST, NOT_APPLIED) == failure[1:3]
-    assert failure.message.endswith("offered by b, out of reach")
+    assert failure.message.endswith("offered by b (unreachable)")
     assert b'["PNCounter", 4]' == a.reply(a.call(STOCK, "get")).payload
 
 

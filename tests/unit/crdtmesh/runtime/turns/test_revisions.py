@@ -96,7 +96,7 @@ def test_oldest_revision_goes_and_numbers_go_on() -> None:
     node, _ = written(5)
     failure = node.failure(restore(node, 2))
     assert (ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED) == (failure.code, failure.outcome)
-    assert "kept are 3 to 4" in failure.message
+    assert "available revisions are 3 to 4" in failure.message
     assert 1 == node.runtime.active
 
 
@@ -107,7 +107,7 @@ def test_states_within_one_interval_are_one_revision() -> None:
         write(node, host, number)
     node.advance(INTERVAL_MS)
     write(node, host, 4)
-    assert "kept are 1 to 1" in node.failure(restore(node, 2)).message
+    assert "available revisions are 1 to 1" in node.failure(restore(node, 2)).message
     node.reply(restore(node, 1))
     assert state(3) == seen(node, host)
 
@@ -197,6 +197,6 @@ def test_of_large_states_as_many_are_kept_as_there_is_room_for_the_latest() -> N
         node.advance(INTERVAL_MS)
 
     reply = node.failure(restore(node, 1, TEMPLATE))
-    assert "kept are 5 to 6" in reply.message
+    assert "available revisions are 5 to 6" in reply.message
     assert STATE_CHANGED == node.reply(restore(node, 5, TEMPLATE)).type_url
     assert bytes([5]) * 1_500_000 == getattr(seen(node, host, TEMPLATE), "data", None)
