@@ -184,14 +184,14 @@ class Refused(HandlerError):
             ValueError: the reason is empty, or the reason and values are too long.
         """
         if not isinstance(reason, str):
-            raise TypeError(f"Refused: a word as the reason expected, got {reason!r:.64}")
+            raise TypeError(f"Refused: expected a reason such as 'sold_out', got {reason!r:.64}")
         super().__init__(message or reason, outcome="not_applied")
         self.reason = reason
         self.values: Mapping[str, Any] = MappingProxyType(values)
         self.refusal = _written(reason, values)
 
     @classmethod
-    def _told(cls, message: str, outcome: Outcome, refusal: str) -> Self:
+    def _received(cls, message: str, outcome: Outcome, refusal: str) -> Self:
         """Rebuilds a refusal that was received. If it is not caught, its serialized form is forwarded unchanged."""
         error = cls.__new__(cls, message)
         CallError.__init__(error, message, outcome=outcome)
@@ -272,12 +272,12 @@ _REFUSAL_CHARS_MAX: Final = 1_024
 def _written(reason: str, values: Mapping[str, Any]) -> str:
     """Serializes the reason and values of a refusal."""
     if not reason:
-        raise ValueError("Refused: a word as the reason expected, got none")
+        raise ValueError("Refused: expected a reason such as 'sold_out', got an empty string")
     for name, value in values.items():
         try:
             json.dumps(value, allow_nan=False)
         except (RecursionError, TypeError, ValueError):
-            raise TypeError(f"Refused: {name}: a value that JSON has expected, got {value!r:.64}") from None
+            raise TypeError(f"Refused: {name}: expected a JSON value, got {value!r:.64}") from None
     text = json.dumps({"reason": reason, "values": values}, separators=(",", ":"))
     if len(text) > _REFUSAL_CHARS_MAX:
         raise ValueError(f"Refused: reason and values of at most {_REFUSAL_CHARS_MAX} characters, got {len(text)}")
@@ -294,5 +294,5 @@ def error_for(code: str, message: str, outcome: Outcome, refusal: str = "") -> C
         refusal: reason and values of a refusal, as JSON; empty for other failures.
     """
     if refusal:
-        return (InsufficientRights if code == InsufficientRights.code else Refused)._told(message, outcome, refusal)
+        return (InsufficientRights if code == InsufficientRights.code else Refused)._received(message, outcome, refusal)
     return _CLASSES.get(code, CallError)(message, outcome=outcome)

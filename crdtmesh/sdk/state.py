@@ -28,7 +28,7 @@ __all__ = ["EntryUpdate", "Session", "StateClient", "StateEntry", "StateMethods"
 
 Mode = TypeVar("Mode")
 
-_AGREED_TYPE: Final = "LWWRegister"
+_LINEARIZABLE_TYPE: Final = "LWWRegister"
 
 HEADS_REMEMBERED_MAX: Final = 4_096
 """Size of the cache of serialized request heads, about 300 bytes each. Clients often use the same entries again."""
@@ -241,7 +241,7 @@ class StateMethods(OfBoth[Mode]):
             CallError: one of its subclasses; `outcome` says whether the write may have taken effect.
             InvalidValue: a value is not a value that the mesh can store; nothing was sent.
         """
-        name = _key(system, entry_key(key, parent), _AGREED_TYPE)
+        name = _key(system, entry_key(key, parent), _LINEARIZABLE_TYPE)
         return await swap(self._unary, name, value, expected=expected, **options)
 
     @method
@@ -249,7 +249,7 @@ class StateMethods(OfBoth[Mode]):
         self, system: str, key: str, value: PlainValue, *, parent: str = "", **options: Unpack[SwapOptions]
     ) -> Swapped[Any]:
         """Like `compare_and_set`, but replaces any current value and returns it as `previous`."""
-        return await swap(self._unary, _key(system, entry_key(key, parent), _AGREED_TYPE), value, **options)
+        return await swap(self._unary, _key(system, entry_key(key, parent), _LINEARIZABLE_TYPE), value, **options)
 
     @method
     async def delete(

@@ -27,7 +27,7 @@ from crdtmesh.sdk.client.methods import ClientMethods
 from crdtmesh.sdk.errors import NotConnected
 from crdtmesh.sdk.modes import Blocking, Runner
 from crdtmesh.sdk.state import StateEntry, StateMethods
-from crdtmesh.sdk.transport.connection import check_process, is_cut_off
+from crdtmesh.sdk.transport.connection import check_process, is_forked_after_connect
 from crdtmesh.sdk.transport.refs import ActorRef
 
 __all__ = ["ActorProxy", "Client", "StateClient"]
@@ -70,7 +70,7 @@ class Client(ClientMethods[Blocking]):
         """Closes the connection, so that calls of other threads raise an error. Closing twice does nothing."""
         with self._lock:
             is_open, self._is_open, self._is_closed = self._is_open, False, True
-        if is_open and not is_cut_off():
+        if is_open and not is_forked_after_connect():
             self._wait(self._stream.close())
 
     def _open(self) -> None:
@@ -91,7 +91,7 @@ class Client(ClientMethods[Blocking]):
         Raises:
             NotConnected: the client was closed, or this process was forked after its parent had connected.
         """
-        if not self._is_open or is_cut_off():
+        if not self._is_open or is_forked_after_connect():
             try:
                 self._open()
             except NotConnected:
@@ -99,7 +99,7 @@ class Client(ClientMethods[Blocking]):
                 raise
         return self._wait(call)
 
-    def _means(self) -> tuple[state_clients.StateClient, Runner]:
+    def _state_and_runner(self) -> tuple[state_clients.StateClient, Runner]:
         return state_clients.StateClient(self.unary), self.run
 
     def _wait(self, call: Coroutine[Any, Any, T]) -> T:

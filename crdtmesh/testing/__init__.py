@@ -69,6 +69,6 @@ if not TYPE_CHECKING:  # otherwise type checkers would accept any misspelt name
         except ModuleNotFoundError as error:
             if error.name != "hypothesis":
                 raise
-            words = f"crdtmesh.testing.{name} draws with hypothesis, which is not installed"
+            words = f"crdtmesh.testing.{name} needs hypothesis, which is not installed"
             raise ModuleNotFoundError(f"{words}; pip install 'crdtmesh[testing]'", name=error.name) from error
         return getattr(module, name)

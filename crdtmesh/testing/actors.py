@@ -138,7 +138,9 @@ class ActorTestKit:
     ) -> tuple[str, bytes]:
         """Makes one call with an encoded payload. Used by `invoke` and by calls between actors."""
         if actor.system != self._system.name or (actor.parent or actor.name) not in self._system.actors:
-            raise error_for("unknown_actor", f"{actor} is none of {self._system.name!r}'s", "not_applied")
+            raise error_for(
+                "unknown_actor", f"{actor} is not an actor of the system {self._system.name!r}", "not_applied"
+            )
         if any(actor == self._actors.get(int(each.partition("/")[2])) for each in _waiting(metadata)):
             message = f"actor {actor} waits for this call, which would wait for it in turn"
             raise error_for("invalid_request", message, "not_applied")

@@ -88,7 +88,7 @@ func Call[T any](ctx context.Context, actor Actor, action string, argument any, 
 func (a Actor) call(ctx context.Context, action string, argument any, options []CallOption) answer {
 	chosen := termsOfCall(options)
 	if chosen.scheduled != 0 {
-		return answer{err: notApplied("invalid_request", "%s: nobody waits for the answer of a call that is made later; use Send", action)}
+		return answer{err: notApplied("invalid_request", "%s: a delayed call has no reply; use Send", action)}
 	}
 	typeURL, payload, err := encodePayload(argument)
 	if err == nil {
@@ -98,7 +98,7 @@ func (a Actor) call(ctx context.Context, action string, argument any, options []
 		return answer{err: notApplied("invalid_request", "the argument of %s: %v", action, err)}
 	}
 	if ctx.Err() != nil {
-		return answer{err: givenUp(ctx.Err(), false)}
+		return answer{err: contextError(ctx.Err(), false)}
 	}
 	deadline, hasDeadline := ctx.Deadline()
 	if !hasDeadline {

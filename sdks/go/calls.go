@@ -116,7 +116,7 @@ func (c *calls) giveUp(asked *call, reason error) *Error {
 		c.cancelled = append(c.cancelled, asked.id)
 		c.wake()
 	}
-	return givenUp(reason, true)
+	return contextError(reason, true)
 }
 
 // unsent is the error of a call that never left.
@@ -124,7 +124,7 @@ func (c *calls) unsent(reason error) *Error {
 	if c.absence != nil {
 		return &Error{Code: "not_connected", Outcome: NotApplied, Message: c.absence.Error(), cause: reason}
 	}
-	return givenUp(reason, false)
+	return contextError(reason, false)
 }
 
 // streamOpened says that calls have a way again.
@@ -221,7 +221,7 @@ func (c *calls) streamLost(err error) {
 		if c.refusedAt != 0 && id > c.refusedAt {
 			c.requeue(c.sent[id])
 		} else {
-			c.end(id, answer{err: maybeApplied("connection_lost", "the connection broke with the call under way: %v", err)})
+			c.end(id, answer{err: maybeApplied("connection_lost", "the connection broke with the call in flight: %v", err)})
 		}
 	}
 	c.refusedAt, c.cancelled, c.absence = 0, nil, err

@@ -105,7 +105,7 @@ func (c *cell) load(update *wire.StateUpdate) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("a state came of a kind that this version doesn't know")
+	return fmt.Errorf("received a kind of state that this version doesn't know")
 }
 
 // run runs a turn and answers it. Whatever a handler does ends its turn alone.

@@ -122,7 +122,7 @@ func (c *connection) checkVersion(ctx context.Context) error {
 	}
 	// What came before the first SDK has the number of the release behind it, and tells of no majority.
 	if isOlder(status.GetVersion(), Version) || status.GetMajority() == nil {
-		return notApplied("old_node", "the node at %s is older than this SDK (%s); update the node, or take the SDK of its version", c.address, Version)
+		return notApplied("old_node", "the node at %s is older than this SDK (%s); update the node, or use the SDK of its version", c.address, Version)
 	}
 	return nil
 }

@@ -81,8 +81,8 @@ func maybeApplied(code, format string, arguments ...any) *Error {
 	return &Error{Code: code, Outcome: Unknown, Message: fmt.Sprintf(format, arguments...)}
 }
 
-// givenUp is the error of a call whose context has ended while it was under way, by the context's error.
-func givenUp(reason error, isSent bool) *Error {
+// contextError is the error of a call whose context has ended while it was under way, by the context's error.
+func contextError(reason error, isSent bool) *Error {
 	code := "cancelled"
 	if errors.Is(reason, context.DeadlineExceeded) {
 		code = "timeout"
@@ -90,7 +90,7 @@ func givenUp(reason error, isSent bool) *Error {
 	if !isSent {
 		return &Error{Code: code, Outcome: NotApplied, Message: "the caller stopped waiting before the call was sent", cause: reason}
 	}
-	return &Error{Code: code, Outcome: Unknown, Message: "the caller stopped waiting with the call under way", cause: reason}
+	return &Error{Code: code, Outcome: Unknown, Message: "the caller stopped waiting with the call in flight", cause: reason}
 }
 
 func failureOf(code wire.ErrorCode, outcome wire.Outcome, message, refusal string) *Error {
@@ -115,7 +115,7 @@ func statusError(ctx context.Context, err error) error {
 		return found
 	}
 	if ctx.Err() != nil {
-		return givenUp(ctx.Err(), true)
+		return contextError(ctx.Err(), true)
 	}
 	switch status.Code() {
 	case connect.CodeDeadlineExceeded:

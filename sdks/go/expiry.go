@@ -43,7 +43,7 @@ func (c *calls) expire() {
 	})
 	for id, asked := range c.sent {
 		if isOver(asked.deadline.Add(answerGrace)) {
-			c.end(id, answer{err: givenUp(context.DeadlineExceeded, true)})
+			c.end(id, answer{err: contextError(context.DeadlineExceeded, true)})
 			c.cancelled = append(c.cancelled, id)
 			c.wake()
 		}

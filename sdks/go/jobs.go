@@ -196,7 +196,7 @@ func patiently[Q, A any](ctx context.Context, mesh *Mesh, method string, request
 			known.Outcome = Unknown
 		}
 		mayHaveArrived = MayHaveHappened(err)
-		if err == nil || ctx.Err() != nil || !isPassing(err) || time.Now().After(until) {
+		if err == nil || ctx.Err() != nil || !isTransient(err) || time.Now().After(until) {
 			return found, err
 		}
 		if submission, ok := any(request).(*wire.InvocationRequest); ok && mayHaveArrived {

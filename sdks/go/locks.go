@@ -64,7 +64,7 @@ func (m *Mesh) Lock(ctx context.Context, system, name string, work func(ctx cont
 	defer func() { // also when the work panics
 		stop()
 		if lost := <-ended; lost == nil {
-			held.giveBack(ctx)
+			held.release(ctx)
 		} else if err == nil || errors.Is(err, context.Canceled) {
 			err = lost
 		}
@@ -109,7 +109,7 @@ func (l *lock) take(ctx context.Context) (token uint64, until time.Time, err err
 			}
 			if ctx.Err() != nil || l.isLate(cameAt) {
 				if !maybeSince.IsZero() {
-					l.giveBack(ctx)
+					l.release(ctx)
 				}
 				return 0, until, err
 			}
@@ -124,7 +124,7 @@ func (l *lock) take(ctx context.Context) (token uint64, until time.Time, err err
 			l.look(ctx, cameAt)
 		}
 		if ctx.Err() != nil {
-			return 0, until, givenUp(ctx.Err(), false)
+			return 0, until, contextError(ctx.Err(), false)
 		}
 		if l.isLate(cameAt) {
 			return 0, until, notApplied("lock_taken", "lock %s is held by %v", l.name, written.Value)
@@ -197,8 +197,8 @@ func holderOf(value any) any {
 	return value
 }
 
-// giveBack removes this holder; where that fails the lock is free when its time is over.
-func (l *lock) giveBack(ctx context.Context) {
+// release removes this holder; where that fails the lock is free when its time is over.
+func (l *lock) release(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lockReleaseTimeout)
 	defer cancel()
 	_, _ = l.write(ctx, l.me, nil)

@@ -50,7 +50,7 @@ func failureOfTurn(err error) *wire.TurnFailure {
 	}
 	data, err := json.Marshal(refusal{known.Reason, values})
 	if err != nil {
-		return &wire.TurnFailure{Message: fmt.Sprintf("%s: values that JSON has expected: %v", known.Reason, err)}
+		return &wire.TurnFailure{Message: fmt.Sprintf("%s: expected JSON values: %v", known.Reason, err)}
 	}
 	text := inASCII(string(data))
 	if len(text) > refusalSizeMax {

@@ -98,7 +98,7 @@ func askAt[Q, A any](ctx context.Context, mesh *Mesh, node *connection, method s
 			node = found
 		}
 		if ctx.Err() != nil {
-			return nil, givenUp(ctx.Err(), false)
+			return nil, contextError(ctx.Err(), false)
 		}
 		answer, err := unary[Q, A](ctx, node, method, request)
 		if isNamed || !mesh.calls.hasOther || CodeOf(err) != "draining" || MayHaveHappened(err) {

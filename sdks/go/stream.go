@@ -118,7 +118,7 @@ func readFrame(reader io.Reader, buffer []byte) ([]byte, error) {
 	}
 	size := binary.BigEndian.Uint32(header)
 	if size > sentBytesMax {
-		return nil, errors.New("a message beyond the limit")
+		return nil, errors.New("a message exceeds the size limit")
 	}
 	data := slices.Grow(header[:0], int(size))[:size]
 	_, err := io.ReadFull(reader, data)

@@ -193,15 +193,15 @@ func again(ctx context.Context, mesh *Mesh, call func(ctx context.Context, node 
 		if err != nil && mesh.life.Err() != nil {
 			return errClosed
 		}
-		if err == nil || ctx.Err() != nil || !isPassing(err) {
+		if err == nil || ctx.Err() != nil || !isTransient(err) {
 			return err
 		}
 		pauses.wait(ctx)
 	}
 }
 
-// isPassing reports whether another attempt may succeed.
-func isPassing(err error) bool {
+// isTransient reports whether another attempt may succeed.
+func isTransient(err error) bool {
 	code := CodeOf(err)
 	return code == "connection_lost" || code == "not_connected" || code == "draining"
 }

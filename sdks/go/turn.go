@@ -62,7 +62,7 @@ func (t *Turn) Effect(actor Actor, action string, argument any, options ...CallO
 	}
 	asked := t.asked()
 	if len(asked.Effects) == effectsMax {
-		panic(fmt.Sprintf("at most %d effects a turn; broadcast, or have each actor call the next ones", effectsMax))
+		panic(fmt.Sprintf("at most %d effects a turn; use a broadcast, or fan out in several steps", effectsMax))
 	}
 	asked.Effects = append(asked.Effects, &wire.SideEffect{Request: request})
 }
@@ -89,7 +89,7 @@ func WithMessageID(id string) BroadcastOption { return func(t *Turn) { t.message
 // Broadcast sends a message to all that listen to a topic of this system, when this turn has had its effect; one for each turn.
 func (t *Turn) Broadcast(topic string, message any, options ...BroadcastOption) {
 	if topic == "" || t.asked().Broadcast != nil {
-		panic(fmt.Sprintf("expected one broadcast a turn, with a topic, got %.64q; use an effect beside it", topic))
+		panic(fmt.Sprintf("expected one broadcast a turn, with a topic, got %.64q; use effects for more", topic))
 	}
 	value, err := anyOf(message)
 	if err != nil {
@@ -100,7 +100,7 @@ func (t *Turn) Broadcast(topic string, message any, options ...BroadcastOption) 
 	}
 	if t.messageID != "" {
 		if t.answers == "" {
-			panic(fmt.Sprintf("the message ID %.64q is for answers, which nobody takes; use KeepForAnswers", t.messageID))
+			panic(fmt.Sprintf("the message ID %.64q needs a reply action; use KeepForAnswers", t.messageID))
 		}
 		t.answers += "\x1f" + t.messageID
 	}

@@ -188,7 +188,7 @@ func (t *turns) take(batch *wire.TurnBatch) error {
 	for _, update := range batch.GetStates() {
 		cell := t.cells[update.GetActor()]
 		if cell == nil || cell.definition == nil {
-			return fmt.Errorf("a state came for the actor number %d, which is none of this host", update.GetActor())
+			return fmt.Errorf("received a state for actor handle %d, which this host does not have", update.GetActor())
 		}
 		cell.add(task{update: update})
 	}
@@ -221,7 +221,7 @@ func (t *turns) take(batch *wire.TurnBatch) error {
 func (t *turns) start(batch *wire.TurnBatch, i int, extra *wire.TurnExtra) error {
 	cell, action := t.cells[at(batch.Actor, i)], t.actions[at(batch.Action, i)]
 	if cell == nil || action == "" {
-		return errors.New("the node broke the rules of the stream: a turn came for a number that is not bound")
+		return errors.New("the node violated the stream protocol: a turn has an unbound handle")
 	}
 	select {
 	case t.room <- struct{}{}:

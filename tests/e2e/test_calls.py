@@ -194,7 +194,7 @@ async def test_a_stop_that_fails_half_way_is_unknown(trio: Trio) -> None:
 async def test_the_port_of_http_is_told_from_no_node(trio: Trio) -> None:
     ran = await crdtmesh("status", "--endpoint", trio.a.http, "--timeout", "1", "--format", "json")
 
-    assert "speaks no gRPC" in ran.error()["error"]
+    assert "does not speak gRPC" in ran.error()["error"]
 
 
 async def test_no_node_at_the_address_is_said_before_the_deadline(trio: Trio) -> None:

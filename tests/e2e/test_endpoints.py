@@ -204,7 +204,7 @@ async def test_who_cannot_have_tls_is_told_why_at_once(guarded: Guarded, tmp_pat
     )
 
     assert "not signed by the authority in CRDTMESH_AUTHORITY" in stranger.error()["error"]
-    assert "speaks no TLS" in plain.error()["error"]
+    assert "does not speak TLS" in plain.error()["error"]
 
 
 async def test_plain_text_gets_nothing(guarded: Guarded) -> None:
@@ -212,7 +212,7 @@ async def test_plain_text_gets_nothing(guarded: Guarded) -> None:
     plain = await crdtmesh("status", "--timeout", "3", endpoint=guarded.endpoint.removeprefix("tls:"))
 
     assert 1 == plain.code
-    assert f"a node with TLS is {guarded.endpoint}" in plain.err
+    assert f"if the node uses TLS, connect to {guarded.endpoint}" in plain.err
     # gRPC would say so on standard error, which is the log's, at each try of a stranger.
     assert "ssl_transport" not in guarded.node.log_path.read_text()
 

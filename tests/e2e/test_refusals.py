@@ -74,7 +74,7 @@ def test_a_caller_tells_the_reason_from_a_bug(mesh: Client, capfd: pytest.Captur
 
 
 def test_values_that_json_does_not_have_are_named(mesh: Client) -> None:
-    with pytest.raises(HandlerError, match="why: a value that JSON has expected") as failed:
+    with pytest.raises(HandlerError, match="why: expected a JSON value") as failed:
         mesh.invoke("depot", "Stock", "explain")
     assert not isinstance(failed.value, Refused)
 

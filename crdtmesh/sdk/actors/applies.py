@@ -219,7 +219,7 @@ class Journal:
             known = nearest(name, self._appliers) if self._appliers else "the class has none"
             raise TypeError(f"no @applies takes {name!r:.64}; {known}")
         if len(self.emitted) >= EVENTS_MAX:
-            raise ValueError(f"at most {EVENTS_MAX} events a turn; put what belongs together into one")
+            raise ValueError(f"at most {EVENTS_MAX} events a turn; combine related changes into one event")
         type_url, payload = applier.kind.encode(event)
         if self.folded is UNFOLDED:
             self.folded = self._spare()

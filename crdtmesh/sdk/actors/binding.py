@@ -84,7 +84,7 @@ class Signature:
         context = hints.get(declared[1].name)
         if (typing.get_origin(context) or context) in _PLAIN:
             words = f"action {action!r}: expected a method with (self, ctx, ...), got {_show(declared)}"
-            raise DefinitionError(f"{words}; the first parameter behind self is the context")
+            raise DefinitionError(f"{words}; the first parameter after self is the context")
         parameters = tuple(_parameter(item, hints, action) for item in declared[2:])
         if len(parameters) > 1 and any(parameter.is_stream for parameter in parameters):
             raise DefinitionError(f"action {action!r}: a stream of requests is its only parameter")

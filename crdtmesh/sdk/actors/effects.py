@@ -44,7 +44,7 @@ class RequestedEffects:
         self.answers = ""
 
     @property
-    def hands_on(self) -> bool:
+    def is_delegated(self) -> bool:
         """Whether the call is piped or forwarded to another actor."""
         return self.workflow.HasField("pipe") or self.workflow.HasField("forward")
 
@@ -62,18 +62,18 @@ class RequestedEffects:
         """See `Context.effect`."""
         _check_target(target.name, action)
         if len(self.workflow.effects) >= EFFECTS_MAX:
-            raise ValueError(f"at most {EFFECTS_MAX} effects a turn; broadcast, or have each actor call the next ones")
+            raise ValueError(f"at most {EFFECTS_MAX} effects a turn; use a broadcast, or fan out in several steps")
         request = invocation(target, action, payload, at=at, delay=delay, metadata=metadata, call_id=call_id)
         self.workflow.effects.add().request.CopyFrom(request)
 
     def broadcast(self, topic: str, payload: Any, *, action: str, keep: bool, answers: str, message_id: str) -> None:
         """See `Context.broadcast`."""
         if not topic or self.workflow.HasField("broadcast"):
-            raise ValueError(f"expected one broadcast a turn, with a topic, got {topic!r:.64}; use an effect beside it")
+            raise ValueError(f"expected one broadcast a turn, with a topic, got {topic!r:.64}; use ctx.effect for more")
         if answers and not keep:
             raise ValueError(f"answers={answers!r:.64} needs keep=True")
         if message_id and not answers:
-            raise ValueError(f"message_id={message_id!r:.64} is for answers, which nobody takes; name the action")
+            raise ValueError(f"message_id={message_id!r:.64} needs a reply action; pass answers=")
         self.keeps_broadcast = keep
         self.answers = f"{answers}{ANSWERED_SEPARATOR}{message_id}" if message_id else answers
         message = protocol_pb2.Broadcast(channel_group=topic, action_name=action)

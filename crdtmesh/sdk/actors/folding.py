@@ -96,7 +96,7 @@ def folding_methods(
     async def rebuild(self: object, ctx: Context[Any]) -> int:
         """Rebuilds the state from the stored events, and returns their number."""
         if not ctx.operation_id:
-            raise ValueError("a rebuild needs an operation id, so that no other turn comes between; see actors rebuild")
+            raise ValueError("a rebuild needs an operation id, so that no other turn interleaves; see actors rebuild")
         assert ctx.journal is not None
         replay = _Replay(self, kind, initial, appliers)
         await replay.run(ctx, 0)

@@ -35,7 +35,7 @@ def load_system(text: str) -> System:
     try:
         directory = os.getcwd()
     except FileNotFoundError:
-        raise DefinitionError("the current folder was removed; change to one that is there") from None
+        raise DefinitionError("the current folder was removed; change to an existing folder") from None
     if directory not in sys.path:
         sys.path.insert(0, directory)
     name = match["module"]
@@ -48,7 +48,7 @@ def load_system(text: str) -> System:
     found = getattr(module, match["attribute"], None)
     if isinstance(found, System):
         return found
-    what = "is no System" if hasattr(module, match["attribute"]) else "does not exist"
+    what = "is not a System" if hasattr(module, match["attribute"]) else "does not exist"
     own = Path(directory, *name.split(".")).with_suffix(".py")
     if own.exists() and not own.samefile(getattr(module, "__file__", None) or directory):
         raise DefinitionError(f"{name!r} is a module of Python or of a package, loaded before {own}; rename that file")
@@ -60,7 +60,7 @@ def _imported(name: str, directory: str) -> ModuleType:
         return importlib.import_module(name)
     except ModuleNotFoundError as error:
         if error.name is not None and (name == error.name or name.startswith(f"{error.name}.")):
-            hint = f"; a module is named without its ending, {name[:-3]}" if name.endswith(".py") else ""
+            hint = f"; leave out the file extension: {name[:-3]}" if name.endswith(".py") else ""
             raise DefinitionError(
                 f"no module {error.name!r}; it is looked for in {directory} and on the Python path{hint}"
             ) from None

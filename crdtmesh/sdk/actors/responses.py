@@ -22,20 +22,20 @@ class Response:
     """Headers and trailers of one call.
 
     Attributes:
-        is_heard: whether the caller receives them, which is the case if it called through a contract.
+        is_contract_call: whether the caller receives them, which is the case if it called through a contract.
         headers: sent with the next answer.
         trailers: sent after the last answer.
     """
 
-    __slots__ = ("headers", "is_heard", "trailers")
+    __slots__ = ("headers", "is_contract_call", "trailers")
 
-    def __init__(self, *, is_heard: bool = False) -> None:
-        self.is_heard = is_heard
+    def __init__(self, *, is_contract_call: bool = False) -> None:
+        self.is_contract_call = is_contract_call
         self.headers: dict[str, str] = {}
         self.trailers: dict[str, str] = {}
 
     @property
-    def says_something(self) -> bool:
+    def has_fields(self) -> bool:
         """Whether any header or trailer is set."""
         return bool(self.headers or self.trailers)
 
@@ -84,26 +84,26 @@ def put(item: pb.StreamItem, answer: Any, response: Response | None) -> None:
     if not isinstance(answer, StatusError):
         item.value.type_url, item.value.value = payloads.encode(answer)
         return
-    if response is None or not response.is_heard:
+    if response is None or not response.is_contract_call:
         raise answer
     _put_status(item, answer, values_pb2.OUTCOME_UNKNOWN)
 
 
-def answered(response: Response | None, result: Any, *, is_handed_on: bool) -> Any:
+def answered(response: Response | None, result: Any, *, is_delegated: bool) -> Any:
     """Wraps a result in a `StreamItem` if the caller needs its headers, trailers or status, or else returns it.
 
     Args:
         response: the turn's headers and trailers.
         result: the value that the handler returned.
-        is_handed_on: whether the call is piped or forwarded to another actor.
+        is_delegated: whether the call is piped or forwarded to another actor.
 
     Raises:
         StatusError: the result is a status that cannot be delivered as such.
     """
     is_status = isinstance(result, StatusError)
-    if type(result) is pb.StreamItem or not (is_status or (response is not None and response.says_something)):
+    if type(result) is pb.StreamItem or not (is_status or (response is not None and response.has_fields)):
         return result
-    if response is None or not response.is_heard or is_handed_on:
+    if response is None or not response.is_contract_call or is_delegated:
         if is_status:
             raise result
         return result
@@ -115,7 +115,7 @@ def answered(response: Response | None, result: Any, *, is_handed_on: bool) -> A
 
 def refused(response: Response | None, error: BaseException) -> pb.StreamItem | None:
     """Returns the item for a `StatusError` raised in a call through a contract, or None for an ordinary failure."""
-    if response is None or not response.is_heard or not isinstance(error, StatusError):
+    if response is None or not response.is_contract_call or not isinstance(error, StatusError):
         return None
     item = pb.StreamItem(is_end=True)
     _put_status(item, error, values_pb2.NOT_APPLIED)

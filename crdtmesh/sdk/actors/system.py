@@ -218,7 +218,7 @@ class System:
                 raise DefinitionError(f"{actor_class.__name__}: {words}")
             state, initial = options.state, options.initial
             if any(action.follows for action in actions.values()):
-                state, initial = _following_state(actor_class, options)
+                state, initial = _projection_state(actor_class, options)
             methods = checking_methods(
                 {name: (each.signature, each.call) for name, each in actions.items() if each.follows}
             )
@@ -278,10 +278,9 @@ class _Options(NamedTuple):
         kind = _state_class(state)
         is_opaque = isinstance(kind, OpaqueType)
         if HISTORY_TAG in settings and not is_opaque:
-            words = "is told by crdtmesh watch and crdtmesh state explain" if kind else "is none, without a state"
+            words = "use crdtmesh watch or crdtmesh state explain instead" if kind else "this actor has no state"
             raise DefinitionError(
-                f"history is for opaque states, whose changes have one order: a dataclass, a message or dict; who "
-                f"changes this one {words}"
+                f"history is for opaque states, whose changes have one order: a dataclass, a message or dict; {words}"
             )
         if not is_opaque and (initial is not None or tags or settings.keys() & {PLACEMENT_TAG, REVISIONS_TAG}):
             words = "initial, tags, placement and revisions are for opaque states: a dataclass, a message or dict"
@@ -335,14 +334,14 @@ def _state_class(state: Any) -> type[LiveState] | OpaqueType | None:
     return OpaqueType(state)
 
 
-def _following_state(actor_class: type, options: _Options) -> tuple[OpaqueType, tuple[str, bytes]]:
+def _projection_state(actor_class: type, options: _Options) -> tuple[OpaqueType, tuple[str, bytes]]:
     """Returns a projection's state type and initial state. A stateless one gets a dict, which carries its offsets."""
     if options.state is None:
         return (kind := OpaqueType(dict)), kind.initial()
     if isinstance(options.state, OpaqueType) and PLACEMENT_TAG not in options.settings:
         return options.state, options.initial
-    words = "a dataclass, a message, dict or none, with placement='owner': else two nodes may count one event"
-    raise DefinitionError(f"{actor_class.__name__}: who follows others has an opaque state, {words}")
+    words = "a dataclass, a message, dict or none, with placement='owner', or two nodes could apply one event"
+    raise DefinitionError(f"{actor_class.__name__}: an actor that uses @follows needs an opaque state: {words}")
 
 
 def _actions_of(actor_class: type) -> Mapping[str, ActionSpec]:
@@ -370,10 +369,10 @@ def _action_spec(name: str, method: Callable[..., Any], marks: Marks) -> ActionS
     is_stream = inspect.isgeneratorfunction(method) or inspect.isasyncgenfunction(method)
     is_timed = marks.timer_ms is not None or bool(marks.crons)
     if is_stream and (is_timed or marks.topics):
-        raise DefinitionError(f"action {name!r}: nobody reads what it yields to a timer or a channel; return instead")
+        raise DefinitionError(f"action {name!r}: a timer or subscriber can't yield; return instead")
     signature = Signature.of(method, name)
     if signature.reads_requests and not (inspect.iscoroutinefunction(method) or inspect.isasyncgenfunction(method)):
-        raise DefinitionError(f"action {name!r}: requests are waited for, so it has to be `async`")
+        raise DefinitionError(f"action {name!r}: it reads a stream of requests, so it has to be `async`")
     if is_timed and any(parameter.default is MISSING for parameter in signature.parameters):
         raise DefinitionError(f"action {name!r}: a timer passes no argument; give its parameters defaults")
     call = _positional(method, signature)

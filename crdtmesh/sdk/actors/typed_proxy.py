@@ -44,7 +44,7 @@ def declared_ref(actor_class: type, name: str, parent: str = "") -> ActorRef:
         return found.pop()
     words = f"{actor_class.__name__} is declared as {len(found) or 'no'} actors called {name!r:.64}"
     if found:
-        raise DefinitionError(f"{words}; name the system in place of the class, and the template as parent")
+        raise DefinitionError(f"{words}; name the system instead of the class, and the template as parent")
     raise DefinitionError(f"{words}; {nearest(name, {each.name for each in declared})}")
 
 

@@ -84,5 +84,5 @@ class Client(ClientMethods[Awaited]):
         """Closes the connection, so that calls in flight raise an error. Closing twice does nothing."""
         await self._stream.close()
 
-    def _means(self) -> tuple[StateClient, None]:
+    def _state_and_runner(self) -> tuple[StateClient, None]:
         return self.state, None

@@ -66,7 +66,7 @@ def ttl_ms(ttl: float | None) -> int | None:
     if ttl is None:
         return None
     if not 0 <= seconds("ttl", ttl) < math.inf:  # also rejects NaN
-        raise ValueError(f"ttl: expected 0 or more seconds, got {ttl!r:.64}; 0 is for ever")
+        raise ValueError(f"ttl: expected 0 or more seconds, got {ttl!r:.64}; 0 means no expiry")
     return 0 if ttl == 0 else max(1, round(ttl * 1000))
 
 

@@ -49,9 +49,9 @@ TTL_S_MIN: Final = 1.0
 _RENEWALS: Final = 3
 
 # A waiting client polls again after an eighth of the time that it has waited so far, within these bounds.
-_LOOK_PART: Final = 8
-_LOOK_S_MIN: Final = 0.05
-_LOOK_S_MAX: Final = 0.5
+_POLL_PART: Final = 8
+_POLL_S_MIN: Final = 0.05
+_POLL_S_MAX: Final = 0.5
 
 _MOVE_S: Final = 0.05
 """Pause before a renewal is retried at the next address. It avoids a busy loop if all nodes are down."""
@@ -155,13 +155,13 @@ class Lock:
             CallError: the mesh could not be reached.
         """
         if self.token:
-            raise RuntimeError("a lock is taken once; make another one by client.lock")
+            raise RuntimeError("a lock can be acquired only once; create a new one with client.lock")
         try:
             return await self._try()
         except asyncio.CancelledError:
             # Release it, because otherwise other programs would wait for the whole ttl.
             if self._may_have_it:
-                await self._give_back()
+                await self._release()
             raise
 
     async def _try(self) -> int:
@@ -176,11 +176,11 @@ class Lock:
                 raise
             except CallError as error:
                 if self._is_late(clock() - came_at):
-                    await self._give_back()
+                    await self._release()
                     raise
                 if error.outcome != "not_applied" and maybe_since is None:
                     maybe_since = began_at
-                await asyncio.sleep(self._rng.uniform(_LOOK_S_MIN, _LOOK_S_MAX))
+                await asyncio.sleep(self._rng.uniform(_POLL_S_MIN, _POLL_S_MAX))
                 continue
             if written.applied and written.value == self._me:
                 self.token = written.version
@@ -192,17 +192,17 @@ class Lock:
             if self._is_late(clock() - came_at):
                 raise LockTaken(f"lock {self} is held by {written.value or 'others'}")
             maybe_since, self._may_have_it = None, False
-            await self._look(came_at)
+            await self._poll(came_at)
 
     def _is_late(self, waited_s: float) -> bool:
         return self._wait is not None and waited_s >= self._wait
 
-    async def _look(self, came_at: float) -> None:
+    async def _poll(self, came_at: float) -> None:
         """Polls until the lock appears free or the waiting time is over. Waiters are not served in order."""
         clock = asyncio.get_running_loop().time
         while True:
             waited_s = clock() - came_at
-            pause_s = min(_LOOK_S_MAX, max(_LOOK_S_MIN, waited_s / _LOOK_PART)) * self._rng.uniform(0.5, 1.0)
+            pause_s = min(_POLL_S_MAX, max(_POLL_S_MIN, waited_s / _POLL_PART)) * self._rng.uniform(0.5, 1.0)
             await asyncio.sleep(pause_s if self._wait is None else max(0.0, min(pause_s, self._wait - waited_s)))
             if self._is_late(clock() - came_at):
                 return
@@ -255,9 +255,9 @@ class Lock:
             self._renewal.cancel()
             await asyncio.wait([self._renewal])
         if not self._lost:
-            await self._give_back()
+            await self._release()
 
-    async def _give_back(self) -> None:
+    async def _release(self) -> None:
         """Releases the lock. If that fails, the lock becomes free when its ttl expires."""
         with contextlib.suppress(CallError, TimeoutError):
             async with asyncio.timeout(_RELEASE_S):

@@ -33,7 +33,7 @@ class Handles(abc.ABC, Generic[Mode]):
     """
 
     @abc.abstractmethod
-    def _means(self) -> tuple[StateClient, Runner | None]:
+    def _state_and_runner(self) -> tuple[StateClient, Runner | None]:
         """Returns the state client that handles use, and the runner if the client is blocking."""
 
     @abc.abstractmethod
@@ -58,13 +58,13 @@ class Handles(abc.ABC, Generic[Mode]):
             CallError: raised by the `with` if the cluster could not be reached.
             ValueError: the ttl is too short.
         """
-        return Lock(*self._means(), (system, name), ttl=ttl, wait=wait, others=self._others)
+        return Lock(*self._state_and_runner(), (system, name), ttl=ttl, wait=wait, others=self._others)
 
     def counter(
         self, system: str, key: str, *, kind: Counters = "PNCounter", **options: Unpack[HandleOptions]
     ) -> types.CounterHandle[Mode]:
         """A counter: `client.counter("shops", "milk").increment(5)`."""
-        return types.CounterHandle(*self._means(), (system, key, kind), options)
+        return types.CounterHandle(*self._state_and_runner(), (system, key, kind), options)
 
     def set(
         self,
@@ -77,7 +77,7 @@ class Handles(abc.ABC, Generic[Mode]):
     ) -> types.SetHandle[Mode, T]:
         """A set: `client.set("shops", "list").add("milk")`."""
         del of
-        return types.SetHandle(*self._means(), (system, key, kind), options)
+        return types.SetHandle(*self._state_and_runner(), (system, key, kind), options)
 
     def register(
         self,
@@ -90,7 +90,7 @@ class Handles(abc.ABC, Generic[Mode]):
     ) -> types.RegisterHandle[Mode, T]:
         """A register, which holds one value: `client.register("shops", "price").set(95)`."""
         del of
-        return types.RegisterHandle(*self._means(), (system, key, kind), options)
+        return types.RegisterHandle(*self._state_and_runner(), (system, key, kind), options)
 
     def multi_value(
         self,
@@ -102,13 +102,13 @@ class Handles(abc.ABC, Generic[Mode]):
     ) -> types.MultiValueHandle[Mode, T]:
         """A register that keeps all values that were written concurrently, an `MVRegister`."""
         del of
-        return types.MultiValueHandle(*self._means(), (system, key, "MVRegister"), options)
+        return types.MultiValueHandle(*self._state_and_runner(), (system, key, "MVRegister"), options)
 
     def flag(
         self, system: str, key: str, *, kind: Flags = "EWFlag", **options: Unpack[HandleOptions]
     ) -> types.FlagHandle[Mode]:
         """A flag: `client.flag("shops", "open").enable()`."""
-        return types.FlagHandle(*self._means(), (system, key, kind), options)
+        return types.FlagHandle(*self._state_and_runner(), (system, key, kind), options)
 
     def map(
         self,
@@ -120,11 +120,11 @@ class Handles(abc.ABC, Generic[Mode]):
     ) -> types.MapHandle[Mode, T]:
         """A map from text to values, an `LWWMap`: `client.map("shops", "prices", of=int).put("milk", 95)`."""
         del of
-        return types.MapHandle(*self._means(), (system, key, "LWWMap"), options)
+        return types.MapHandle(*self._state_and_runner(), (system, key, "LWWMap"), options)
 
     def counter_map(self, system: str, key: str, **options: Unpack[HandleOptions]) -> types.CounterMapHandle[Mode]:
         """A map from text to counters, a `PNCounterMap`."""
-        return types.CounterMapHandle(*self._means(), (system, key, "PNCounterMap"), options)
+        return types.CounterMapHandle(*self._state_and_runner(), (system, key, "PNCounterMap"), options)
 
     def multi_map(
         self,
@@ -136,26 +136,26 @@ class Handles(abc.ABC, Generic[Mode]):
     ) -> types.MultiMapHandle[Mode, T]:
         """A map from text to sets of values, an `ORMultiMap`."""
         del of
-        return types.MultiMapHandle(*self._means(), (system, key, "ORMultiMap"), options)
+        return types.MultiMapHandle(*self._state_and_runner(), (system, key, "ORMultiMap"), options)
 
     def mixed_map(
         self, system: str, key: str, *, kind: MixedMaps = "ORMap", **options: Unpack[HandleOptions]
     ) -> types.MixedMapHandle[Mode]:
         """A map from text to replicated values of any type."""
-        return types.MixedMapHandle(*self._means(), (system, key, kind), options)
+        return types.MixedMapHandle(*self._state_and_runner(), (system, key, kind), options)
 
     def text(self, system: str, key: str, **options: Unpack[HandleOptions]) -> types.TextHandle[Mode]:
         """A `Text`, which supports concurrent edits."""
-        return types.TextHandle(*self._means(), (system, key, "Text"), options)
+        return types.TextHandle(*self._state_and_runner(), (system, key, "Text"), options)
 
     def document(self, system: str, key: str, **options: Unpack[HandleOptions]) -> types.DocumentHandle[Mode]:
         """A document that merges at every depth, a `JsonDocument`."""
-        return types.DocumentHandle(*self._means(), (system, key, "JsonDocument"), options)
+        return types.DocumentHandle(*self._state_and_runner(), (system, key, "JsonDocument"), options)
 
     def ballot(self, system: str, key: str, **options: Unpack[HandleOptions]) -> types.VoteHandle[Mode]:
         """A `Vote`: `client.ballot("shops", "close-early").vote(True)`."""
-        return types.VoteHandle(*self._means(), (system, key, "Vote"), options)
+        return types.VoteHandle(*self._state_and_runner(), (system, key, "Vote"), options)
 
     def ydocument(self, system: str, key: str, **options: Unpack[HandleOptions]) -> types.YDocumentHandle[Mode]:
         """A `YDocument`: a Yjs document, which editors can also connect to."""
-        return types.YDocumentHandle(*self._means(), (system, key, "YDocument"), options)
+        return types.YDocumentHandle(*self._state_and_runner(), (system, key, "YDocument"), options)

@@ -118,7 +118,7 @@ class RegisterHandle(Clearable[Mode, T | None]):
     async def _swap(self, value: Any, **options: Any) -> Swapped[T]:
         system, key, kind = self._names
         if kind != "LWWRegister":
-            raise InvalidOperation(f"all voters agree on the value of an LWWRegister only, not on a {kind}")
+            raise InvalidOperation(f"compare_and_set and swap need an LWWRegister, not a {kind}")
         options |= self._shared
         if options["ttl"] is None:
             options["ttl"] = self._ttl

@@ -186,7 +186,7 @@ def _user(actor_class: type) -> object:
         return actor_class()
     except Exception as error:
         raise DefinitionError(
-            f"{actor_class.__name__} can't be made without arguments: {type(error).__name__}: {error}"
+            f"{actor_class.__name__} can't be instantiated without arguments: {type(error).__name__}: {error}"
         ) from error
 
 

@@ -99,8 +99,8 @@ class OpaqueCopy:
         after = (self._changed or (self._type_url, self._data))[:2]
         if journal.folded is UNFOLDED or self._type.encode(journal.folded) != after:
             raise TypeError(
-                "the state was changed beside @applies, and would be lost when it is rebuilt from its events: emit an "
-                "event for each change, and have its method decide by state and event alone"
+                "the state was changed outside of @applies, and a rebuild from its events would lose that: emit an "
+                "event for each change, and let its method depend only on the state and the event"
             )
         self._spare = journal.folded
 

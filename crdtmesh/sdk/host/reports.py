@@ -11,7 +11,7 @@ import traceback
 from collections.abc import Iterator
 from typing import Final, Protocol
 
-LOOK_S: Final = 0.3
+POLL_S: Final = 0.3
 """How often the host checks for newly imported files."""
 
 _REGISTERED: Final = "registered"
@@ -35,14 +35,14 @@ class Reports:
     def __init__(self, descriptor: int) -> None:
         self._output = os.fdopen(descriptor, "w", buffering=1, encoding="utf-8", errors="surrogateescape")
         self._folder = os.path.join(os.getcwd(), "")
-        self._told: set[str] = set()
+        self._reported: set[str] = set()
 
     def files(self, error: BaseException | None = None) -> None:
         """Reports newly imported files, and the files involved in a failed import."""
-        for path in {*_imported(), *_failed(error)} - self._told:
-            self._told.add(path)
+        for path in {*_imported(), *_failed(error)} - self._reported:
+            self._reported.add(path)
             if path.startswith(self._folder) and "site-packages" not in path:
-                self._tell(path)
+                self._write(path)
 
     async def follow(self, host: Followed) -> None:
         """Reports the node's answer to the registration of the actors, and the files that they import later."""
@@ -50,15 +50,15 @@ class Reports:
         said = [asyncio.ensure_future(event.wait()) for event in (host.registered, host.contradicted)]
         try:
             await asyncio.wait(said, return_when=asyncio.FIRST_COMPLETED)
-            self._tell([_REGISTERED if host.registered.is_set() else _CONTRADICTED])
+            self._write([_REGISTERED if host.registered.is_set() else _CONTRADICTED])
             while True:
-                await asyncio.sleep(LOOK_S)
+                await asyncio.sleep(POLL_S)
                 self.files()
         finally:
             for each in said:
                 each.cancel()
 
-    def _tell(self, what: object) -> None:
+    def _write(self, what: object) -> None:
         with contextlib.suppress(OSError):  # the `reloading` process has exited
             self._output.write(json.dumps(what) + "\n")
 

@@ -109,7 +109,7 @@ class Streams:
             return functools.partial(self._end, stream), ()
         if stream is None:
             if command:
-                raise BindingError(f"{route.action.name}: the stream is lost, its host was started anew; call again")
+                raise BindingError(f"{route.action.name}: the stream is lost because its host restarted; call again")
             return _whole(route, type_url, payload)
         try:
             has_request = command == "send" or (command == "open" and bool(type_url or stream.requests is None))
@@ -153,7 +153,7 @@ class Streams:
         if item.is_end:
             self._open.pop(name, None)
             await stream.generator.aclose()
-        if own.response is not None and own.response.is_heard:
+        if own.response is not None and own.response.is_contract_call:
             own.response.write(item, is_last=item.is_end or item.HasField("status"))
         return result
 
@@ -185,7 +185,7 @@ def _whole(route: Route, type_url: str, payload: bytes) -> tuple[Callable[..., A
         PayloadError: the payload can't be read.
     """
     if route.action.is_stream:
-        raise BindingError(f"{route.action.name} answers with a stream; call it by a contract whose method has one")
+        raise BindingError(f"{route.action.name} answers with a stream; call it through a contract's streaming method")
     requests = Requests()
     _take(requests, "done", route.bind(type_url, payload))
     return route.action.call, (requests,)
@@ -220,8 +220,8 @@ async def _fill(item: pb.StreamItem, stream: _Stream, generator: AsyncGenerator[
                 return value
             if stream.requests is None and stream.route.cell.spec.state is None and item.HasField("value"):
                 _add_more(item, stream, generator, own)
-    if own.asks is not None and own.asks.hands_on:
-        raise BindingError(f"{own.action}: a stream can't pipe or forward; have the caller call that actor")
+    if own.asks is not None and own.asks.is_delegated:
+        raise BindingError(f"{own.action}: a stream can't pipe or forward; call the other actor directly")
     return item
 
 

@@ -225,7 +225,7 @@ class Turns:
             self._answered()
         if cell.queue:
             # Use a new task, because this task may have a pending cancellation that was meant for the turn.
-            self.spawn(self._go_on(cell))
+            self.spawn(self._run_queue(cell))
         else:
             cell.is_busy = False
 
@@ -250,7 +250,7 @@ class Turns:
                 logs.event(log, logging.WARNING, "turn.not_cancelled", count=len(late))
         await self._streams.close()
 
-    async def _go_on(self, cell: ActorRecord) -> None:
+    async def _run_queue(self, cell: ActorRecord) -> None:
         """Processes an actor's queue until it is empty or a turn suspends. That turn then keeps this task."""
         while cell.queue:
             item = cell.queue.popleft()
@@ -369,8 +369,8 @@ class Turns:
         try:
             _check_unassigned(cell, context)
             if context.response is not None or isinstance(result, StatusError):
-                is_handed_on = context.asks is not None and context.asks.hands_on
-                result = answered(context.response, result, is_handed_on=is_handed_on)
+                is_delegated = context.asks is not None and context.asks.is_delegated
+                result = answered(context.response, result, is_delegated=is_delegated)
             effects = _effects(cell, turn, context)
             type_url, payload, mutations = _encode(cell.state, result, effects)
             self.answers.add(turn, type_url, payload, mutations, effects)
@@ -508,7 +508,7 @@ class Turns:
             self._apply(cell, OpaqueChange(update.opaque))
             return
         if not isinstance(cell, ActorRecord) or cell.state is None:
-            raise StreamError(f"a state came for actor handle {update.actor}, which has none of its kind here")
+            raise StreamError(f"a state came for actor handle {update.actor}, which has no state of that kind here")
         try:
             if update.WhichOneof("update") == "value":
                 type_name, value = values.plain_from_value(update.value)
@@ -538,7 +538,7 @@ def _fill(context: Context[Any], extra: pb.TurnExtra) -> str:
     metadata.pop(JOB_METADATA, None)
     if HEADERS_METADATA in metadata:
         context.headers = metadata.pop(HEADERS_METADATA)
-        context.response = Response(is_heard=True)
+        context.response = Response(is_contract_call=True)
     if extra.caller.name:
         context.caller = ActorRef(extra.caller.system, extra.caller.name, extra.caller.parent)
     return metadata.pop(WAITING_METADATA, "")

@@ -30,7 +30,7 @@ class FixedDict(dict[str, Any]):
 
     def _refuse(self, *_: Any, **__: Any) -> Any:
         raise TypeError(
-            "what is read from a state can't be changed; change a copy, dict(value), and write that to the state"
+            "a value read from a state can't be changed; change a copy, dict(value), and write that to the state"
         )
 
     __setitem__ = __delitem__ = __ior__ = _refuse

@@ -149,7 +149,7 @@ class Calls:
             await waiter
         except asyncio.CancelledError:
             if waiter.done() and not waiter.cancelled():
-                self._let_in()  # pass our slot to the next waiter
+                self._admit_waiter()  # pass our slot to the next waiter
             raise
 
     def add(self, call: PendingCall) -> None:
@@ -161,7 +161,7 @@ class Calls:
         """Removes a call whose caller stopped waiting. If it was sent, the next batch cancels it at the node."""
         if self._unsent.pop(call.id, None) is None and self._sent.pop(call.id, None) is not None:
             self._cancelled.append(call.id)
-        self._let_in()
+        self._admit_waiter()
 
     def take_batch(self, now: float) -> pb.CallBatch:
         """Returns the next batch to write, and marks its calls as in flight.
@@ -207,14 +207,14 @@ class Calls:
         contents: Sequence[bytes] = batch.payload or [b""] * count
         replies = zip(batch.id, type_urls, contents, strict=True)
         while part := list(itertools.islice(replies, REPLIES_AT_ONCE)):
-            self._hand_out(part)
+            self._deliver(part)
             if len(part) == REPLIES_AT_ONCE:
                 yield
         for failure in batch.failures:
             call = self._sent.pop(failure.id, None)
             code, outcome = error_code(failure.code), outcome_of(failure.outcome)
             error = error_for(code, failure.message, outcome, failure.refusal)
-            is_refused = is_refused_by_leaver(error)
+            is_refused = is_refused_while_draining(error)
             goes_on = is_refused and leave()
             if call is None:
                 continue  # the caller stopped waiting, or the failure refers to no particular call
@@ -225,11 +225,11 @@ class Calls:
             else:
                 self._fail(call, error)
 
-    def _hand_out(self, replies: list[tuple[int, int, bytes]]) -> None:
+    def _deliver(self, replies: list[tuple[int, int, bytes]]) -> None:
         for number, type_url, payload in replies:
             call = self._sent.pop(number, None)
             if call is not None:
-                self._let_in()
+                self._admit_waiter()
                 if not call.future.done():
                     call.future.set_result((self._reply_urls[type_url], payload))
 
@@ -288,11 +288,11 @@ class Calls:
             self._fail(call, error)
 
     def _fail(self, call: PendingCall, error: CallError) -> None:
-        self._let_in()
+        self._admit_waiter()
         if not call.future.done():
             call.future.set_exception(error)
 
-    def _let_in(self) -> None:
+    def _admit_waiter(self) -> None:
         while self._waiters and len(self) < self._in_flight_max:
             waiter = self._waiters.popleft()
             if not waiter.done():
@@ -312,7 +312,7 @@ def _can_travel(text: object) -> bool:
     return isinstance(text, str) and text == text.encode(errors="replace").decode()
 
 
-def is_refused_by_leaver(error: CallError) -> bool:
+def is_refused_while_draining(error: CallError) -> bool:
     """Whether a node rejected the call because it is shutting down, so that another node may accept it."""
     return isinstance(error, NodeDraining) and error.outcome == "not_applied"
 

@@ -56,13 +56,13 @@ class _Process:
 
     has_opened = False
     """This process, or a process from which it was forked, has opened a channel."""
-    is_cut_off = False
+    is_forked_after_connect = False
     """This process was forked after a channel was opened, so it lacks gRPC's threads."""
 
     @classmethod
     def forked(cls) -> None:
         """Runs in the child after a fork."""
-        cls.is_cut_off = cls.has_opened
+        cls.is_forked_after_connect = cls.has_opened
 
 
 os.register_at_fork(after_in_child=_Process.forked)
@@ -146,7 +146,7 @@ class Credentials:
             NotTrusted: the token is malformed, or a file is unusable. The message names the file.
         """
         if _IN_NO_HEADER.search(self.token):
-            message = "a token as crdtmesh tokens issue prints it expected, got one with blanks or other signs in it"
+            message = "a token as crdtmesh tokens issue prints it expected, got one with spaces or invalid characters"
             raise NotTrusted(message, outcome="not_applied")
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         _load(self.authority, context.load_verify_locations, "certificates")
@@ -201,9 +201,9 @@ def _unreadable(path: Path, error: OSError) -> NotTrusted:
     return NotTrusted(f"{path} can't be read: {error.strerror}", outcome="not_applied")
 
 
-def is_cut_off() -> bool:
+def is_forked_after_connect() -> bool:
     """Whether this process was forked after its parent had connected. Such a process cannot connect."""
-    return _Process.is_cut_off
+    return _Process.is_forked_after_connect
 
 
 def check_process() -> None:
@@ -215,14 +215,14 @@ def check_process() -> None:
     # gRPC blocks in a thread of its own. If that thread is a greenlet, it blocks the whole process forever.
     if not isinstance(_thread.start_new_thread, types.BuiltinFunctionType):
         message = (
-            "gevent or eventlet has made greenlets of this process's threads, and the client needs a real one; "
+            "gevent or eventlet has replaced threads with greenlets, and the client needs a real thread; "
             "run gunicorn with --worker-class gthread"
         )
         raise NotConnected(message, outcome="not_applied")
-    if is_cut_off():
+    if is_forked_after_connect():
         message = (
-            "this process was forked from one that had a connection, which gRPC does not outlive; "
-            "start processes by multiprocessing's method 'spawn', or connect first after the fork"
+            "this process was forked from one that had a connection, and gRPC does not work after a fork; "
+            "use multiprocessing's start method 'spawn', or connect only after the fork"
         )
         raise NotConnected(message, outcome="not_applied")
 
@@ -250,7 +250,7 @@ async def open_channel(address: str, *, timeout_s: float) -> Any:
         async with asyncio.timeout(timeout_s):
             await _ready(channel, address)
             if address.startswith(_TLS):
-                await _let_in(channel)
+                await _check_access(channel)
     except TimeoutError:
         await channel.close()
         raise NotConnected(f"no node answered at {address} in {timeout_s:g} s", outcome="not_applied") from None
@@ -273,7 +273,7 @@ async def close_channel(channel: Any) -> None:
         await channel.close()
 
 
-async def _let_in(channel: Any) -> None:
+async def _check_access(channel: Any) -> None:
     """Makes a request to check the credentials: a TLS 1.3 handshake ends before the server has verified the client."""
     error = await _refusal(channel)
     if error is None:
@@ -303,25 +303,25 @@ async def _ready(channel: Any, address: str) -> None:
             reason = _handshake_failure(text) if address.startswith(_TLS) else ""
             if reason:
                 raise NotTrusted(f"{address}: {reason}", outcome="not_applied")
-            raise NotConnected(_absence(address, text), outcome="not_applied")
+            raise NotConnected(_connect_failure(address, text), outcome="not_applied")
         await channel.wait_for_state_change(state)
 
 
-def _absence(address: str, text: str) -> str:
+def _connect_failure(address: str, text: str) -> str:
     """Explains why no node was reached, based on gRPC's error text."""
     if "Failed parsing HTTP/2" in text:
-        return f"what answers at {address} speaks no gRPC, which a node does at port 9980 or its --grpc-port"
+        return f"the server at {address} does not speak gRPC; a node serves gRPC at port 9980 or its --grpc-port"
     if text.endswith("Socket closed") and not address.startswith((_TLS, "/", "unix:")):
-        return f"what answers at {address} closes the connection; a node with TLS is {_TLS}{address}"
+        return f"the server at {address} closes the connection; if the node uses TLS, connect to {_TLS}{address}"
     return f"no node answers at {address}"
 
 
 def _handshake_failure(text: str) -> str:
     """Explains a failed TLS handshake. Returns "" if the error text describes another failure."""
     if "CERTIFICATE_VERIFY_FAILED" in text:
-        return "its certificate is not signed by the authority in CRDTMESH_AUTHORITY, or not good any more"
+        return "its certificate is not signed by the authority in CRDTMESH_AUTHORITY, or is no longer valid"
     if "WRONG_VERSION_NUMBER" in text:
-        return "what listens there speaks no TLS; leave out tls:"
+        return "the server does not speak TLS; leave out tls:"
     return ""
 
 

@@ -20,7 +20,7 @@ import grpc.aio
 
 from crdtmesh.observability import logs, tracing
 from crdtmesh.sdk.errors import CallTimeout, ConnectionLost, Forbidden, NodeDraining, NotConnected
-from crdtmesh.sdk.transport.calls import Calls, PendingCall, is_refused_by_leaver
+from crdtmesh.sdk.transport.calls import Calls, PendingCall, is_refused_while_draining
 from crdtmesh.sdk.transport.connection import Backoff, check_process, close_channel, has_others, open_channel
 from crdtmesh.sdk.transport.multiplex import not_sent
 from crdtmesh.sdk.transport.refs import ActorRef
@@ -34,11 +34,11 @@ _CONNECT_TIMEOUT_S: Final = 2.0
 # Time to read replies that have already arrived, which takes a few loop iterations.
 _UNREAD_S: Final = 0.1
 # Pause before retrying a unary call on a connection that is broken but has not been replaced yet.
-_UNTOLD_S: Final = 0.02
+_RETRY_PAUSE_S: Final = 0.02
 # Minimum silence before the client abandons a stream. A busy machine can stall a node for a second or two, and one call
 # with a short timeout must not make the other calls lose their replies.
 _SILENT_S_MIN: Final = 3.0
-_REFUSED_BY_LEAVERS: Final = frozenset({"Actors.Invoke", "State.Update", "State.Delete"})
+_REFUSED_WHILE_DRAINING: Final = frozenset({"Actors.Invoke", "State.Update", "State.Delete"})
 """Once a node has rejected a call of one of these methods because it is shutting down, it rejects all of them."""
 
 
@@ -80,13 +80,13 @@ class NodeStream:
         self._is_closed = False
         self._is_leaving = False
         self._unary = 0
-        # The channel to a node that has rejected a method in `_REFUSED_BY_LEAVERS`.
-        self._leaver: Any = None
+        # The channel to a node that has rejected a method in `_REFUSED_WHILE_DRAINING`.
+        self._draining_channel: Any = None
 
     def start(self) -> None:
         """Begins to connect."""
         if self._task is not None or self._is_closed:
-            raise RuntimeError("a client is entered once; make another one")
+            raise RuntimeError("a client can be entered only once; create a new client")
         self.loop, self._thread = asyncio.get_running_loop(), get_ident()
         self._task = self.loop.create_task(self._keep_connected())
 
@@ -206,7 +206,9 @@ class NodeStream:
             left_s = max(deadline - loop.time(), 0.001)
             self._unary += 1
             channel, calls = self.channel, self._unary_calls
-            is_left_alone = channel is not None and channel is self._leaver and method in _REFUSED_BY_LEAVERS
+            is_sure_refusal = (
+                channel is not None and channel is self._draining_channel and method in _REFUSED_WHILE_DRAINING
+            )
             try:
                 if calls is None:
                     raise not_sent()
@@ -214,18 +216,18 @@ class NodeStream:
             except NotConnected:
                 # The connection is broken, but the main stream has not reported that yet. `Cluster` calls concern one
                 # particular node, so they are not retried on another.
-                if method.startswith("Cluster.") or loop.time() + _UNTOLD_S >= deadline:
+                if method.startswith("Cluster.") or loop.time() + _RETRY_PAUSE_S >= deadline:
                     raise
-                await asyncio.sleep(_UNTOLD_S)
+                await asyncio.sleep(_RETRY_PAUSE_S)
             except ConnectionLost as error:
-                if is_left_alone:
+                if is_sure_refusal:
                     raise NodeDraining(f"the node is shutting down: {error}", outcome="not_applied") from None
                 raise
             except NodeDraining as error:
-                if method in _REFUSED_BY_LEAVERS and is_refused_by_leaver(error):
-                    self._leaver = channel
+                if method in _REFUSED_WHILE_DRAINING and is_refused_while_draining(error):
+                    self._draining_channel = channel
                 # `Cluster` calls concern one particular node, so they are not retried on another.
-                if method.startswith("Cluster.") or not is_refused_by_leaver(error) or not self._leave():
+                if method.startswith("Cluster.") or not is_refused_while_draining(error) or not self._leave():
                     raise
             else:
                 if channel is self.channel:
@@ -255,7 +257,7 @@ class NodeStream:
             async with asyncio.timeout_at(deadline):
                 await self._calls.room()
         except TimeoutError:
-            raise CallTimeout("too many calls are under way on this client", outcome="not_applied") from None
+            raise CallTimeout("too many calls are in flight on this client", outcome="not_applied") from None
         self._check_open()
 
     def _check_open(self) -> asyncio.AbstractEventLoop:
@@ -324,9 +326,9 @@ class NodeStream:
         except grpc.aio.AioRpcError as error:
             self._reason = error.details() or str(error.code())
         except (KeyError, ValueError) as error:
-            self._reason = f"the node broke the rules of the stream: {error!r:.128}"
+            self._reason = f"the node violated the stream protocol: {error!r:.128}"
         except asyncio.CancelledError:
-            # Either the client was closed, or `_give_up` cancelled the stream.
+            # Either the client was closed, or `_abandon_if_silent` cancelled the stream.
             if (task := asyncio.current_task()) is not None and task.cancelling():
                 raise
         finally:
@@ -401,9 +403,9 @@ class NodeStream:
         if silent_since is not None and is_connected and self._heard_at <= silent_since:
             # If this loop was blocked, the node's replies may have arrived and still be unread.
             patience_s = max(_UNREAD_S, silent_since + _SILENT_S_MIN - loop.time())
-            loop.call_later(patience_s, self._give_up, self._stream, self._heard_at)
+            loop.call_later(patience_s, self._abandon_if_silent, self._stream, self._heard_at)
 
-    def _give_up(self, stream: Any, heard_at: float) -> None:
+    def _abandon_if_silent(self, stream: Any, heard_at: float) -> None:
         """Cancels the stream if the node is still silent. A healthy node replies by each call's deadline."""
         if self._stream is stream and self._heard_at == heard_at and self._is_connected.is_set():
             self._reason = "the node stopped answering"

@@ -117,7 +117,7 @@ class Resumed:
                 message = await self._read()
             except CallError as error:
                 self.close()
-                self._judge(error)
+                self._raise_if_final(error)
                 await asyncio.sleep(self._backoff.next_s())
             else:
                 self._backoff.reset()
@@ -144,10 +144,10 @@ class Resumed:
                 raise
             raise ConnectionLost("the connection broke", outcome="not_applied") from None
 
-    def _judge(self, error: CallError) -> None:
+    def _raise_if_final(self, error: CallError) -> None:
         """Raises the error if another attempt would not help."""
         now = asyncio.get_running_loop().time()
-        if _is_passing(error):
+        if _is_transient(error):
             self._hosts_until = 0.0
         elif self._failure is None or not isinstance(error, _HOSTLESS):
             raise error
@@ -158,6 +158,6 @@ class Resumed:
         self._failure = error
 
 
-def _is_passing(error: CallError) -> bool:
+def _is_transient(error: CallError) -> bool:
     """Whether another attempt may succeed, at this node or at another one."""
     return isinstance(error, ConnectionLost | NodeDraining | NotConnected) and not isinstance(error, NotTrusted)

@@ -66,7 +66,7 @@ export class Calls {
     const odd = names.find((text) => typeof text !== 'string')
     if (odd !== undefined) {
       // Programs without types get here. No message could carry it, nor the other calls beside it.
-      return Promise.reject(notApplied('invalid_request', `names and metadata must be texts, got a ${typeof odd}`))
+      return Promise.reject(notApplied('invalid_request', `names and metadata must be strings, got a ${typeof odd}`))
     }
     const size = names.reduce((sum, text) => sum + Buffer.byteLength(text), call.payload.length)
     if (size > CALL_SIZE_MAX) {
@@ -188,7 +188,7 @@ export class Calls {
     } else if (this.#sent.delete(call.id)) {
       this.#cancelled.push(call.id)
       this.onWork()
-      call.reject(new MeshError(code, 'unknown', 'the caller stopped waiting with the call under way'))
+      call.reject(new MeshError(code, 'unknown', 'the caller stopped waiting with the call in flight'))
     }
   }
 }

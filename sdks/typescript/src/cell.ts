@@ -67,7 +67,7 @@ export class Cell {
       } else if (update.case === 'opaque' && state instanceof Opaque) {
         state.load(update.value)
       } else {
-        throw new TypeError(`a state came for ${this.actor.name} that is none of its kind`)
+        throw new TypeError(`received the wrong kind of state for ${this.actor.name}`)
       }
       this.#fault = undefined
     } catch (reason) {

@@ -98,7 +98,7 @@ export class Connection {
       throw trailerError(code, answer.trailer, told)
     } catch (reason) {
       if (signal?.aborted)
-        throw new MeshError('cancelled', 'unknown', 'the caller stopped waiting with the call under way')
+        throw new MeshError('cancelled', 'unknown', 'the caller stopped waiting with the call in flight')
       throw statusError(reason)
     }
   }
@@ -108,7 +108,7 @@ export class Connection {
     const status = await this.unary(Cluster.method.status, {}, timeoutMs) // `forbidden` for a token that isn't known
     // What came before the first SDK has the number of the release behind it, and tells of no majority.
     if (isOlder(status.version, VERSION) || !status.majority) {
-      const advice = 'update the node, or take the SDK of its version'
+      const advice = 'update the node, or use the SDK of its version'
       throw notApplied('old_node', `the node at ${this.address} is older than this SDK (${VERSION}); ${advice}`)
     }
   }

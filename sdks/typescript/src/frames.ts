@@ -37,7 +37,7 @@ export class Frames {
       while (this.#size >= 4) {
         if ((this.#chunks[0] as Buffer).length < 4) this.#join()
         const length = (this.#chunks[0] as Buffer).readUInt32BE()
-        if (length > SENT_BYTES_MAX) throw new RangeError('a message beyond the limit')
+        if (length > SENT_BYTES_MAX) throw new RangeError('a message exceeds the size limit')
         if (this.#size < length + 4) return
         this.#join()
         const data = this.#chunks[0] as Buffer

@@ -17,7 +17,7 @@ export const JOB_NEW_METADATA = 'crdtmesh.job-new'
 
 /** A node answers who waits at least so often, also when nothing happens: so a dead one is noticed. */
 export const WAIT_MS = 20_000
-const PASSING = new Set(['connection_lost', 'not_connected', 'draining', 'timeout'])
+const TRANSIENT = new Set(['connection_lost', 'not_connected', 'draining', 'timeout'])
 
 export interface JobOptions extends SendTerms {
   /** Its name in the mesh: the same one again is the same job, so to submit it twice does no harm. */
@@ -148,8 +148,8 @@ export async function patiently<T>(
     } catch (reason) {
       if (mayHaveArrived && reason instanceof MeshError) Object.assign(reason, { outcome: 'unknown' })
       mayHaveArrived = mayHaveHappened(reason)
-      const isPassing = reason instanceof MeshError && PASSING.has(reason.code)
-      if (!isPassing || signal?.aborted || performance.now() >= until) throw reason
+      const isTransient = reason instanceof MeshError && TRANSIENT.has(reason.code)
+      if (!isTransient || signal?.aborted || performance.now() >= until) throw reason
       await sleep(backoff.next())
     }
   }

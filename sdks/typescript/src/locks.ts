@@ -58,7 +58,7 @@ export async function withLock<T>(
     throw loss.signal.aborted && (reason as Error)?.name === 'AbortError' ? loss.signal.reason : reason
   } finally {
     stop.abort()
-    if (!(await renewal)) await holder.giveBack()
+    if (!(await renewal)) await holder.release()
   }
   if (loss.signal.aborted) throw loss.signal.reason
   return found
@@ -87,7 +87,7 @@ class Holder {
         if (outcome !== 'not_applied') maybeSince ??= beganAt
         if (['forbidden', 'invalid_operation', 'invalid_request'].includes(code)) throw reason
         if (this.entry.mesh.refusal || signal?.aborted || performance.now() >= lateAt) {
-          if (maybeSince !== undefined) await this.giveBack()
+          if (maybeSince !== undefined) await this.release()
           throw reason
         }
         await pause(LOOK_MS_MIN + Math.random() * (LOOK_MS_MAX - LOOK_MS_MIN), signal)
@@ -140,7 +140,7 @@ class Holder {
   }
 
   /** Removes this holder; where that fails the lock is free when its time is over. */
-  async giveBack(): Promise<void> {
+  async release(): Promise<void> {
     await this.entry.compareAndSet(this.#me, null, { timeout: RELEASE_S }).catch(() => undefined)
   }
 

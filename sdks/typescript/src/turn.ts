@@ -114,7 +114,7 @@ export class Turn {
     const request = invocation(target, action, argument, options)
     const { effects } = this.#asked()
     if (effects.length === EFFECTS_MAX) {
-      throw new RangeError(`at most ${EFFECTS_MAX} effects a turn; broadcast, or have each actor call the next ones`)
+      throw new RangeError(`at most ${EFFECTS_MAX} effects a turn; use a broadcast, or fan out in several steps`)
     }
     effects.push(create(SideEffectSchema, { request }))
   }
@@ -155,11 +155,11 @@ export class Turn {
   ): void {
     if (!topic || this.#workflow?.broadcast) {
       throw new TypeError(
-        `expected one broadcast a turn, with a topic, got ${JSON.stringify(topic)}; use an effect beside it`,
+        `expected one broadcast a turn, with a topic, got ${JSON.stringify(topic)}; use effects for more`,
       )
     }
     if (answers && !keep) throw new TypeError('answers need keep: true')
-    if (messageId && !answers) throw new TypeError('a messageId is for answers, which nobody takes; name the action')
+    if (messageId && !answers) throw new TypeError('a messageId needs a reply action; set `answers`')
     this.#kept = keep
       ? { keepsBroadcast: true, answers: messageId ? `${answers}\x1f${messageId}` : answers }
       : undefined

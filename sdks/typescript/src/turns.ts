@@ -117,7 +117,7 @@ export class Turns {
 
   #cell(handle: number): Cell {
     const cell = this.#cells.get(handle)
-    if (!cell) throw new RangeError(`the node broke the rules of the stream: ${handle} is not bound`)
+    if (!cell) throw new RangeError(`the node violated the stream protocol: handle ${handle} is not bound`)
     return cell
   }
 }

@@ -120,7 +120,7 @@ def test_loading_finds_a_system(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
     assert "shops" == load_system("sdk_loading_ok:system").name
     with pytest.raises(DefinitionError, match="sdk_loading_ok:sytem does not exist; did you mean 'system'"):
         load_system("sdk_loading_ok:sytem")
-    with pytest.raises(DefinitionError, match="other is no System"):
+    with pytest.raises(DefinitionError, match="other is not a System"):
         load_system("sdk_loading_ok:other")
 
 
@@ -186,7 +186,7 @@ def test_loading_says_why_a_module_fails(
         ("shops", "MODULE:SYSTEM"),
         ("a b:c", "MODULE:SYSTEM"),
         ("sdk_no_such_thing.x:system", "no module 'sdk_no_such"),
-        ("json.py:system", "a module is named without its ending, json$"),
+        ("json.py:system", "leave out the file extension: json$"),
     ],
 )
 def test_loading_refuses_other_forms_and_missing_modules(text: str, message: str) -> None:

@@ -84,14 +84,14 @@ def test_any_other_change_ends_the_turn(*, is_before: bool) -> None:
     context.emit(ItemPut("milk"))
     if not is_before:
         context.state.items["bread"] = 1
-    with pytest.raises(TypeError, match="beside @applies"):
+    with pytest.raises(TypeError, match="outside of @applies"):
         end(copy, context)
 
 
 def test_a_change_without_an_event_ends_the_turn() -> None:
     copy, context = turn()
     context.state.items["bread"] = 1
-    with pytest.raises(TypeError, match="beside @applies"):
+    with pytest.raises(TypeError, match="outside of @applies"):
         end(copy, context)
 
 
@@ -115,8 +115,8 @@ def test_without_a_history_there_is_nowhere_to_emit_to() -> None:
 @pytest.mark.parametrize(
     ("options", "words"),
     [
-        ({"state": ORSet, "history": "90d"}, "crdtmesh watch and crdtmesh state explain"),
-        ({"history": "90d"}, "without a state"),
+        ({"state": ORSet, "history": "90d"}, "crdtmesh watch or crdtmesh state explain"),
+        ({"history": "90d"}, "has no state"),
         ({"state": Cart, "history": "soon"}, "length of time"),
         ({"state": Cart, "history": 90}, "history"),
         ({"state": Cart, "history": "90d", "write": "local"}, "one order"),

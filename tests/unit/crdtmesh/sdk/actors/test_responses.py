@@ -41,13 +41,13 @@ def test_only_callers_of_a_contract_hear_it() -> None:
     error, said = StatusError("not_found", "no tea"), Response()
     said.put(said.headers, "x-note", "1")
 
-    assert 7 == answered(said, 7, is_handed_on=False)
+    assert 7 == answered(said, 7, is_delegated=False)
     assert refused(said, error) is None
     with pytest.raises(StatusError, match="not_found: no tea"):
-        answered(said, error, is_handed_on=False)
+        answered(said, error, is_delegated=False)
 
-    said.is_heard = True
-    item = answered(said, error, is_handed_on=False)
+    said.is_contract_call = True
+    item = answered(said, error, is_delegated=False)
     assert (5, "no tea", {"x-note": "1"}) == (item.status.code, item.status.message, dict(item.headers))
 
 

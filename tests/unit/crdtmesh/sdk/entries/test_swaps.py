@@ -54,5 +54,5 @@ async def test_handle_of_a_register_writes_agreed_values_and_one_of_another_type
     assert "old" == (await seat.swap("anna", ttl=0)).previous
     assert ["State.CompareAndSet", "State.Swap"] == [method for method, _ in node.asked]
     highest: RegisterHandle[Any, int] = RegisterHandle(StateClient(node), None, ("shops", "top", "MaxRegister"), {})
-    with pytest.raises(InvalidOperation, match="not on a MaxRegister"):
+    with pytest.raises(InvalidOperation, match="not a MaxRegister"):
         await highest.swap(1)

@@ -223,7 +223,7 @@ async def test_a_call_without_a_stream_is_one_request() -> None:
 
 
 def test_a_timer_has_no_reader_for_a_stream() -> None:
-    with pytest.raises(DefinitionError, match="nobody reads"):
+    with pytest.raises(DefinitionError, match="can't yield"):
 
         @shop.actor("clock")
         class Clock:
