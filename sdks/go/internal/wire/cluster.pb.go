@@ -118,7 +118,7 @@ type Member struct {
 	StartId string `protobuf:"bytes,7,opt,name=start_id,json=startId,proto3" json:"start_id,omitempty"`
 	// How long it has been in this state, as this node saw it.
 	StateMs uint64 `protobuf:"varint,8,opt,name=state_ms,json=stateMs,proto3" json:"state_ms,omitempty"`
-	// When this node last heard it, in milliseconds since 1970; 0 for never. With a link that is seconds ago at most.
+	// When this node last heard from it, in milliseconds since 1970; 0 for never. For a linked node, at most seconds ago.
 	HeardAtMs     uint64 `protobuf:"varint,9,opt,name=heard_at_ms,json=heardAtMs,proto3" json:"heard_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -282,10 +282,10 @@ type StatusResponse struct {
 	Warnings []string          `protobuf:"bytes,13,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	Counters map[string]uint64 `protobuf:"bytes,14,rep,name=counters,proto3" json:"counters,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	Security *SecurityStatus   `protobuf:"bytes,15,opt,name=security,proto3" json:"security,omitempty"`
-	// How far each other node is behind this one, as it last said; without those that have never said.
+	// The replication lag of each peer, as of its last report. Peers that have never reported are omitted.
 	Lags     []*PeerLag      `protobuf:"bytes,16,rep,name=lags,proto3" json:"lags,omitempty"`
 	Majority *MajorityStatus `protobuf:"bytes,17,opt,name=majority,proto3" json:"majority,omitempty"`
-	// Its cores are compiled, as those of a released wheel are; plain ones take 1.5 to 1.8 times as long.
+	// Whether the node is a compiled build, as releases are. An uncompiled build needs 1.5 to 1.8 times the CPU time.
 	Compiled bool           `protobuf:"varint,18,opt,name=compiled,proto3" json:"compiled,omitempty"`
 	Storage  *StorageStatus `protobuf:"bytes,24,opt,name=storage,proto3" json:"storage,omitempty"`
 	// The durable work of the whole mesh, as this node knows it. Each list names at most 100 actors; rows without an actor sum up
@@ -481,7 +481,7 @@ func (x *StatusResponse) GetProjectionLags() []*SourceLag {
 	return nil
 }
 
-// Where a node keeps its state, and how far its encryption has come.
+// Where a node stores its state, and the status of its encryption.
 type StorageStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The SQLite file, or the URL of the database without a password.
@@ -554,12 +554,12 @@ func (x *StorageStatus) GetRowsEncrypted() uint64 {
 	return 0
 }
 
-// What a node lacks of the events that this one has applied. Of one that can't be reached it is the least.
+// The replication events that this node has applied and a peer lacks. For an unreachable peer, these are lower bounds.
 type PeerLag struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Events uint64                 `protobuf:"varint,2,opt,name=events,proto3" json:"events,omitempty"`
-	// How long this node has had the oldest of them, as far as somebody has looked.
+	// The observed age of the oldest missing event, in milliseconds.
 	Ms            uint64 `protobuf:"varint,3,opt,name=ms,proto3" json:"ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -616,15 +616,15 @@ func (x *PeerLag) GetMs() uint64 {
 	return 0
 }
 
-// Who counts in majorities.
+// The nodes that count in majorities.
 type MajorityStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Names the voter list in hex; equal on nodes that count by the same one. Empty while nobody votes.
+	// The id of the voter list in hex; equal on nodes that use the same list. Empty while there are no voters.
 	List   string   `protobuf:"bytes,1,opt,name=list,proto3" json:"list,omitempty"`
 	Voters []string `protobuf:"bytes,2,rep,name=voters,proto3" json:"voters,omitempty"`
-	// Voters that are out of reach.
+	// The voters that are unreachable.
 	Missing []string `protobuf:"bytes,3,rep,name=missing,proto3" json:"missing,omitempty"`
-	// So many voters may be away at once, the missing ones included, before what asks a majority waits.
+	// How many voters may be unavailable at once, including the missing ones, without losing the majority.
 	MayBeAway uint32 `protobuf:"varint,4,opt,name=may_be_away,json=mayBeAway,proto3" json:"may_be_away,omitempty"`
 	// The settings `votes` and `expected_nodes` that this node was started with.
 	Votes         bool   `protobuf:"varint,5,opt,name=votes,proto3" json:"votes,omitempty"`
@@ -709,9 +709,9 @@ type SecurityStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Peer links run over TLS 1.3 with certificates on both sides.
 	LinksEncrypted bool `protobuf:"varint,1,opt,name=links_encrypted,json=linksEncrypted,proto3" json:"links_encrypted,omitempty"`
-	// Gossip is sealed with the cluster's key.
+	// Gossip is encrypted with the cluster's key.
 	GossipEncrypted bool `protobuf:"varint,2,opt,name=gossip_encrypted,json=gossipEncrypted,proto3" json:"gossip_encrypted,omitempty"`
-	// The name that this node's certificate proves, and when it ends, in seconds since 1970. Empty and 0 without one.
+	// The name in this node's certificate, and its expiry in seconds since 1970. Empty and 0 without a certificate.
 	Certificate      string `protobuf:"bytes,3,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	CertificateEndsS int64  `protobuf:"varint,4,opt,name=certificate_ends_s,json=certificateEndsS,proto3" json:"certificate_ends_s,omitempty"`
 	unknownFields    protoimpl.UnknownFields
@@ -849,7 +849,7 @@ type SystemStatus struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	System  string                 `protobuf:"bytes,1,opt,name=system,proto3" json:"system,omitempty"`
 	Entries uint64                 `protobuf:"varint,2,opt,name=entries,proto3" json:"entries,omitempty"`
-	// Events applied so far, removals included. A node that has fewer than another lags behind it.
+	// Replication events applied so far, removals included. A node that has fewer than another lags behind it.
 	Events uint64 `protobuf:"varint,3,opt,name=events,proto3" json:"events,omitempty"`
 	// Hex of the canonical digest; equal on nodes that hold equal bytes. Empty unless asked for.
 	Digest string `protobuf:"bytes,4,opt,name=digest,proto3" json:"digest,omitempty"`
@@ -927,7 +927,7 @@ func (x *SystemStatus) GetVoters() []string {
 type RemoveMemberRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// In spite of both reasons to refuse. What a majority has acknowledged may be lost.
+	// Remove the node even if it is alive or no majority responds. Writes that a majority has acknowledged may be lost.
 	Force         bool `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -979,7 +979,7 @@ func (x *RemoveMemberRequest) GetForce() bool {
 
 type RemoveMemberResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Systems of whose voter lists it was taken; empty when it was on none.
+	// The systems from whose voter lists the node was removed; empty if it was on none.
 	Systems       []string `protobuf:"bytes,1,rep,name=systems,proto3" json:"systems,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1098,7 +1098,7 @@ type ExplainRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The type may be left out when only one exists under the key.
 	Key *StateKey `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// A node with a link to this one, whose knowledge is to be told too.
+	// A linked node whose view of the entry is returned too.
 	Peer          string `protobuf:"bytes,2,opt,name=peer,proto3" json:"peer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1157,15 +1157,15 @@ type ExplainResponse struct {
 	// Grows with every change in this run of the node; 0 if there never was such an entry.
 	Version uint64 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
 	Value   *Value `protobuf:"bytes,5,opt,name=value,proto3" json:"value,omitempty"`
-	// Of the store part, canonically encoded.
+	// The size of the entry's canonically encoded store.
 	SizeBytes uint64 `protobuf:"varint,6,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
-	// Hex, of the store part; equal on nodes that hold the same.
+	// A hash of the store in hex; equal on nodes that hold the same state.
 	Fingerprint string `protobuf:"bytes,7,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	// The writers of the entry come first, then other replicas of its shard; 1,000 at most.
 	Writers []*EntryWriter `protobuf:"bytes,8,rep,name=writers,proto3" json:"writers,omitempty"`
-	// The node whose knowledge this is.
+	// The node that this explanation comes from.
 	Node string `protobuf:"bytes,9,opt,name=node,proto3" json:"node,omitempty"`
-	// What the peer that was named knows. Its value is left out when it is larger than 240 KiB.
+	// The same entry on the named peer. Its value is omitted if it is larger than 3 MiB.
 	Peer          *ExplainResponse `protobuf:"bytes,10,opt,name=peer,proto3" json:"peer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1276,18 +1276,18 @@ type EntryWriter struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Hex.
 	ReplicaId string `protobuf:"bytes,1,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
-	// Empty unless known: that of the node itself, and of the peer that was named.
+	// The name of that node. Known only for this node itself and for the named peer.
 	Node string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
-	// Dots of the store part; 100 intervals at most, as in the others.
+	// The replica's dots in the entry's store. Each list of intervals has at most 100 items.
 	Live      []*DotInterval `protobuf:"bytes,3,rep,name=live,proto3" json:"live,omitempty"`
 	LiveCount uint64         `protobuf:"varint,4,opt,name=live_count,json=liveCount,proto3" json:"live_count,omitempty"`
 	// The last dot that is known to have touched the entry, removals included; 0 if none is.
 	Last uint64 `protobuf:"varint,5,opt,name=last,proto3" json:"last,omitempty"`
-	// Of the shard: dots whose events are applied (E).
+	// The shard's applied set: the dots whose events it has applied.
 	Applied []*DotInterval `protobuf:"bytes,6,rep,name=applied,proto3" json:"applied,omitempty"`
-	// Of the shard: dots that its entries speak for (C).
+	// The shard's known set: the dots that its entries account for.
 	Known []*DotInterval `protobuf:"bytes,7,rep,name=known,proto3" json:"known,omitempty"`
-	// Of the shard: which entries were touched is forgotten up to here (L).
+	// The shard's trim point. Up to this dot, it no longer records which entries were touched.
 	Low           uint64 `protobuf:"varint,8,opt,name=low,proto3" json:"low,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1435,7 +1435,7 @@ type ChangesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The type may be left out when only one exists under the key.
 	Key *StateKey `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// So many at most, the last ones; 0 is 100.
+	// The maximum number of changes, keeping the most recent; 0 means 100.
 	Limit         uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1488,9 +1488,9 @@ func (x *ChangesRequest) GetLimit() uint32 {
 type ChangesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   *StateKey              `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// Oldest first. They are kept in memory, in one room for all entries: what changes most is forgotten first.
+	// Oldest first. All entries share one buffer in memory, from which the entries that change most are trimmed first.
 	Changes []*EntryChange `protobuf:"bytes,2,rep,name=changes,proto3" json:"changes,omitempty"`
-	// Of an actor's opaque state: earlier states that it can start from again, oldest first.
+	// For an actor's opaque state: the earlier states that can be restored, oldest first.
 	Revisions     []*Revision `protobuf:"bytes,3,rep,name=revisions,proto3" json:"revisions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1547,21 +1547,21 @@ func (x *ChangesResponse) GetRevisions() []*Revision {
 	return nil
 }
 
-// One change. Without a value there was no entry.
+// One change. If `before` or `after` is absent, the entry did not exist at that point.
 type EntryChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// When it came to this node, in milliseconds since 1970.
+	// When it reached this node, in milliseconds since 1970.
 	AtMs int64 `protobuf:"varint,1,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
-	// The nodes that made it; of a run of a node that is over, the first digits of its replica id. Several where a repair
-	// brought what was missed.
+	// The nodes that made the change; several if a repair delivered missed changes. A run that has ended is shown by the
+	// first digits of its replica id.
 	Nodes []string `protobuf:"bytes,2,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	// What the entry read as before and after it, unless `is_unknown`: it was too large to be kept for each change.
+	// The entry's value before and after the change, unless `is_unknown` says that it was too large to record.
 	Before    *Value `protobuf:"bytes,3,opt,name=before,proto3" json:"before,omitempty"`
 	After     *Value `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
 	IsUnknown bool   `protobuf:"varint,5,opt,name=is_unknown,json=isUnknown,proto3" json:"is_unknown,omitempty"`
-	// The action that did it, for a turn of an actor on this node.
+	// The action that made the change, if it was a turn on this node.
 	Action string `protobuf:"bytes,6,opt,name=action,proto3" json:"action,omitempty"`
-	// Who called, where the call came in at this node: role and name, an actor, or the node that passed it on.
+	// The caller as this node saw it: a role and name, an actor, or the node that forwarded the call.
 	Caller        string `protobuf:"bytes,7,opt,name=caller,proto3" json:"caller,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

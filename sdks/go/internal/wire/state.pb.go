@@ -29,11 +29,11 @@ type SnapshotReason int32
 const (
 	SnapshotReason_SNAPSHOT_NONE  SnapshotReason = 0
 	SnapshotReason_SNAPSHOT_FIRST SnapshotReason = 1
-	// The token is of another node, or of an earlier run of this one.
+	// The token is from another node, or from an earlier run of this node.
 	SnapshotReason_SNAPSHOT_OTHER_NODE SnapshotReason = 2
-	// The reader was away for too long, or too much was under way.
+	// The reader was away for too long, or too much data was in flight.
 	SnapshotReason_SNAPSHOT_EXPIRED SnapshotReason = 3
-	// The token is of a watch of other entries.
+	// The token is from a watch of other entries.
 	SnapshotReason_SNAPSHOT_OTHER_SELECTION SnapshotReason = 4
 )
 
@@ -88,7 +88,7 @@ const (
 	StateChange_KIND_UNSPECIFIED StateChange_Kind = 0
 	// Part of the snapshot.
 	StateChange_PRESENT StateChange_Kind = 1
-	// There is no state under the one key that is watched: the whole snapshot.
+	// The one watched key does not exist. This is the whole snapshot.
 	StateChange_ABSENT  StateChange_Kind = 2
 	StateChange_CHANGED StateChange_Kind = 3
 	StateChange_DELETED StateChange_Kind = 4
@@ -139,7 +139,7 @@ func (StateChange_Kind) EnumDescriptor() ([]byte, []int) {
 	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{16, 0}
 }
 
-// An entry is named by all three: the same key may exist with two types.
+// All three fields identify an entry, because the same key may exist with two types.
 type StateKey struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	System string                 `protobuf:"bytes,1,opt,name=system,proto3" json:"system,omitempty"`
@@ -207,9 +207,9 @@ type GetStateRequest struct {
 	Key          *StateKey     `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	Level        Level         `protobuf:"varint,2,opt,name=level,proto3,enum=crdtmesh.v1.Level" json:"level,omitempty"`
 	LevelOptions *LevelOptions `protobuf:"bytes,3,opt,name=level_options,json=levelOptions,proto3" json:"level_options,omitempty"`
-	// Session tokens of earlier answers, of any node: the answer waits until this node has what they hold.
+	// Session tokens from earlier responses of any node. The read waits until this node has the changes that they cover.
 	After []string `protobuf:"bytes,4,rep,name=after,proto3" json:"after,omitempty"`
-	// The answer is to have no token: it takes some 20 bytes for each start of a node that ever wrote.
+	// Omit the token from the response. A token takes about 20 bytes for each run of a node that has ever written.
 	WithoutToken  bool `protobuf:"varint,5,opt,name=without_token,json=withoutToken,proto3" json:"without_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -285,10 +285,11 @@ type GetStateResponse struct {
 	Found bool                   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
 	Key   *StateKey              `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Value *Value                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
-	// For `after` of later reads: they show at least what this answer does. Of two that begin alike up to the first full
-	// stop, in one system, the later one is enough: one whose call began when the other was there. Send all that are left.
+	// A session token. Later reads that pass it in `after` see at least what this response saw. It replaces an older
+	// token of the same system that has the same prefix up to the first full stop, if this call began after the older
+	// token was received. Send all remaining tokens.
 	Token string `protobuf:"bytes,4,opt,name=token,proto3" json:"token,omitempty"`
-	// When the entry expires, in milliseconds since 1970; not set for one that does not.
+	// When the entry expires, in milliseconds since 1970; not set if it does not expire.
 	ExpiresAtMs   *uint64 `protobuf:"varint,5,opt,name=expires_at_ms,json=expiresAtMs,proto3,oneof" json:"expires_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -367,7 +368,7 @@ type ListStateRequest struct {
 	PageSize uint32 `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	// From the previous page; empty for the first.
 	PageToken string `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	// Above `local` each page is joined from so many voters, which have it when the answer comes.
+	// Above `local`, each page is joined from that many voters, and they are repaired before the response is sent.
 	Level         Level         `protobuf:"varint,5,opt,name=level,proto3,enum=crdtmesh.v1.Level" json:"level,omitempty"`
 	LevelOptions  *LevelOptions `protobuf:"bytes,6,opt,name=level_options,json=levelOptions,proto3" json:"level_options,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -609,22 +610,22 @@ type UpdateStateRequest struct {
 	Mutations    *Mutations             `protobuf:"bytes,2,opt,name=mutations,proto3" json:"mutations,omitempty"`
 	Level        Level                  `protobuf:"varint,3,opt,name=level,proto3,enum=crdtmesh.v1.Level" json:"level,omitempty"`
 	LevelOptions *LevelOptions          `protobuf:"bytes,4,opt,name=level_options,json=levelOptions,proto3" json:"level_options,omitempty"`
-	// Further entries, each once and with its type, that change in the same event. All keys have to lie in one shard: give
-	// them a common part in braces, which alone decides, such as {order-7}/lines and {order-7}/total. At most 63.
+	// Up to 63 further entries that change atomically with the first, each listed once and with its type. All keys must
+	// be in one shard. The part of a key in braces selects the shard, as in {order-7}/lines and {order-7}/total.
 	Others []*EntryUpdate `protobuf:"bytes,5,rep,name=others,proto3" json:"others,omitempty"`
-	// What was done under this id is not done again, so a retry after outcome unknown is safe: it waits for the level, and
-	// answers with changed = false. At most 128 characters; of one client's making and never used for anything else.
-	// Kept with the key for 10 minutes, or for 1,024 later ids. Known where the update is: retry at the node that it was
-	// sent to, or at one that has the token of its answer.
+	// An idempotency key of at most 128 characters, which the client must not reuse for anything else. A retry after an
+	// unknown outcome is not applied again: it waits for the level, and responds with changed = false. The id is stored
+	// with the key for 10 minutes or 1,024 later ids. Only nodes that have the update know the id, so retry at the same
+	// node, or at a node that has caught up with the update's token.
 	OperationId string `protobuf:"bytes,6,opt,name=operation_id,json=operationId,proto3" json:"operation_id,omitempty"`
-	// The entries live for so long from now, or longer if they do already: then they are removed on every node. Without
-	// operations it is this alone that changes. At most ten years; 0: they do not expire any more. Not set: as the
-	// node's setting `ttl` says for the key, else as it was.
+	// The time to live, at most ten years, after which the entries are removed on every node. It never shortens a later
+	// expiry. Without operations, only the expiry changes. 0 removes the expiry. If not set, the node's setting `ttl` for
+	// the key applies, or else the expiry is unchanged.
 	TtlMs *uint64 `protobuf:"varint,7,opt,name=ttl_ms,json=ttlMs,proto3,oneof" json:"ttl_ms,omitempty"`
 	// As in GetStateRequest.
 	WithoutToken bool `protobuf:"varint,8,opt,name=without_token,json=withoutToken,proto3" json:"without_token,omitempty"`
-	// The answer leaves out what the entries read as. An update costs as much as what it changes then, however large the
-	// state is; to read and send a set of 20,000 elements takes a node 20 ms.
+	// Omit the new values from the response, so that the cost depends only on the size of the change. Reading and sending
+	// a set of 20,000 elements takes a node 20 ms.
 	WithoutValue  bool `protobuf:"varint,9,opt,name=without_value,json=withoutValue,proto3" json:"without_value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -727,9 +728,9 @@ type UpdateStateResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// False when the operations had no effect.
 	Changed bool `protobuf:"varint,1,opt,name=changed,proto3" json:"changed,omitempty"`
-	// The state on this node after the update. Not set if the request leaves it out.
+	// The state on this node after the update. Not set with `without_value`.
 	Value *Value `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
-	// Those of the further entries, in order.
+	// The values of the entries in `others`, in order.
 	OtherValues []*Value `protobuf:"bytes,3,rep,name=other_values,json=otherValues,proto3" json:"other_values,omitempty"`
 	// As in GetStateResponse.
 	Token         string `protobuf:"bytes,4,opt,name=token,proto3" json:"token,omitempty"`
@@ -867,7 +868,7 @@ func (x *DeleteStateRequest) GetWithoutToken() bool {
 
 type DeleteStateResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// False when there was nothing.
+	// False if the entry did not exist.
 	Found bool `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
 	// As in GetStateResponse.
 	Token         string `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
@@ -923,16 +924,16 @@ type CompareAndSetRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The type may be left out.
 	Key *StateKey `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// Null, or not set, stands for nothing: no entry, or one that was removed or has expired.
+	// Null or unset means that the entry does not exist, was deleted or has expired.
 	Expected *Data `protobuf:"bytes,2,opt,name=expected,proto3" json:"expected,omitempty"`
 	// Null, or not set: the value is removed.
 	Value *Data `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
-	// The value lives for so long from now; 0: it does not expire. Not set: as the node's setting `ttl` says for the key,
-	// else as the one before it.
+	// The time to live; 0 for no expiry. If not set, the node's setting `ttl` for the key applies, or else that of the
+	// previous value.
 	TtlMs *uint64 `protobuf:"varint,4,opt,name=ttl_ms,json=ttlMs,proto3,oneof" json:"ttl_ms,omitempty"`
-	// What was done under this id is not done again, at whichever node it is repeated: the answer then says `applied`, and
-	// what stands there now. One that was not applied is tried anew. At most 128 characters; kept with the value for 10
-	// minutes, or for 1,024 later ids.
+	// An idempotency key of at most 128 characters. If the write was applied, a retry at any node responds with `applied`
+	// and the current value. Otherwise the retry is a new attempt. The id is stored with the value for 10 minutes or
+	// 1,024 later ids.
 	OperationId string `protobuf:"bytes,5,opt,name=operation_id,json=operationId,proto3" json:"operation_id,omitempty"`
 	// As in GetStateRequest.
 	WithoutToken  bool `protobuf:"varint,6,opt,name=without_token,json=withoutToken,proto3" json:"without_token,omitempty"`
@@ -1015,7 +1016,7 @@ func (x *CompareAndSetRequest) GetWithoutToken() bool {
 type SwapRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   *StateKey              `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// As in CompareAndSetRequest, like the others.
+	// This and the following fields are as in CompareAndSetRequest.
 	Value         *Data   `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
 	TtlMs         *uint64 `protobuf:"varint,3,opt,name=ttl_ms,json=ttlMs,proto3,oneof" json:"ttl_ms,omitempty"`
 	OperationId   string  `protobuf:"bytes,4,opt,name=operation_id,json=operationId,proto3" json:"operation_id,omitempty"`
@@ -1091,14 +1092,13 @@ func (x *SwapRequest) GetWithoutToken() bool {
 
 type SwapResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// False: something else stood there than was expected, and stands there still.
+	// False if the current value was not the expected value, in which case it is unchanged.
 	Applied bool `protobuf:"varint,1,opt,name=applied,proto3" json:"applied,omitempty"`
-	// What stands there now; null for nothing.
+	// The current value; null for none.
 	Value *Data `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
-	// What stood there before; null for nothing, and in the answer to a repeat.
+	// The value before the write; null if there was none, and in the response to a deduplicated retry.
 	Previous *Data `protobuf:"bytes,3,opt,name=previous,proto3" json:"previous,omitempty"`
-	// Of the value that stands there now. Grows with each write of the key, also after the value was removed or has
-	// expired; below 2^53.
+	// The version of the current value, below 2^53. It grows with each write of the key, even across deletion and expiry.
 	Version uint64 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
 	// As in GetStateResponse.
 	Token         string `protobuf:"bytes,5,opt,name=token,proto3" json:"token,omitempty"`
@@ -1174,7 +1174,7 @@ func (x *SwapResponse) GetToken() string {
 type WatchStateRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	System string                 `protobuf:"bytes,1,opt,name=system,proto3" json:"system,omitempty"`
-	// Neither: all entries of the system.
+	// If neither is set, all entries of the system are watched.
 	//
 	// Types that are valid to be assigned to Selection:
 	//
@@ -1183,11 +1183,11 @@ type WatchStateRequest struct {
 	Selection isWatchStateRequest_Selection `protobuf_oneof:"selection"`
 	// Only entries of this type; empty for all.
 	Type string `protobuf:"bytes,4,opt,name=type,proto3" json:"type,omitempty"`
-	// Changes that come within so many milliseconds after a message share the next one; 50 if not set, 0 for none.
+	// After sending a message, batch changes for this many milliseconds; 50 if not set, and no batching if 0.
 	IntervalMs *uint32 `protobuf:"varint,5,opt,name=interval_ms,json=intervalMs,proto3,oneof" json:"interval_ms,omitempty"`
-	// Of the last message that the reader has; empty to begin.
+	// The token of the last message that the reader received; empty for a new watch.
 	ResumeToken string `protobuf:"bytes,6,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
-	// Changes say what an entry reads as now, and nothing of what was shown before. The node remembers no values for it.
+	// Send only new values, without old values or differences. The node then keeps no values for this watch.
 	Latest        bool `protobuf:"varint,7,opt,name=latest,proto3" json:"latest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1301,10 +1301,10 @@ func (*WatchStateRequest_Prefix) isWatchStateRequest_Selection() {}
 
 type WatchStateResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Set where a snapshot begins: what the reader has is to be forgotten.
+	// Set if a snapshot begins with this message. The reader must discard all entries that it has.
 	SnapshotBegins SnapshotReason `protobuf:"varint,1,opt,name=snapshot_begins,json=snapshotBegins,proto3,enum=crdtmesh.v1.SnapshotReason" json:"snapshot_begins,omitempty"`
 	Changes        []*StateChange `protobuf:"bytes,2,rep,name=changes,proto3" json:"changes,omitempty"`
-	// The snapshot is complete with this message; what follows are changes.
+	// The snapshot is complete with this message, and later messages are changes.
 	SnapshotComplete bool   `protobuf:"varint,3,opt,name=snapshot_complete,json=snapshotComplete,proto3" json:"snapshot_complete,omitempty"`
 	ResumeToken      string `protobuf:"bytes,4,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
 	unknownFields    protoimpl.UnknownFields
@@ -1373,17 +1373,17 @@ type StateChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  StateChange_Kind       `protobuf:"varint,1,opt,name=kind,proto3,enum=crdtmesh.v1.StateChange_Kind" json:"kind,omitempty"`
 	Key   *StateKey              `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	// PRESENT, and CHANGED unless `set` or `map` is there: what the entry reads as.
+	// The entry's value, for PRESENT, and for CHANGED unless `set` or `map` is set.
 	Value *Value `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
-	// DELETED, and CHANGED unless `set` or `map` is there: what was shown before. Not set for an entry that is new.
+	// The previously sent value, for DELETED, and for CHANGED unless `set` or `map` is set. Not set for a new entry.
 	OldValue *Value `protobuf:"bytes,4,opt,name=old_value,json=oldValue,proto3" json:"old_value,omitempty"`
-	// CHANGED: how a set differs from what was shown before.
+	// For CHANGED: how a set differs from the previously sent value.
 	Set *SetDifference `protobuf:"bytes,5,opt,name=set,proto3" json:"set,omitempty"`
-	// CHANGED: how a map differs from what was shown before.
+	// For CHANGED: how a map differs from the previously sent value.
 	Map *MapDifference `protobuf:"bytes,6,opt,name=map,proto3" json:"map,omitempty"`
-	// The reader was slow: changes that it would have got one by one were joined into this one.
+	// The reader was slow, so several changes were coalesced into this one.
 	Lagged bool `protobuf:"varint,7,opt,name=lagged,proto3" json:"lagged,omitempty"`
-	// DELETED: nobody removed it, its time was over by this node's clock.
+	// For DELETED: the entry expired by this node's clock.
 	Expired       bool `protobuf:"varint,8,opt,name=expired,proto3" json:"expired,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

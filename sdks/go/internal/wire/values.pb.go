@@ -23,12 +23,12 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// How far a write must have got before it is acknowledged, and from how many voters a read is joined. Voters are the
-// nodes that have caught up and have not left; one that is out of reach still counts.
+// The consistency level: how many voters must have a write before it is acknowledged, or take part in a read. Voters
+// are the nodes that have caught up and have not left; an unreachable voter still counts.
 type Level int32
 
 const (
-	// What the actor's settings say; `local` for replicated data types.
+	// The level in the actor's settings; `local` for replicated data types.
 	Level_LEVEL_DEFAULT Level = 0
 	// On the disk of the node that was asked.
 	Level_LEVEL_LOCAL Level = 1
@@ -36,7 +36,7 @@ const (
 	Level_LEVEL_MAJORITY Level = 2
 	// At all voters.
 	Level_LEVEL_ALL Level = 3
-	// At so many voters as `LevelOptions.count` says.
+	// At the number of voters in `LevelOptions.count`.
 	Level_LEVEL_TO Level = 4
 )
 
@@ -97,15 +97,15 @@ const (
 	ErrorCode_UNKNOWN_ACTION ErrorCode = 2
 	// The actor is known and no host that can run it is connected anywhere.
 	ErrorCode_NO_HOST ErrorCode = 3
-	// The handler raised; its turn left nothing.
+	// The handler raised an error, and its turn was rolled back.
 	ErrorCode_HANDLER_ERROR ErrorCode = 4
-	// The actor's queue, or the host's, is at its bound.
+	// The actor's mailbox or its host's queue is full.
 	ErrorCode_MAILBOX_FULL ErrorCode = 5
 	// The deadline passed.
 	ErrorCode_TIMEOUT ErrorCode = 6
-	// The host went away with the call.
+	// The host disconnected while it had the call.
 	ErrorCode_HOST_LOST ErrorCode = 7
-	// The node that was running the call went out of reach.
+	// The node that was running the call became unreachable.
 	ErrorCode_PEER_LOST ErrorCode = 8
 	// The node can't write to its disk.
 	ErrorCode_STORAGE_FAILED ErrorCode = 9
@@ -113,13 +113,13 @@ const (
 	ErrorCode_INVALID_OPERATION ErrorCode = 10
 	// The node is shutting down.
 	ErrorCode_DRAINING ErrorCode = 11
-	// The request is malformed, or asks for what this version doesn't do.
+	// The request is malformed, or asks for a feature that this version lacks.
 	ErrorCode_INVALID_REQUEST ErrorCode = 12
-	// The node is at a bound of its own: too many watches, or they hold too much.
+	// The node has reached one of its limits, such as the number or the memory of watches.
 	ErrorCode_LIMIT_REACHED ErrorCode = 13
 	// The caller's role or a policy doesn't allow it.
 	ErrorCode_FORBIDDEN ErrorCode = 14
-	// A call before it on the same actor was refused, so what it had done was undone; call again.
+	// The call was rolled back because an earlier call on the same actor was rejected; retry it.
 	ErrorCode_UNDONE ErrorCode = 15
 )
 
@@ -190,15 +190,15 @@ func (ErrorCode) EnumDescriptor() ([]byte, []int) {
 	return file_crdtmesh_v1_values_proto_rawDescGZIP(), []int{1}
 }
 
-// What an error says about the call's effect. In the trailing metadata `crdtmesh-outcome` it is `not_applied` or `unknown`;
-// an error without it came from gRPC itself, on its way: then the outcome is unknown.
+// Whether a failed call may have taken effect. The trailing metadata `crdtmesh-outcome` is `not_applied` or `unknown`.
+// An error without that metadata came from gRPC itself, and its outcome is unknown.
 type Outcome int32
 
 const (
 	Outcome_OUTCOME_UNSPECIFIED Outcome = 0
 	// Nothing was changed; a retry is safe.
 	Outcome_NOT_APPLIED Outcome = 1
-	// The call may have had its effect, or still get it.
+	// The call may have taken effect, or may still do so.
 	Outcome_OUTCOME_UNKNOWN Outcome = 2
 )
 
@@ -403,8 +403,8 @@ type Data_Map struct {
 }
 
 type Data_BigInteger struct {
-	// Decimal digits of an integer that 64 bits don't hold: what a counter of several replicas may add up to.
-	// Never an argument of an operation.
+	// The decimal digits of an integer beyond 64 bits, which a counter can reach when several replicas add to it. Never
+	// an argument of an operation.
 	BigInteger string `protobuf:"bytes,8,opt,name=big_integer,json=bigInteger,proto3,oneof"`
 }
 
@@ -512,7 +512,7 @@ func (x *DataMap) GetEntries() map[string]*Data {
 	return nil
 }
 
-// What a replicated state reads as: a counter is an integer, a set is a list, a register is the value it holds.
+// The value of a replicated state: an integer for a counter, a list for a set, and the stored value for a register.
 type Value struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// "PNCounter", "ORSet", "LWWRegister", ...
@@ -619,7 +619,7 @@ func (x *Operation) GetArguments() []*Data {
 	return nil
 }
 
-// What a turn or an update did, in order. All of it becomes one event, or nothing does.
+// The operations of a turn or an update, in order. They are applied atomically, as one replication event.
 type Mutations struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Operations    []*Operation           `protobuf:"bytes,1,rep,name=operations,proto3" json:"operations,omitempty"`
@@ -664,14 +664,14 @@ func (x *Mutations) GetOperations() []*Operation {
 	return nil
 }
 
-// Numbers that go with a level; each belongs to one of them.
+// Parameters of levels. Each field applies to one level.
 type LevelOptions struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// For LEVEL_TO: voters, 1 or more.
 	Count uint32 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
-	// For LEVEL_MAJORITY: at least so many, as far as there are voters.
+	// For LEVEL_MAJORITY: at least this many voters, or all if there are fewer.
 	MinCap uint32 `protobuf:"varint,2,opt,name=min_cap,json=minCap,proto3" json:"min_cap,omitempty"`
-	// For LEVEL_MAJORITY: so many beyond it; 1 covers one change of the voter list.
+	// For LEVEL_MAJORITY: this many voters in addition to a majority; 1 covers one change of the voter list.
 	Extra         uint32 `protobuf:"varint,3,opt,name=extra,proto3" json:"extra,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

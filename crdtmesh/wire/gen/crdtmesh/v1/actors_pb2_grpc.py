@@ -159,60 +159,64 @@ class ActorsServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Spawn(self, request, context):
-        """Spawns instances of UNNAMED actors. They are activated by their first call; later calls may leave out their parent.
-        With the metadata `crdtmesh-revision` they start from that revision of their state, once. A name that calls another
-        actor already is refused, and nothing is spawned then.
+        """Spawns instances of UNNAMED actors. An instance is activated by its first call, and calls may then omit its parent.
+        With the metadata `crdtmesh-revision`, the instances start once from that revision of their state. If a name
+        already belongs to another actor, the request is rejected and nothing is spawned.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Watch(self, request, context):
-        """The answer of an action that only reads: at once, and again whenever the actor's state has changed on this node and the
-        answer is another one; what changes within 50 ms comes as one. A failure ends the stream, with the trailing metadata of
-        `Invoke`. An action that changes the state makes its own next call. Of the metadata, `crdtmesh.on-open` names an action
-        that is called once before the first answer, and `crdtmesh.on-cancel` one that is called once when the reader has gone, both
-        with the payload of the watch; the latter not after the watch has ended by itself, nor when the node ends.
+        """Streams the result of a read-only action: immediately, and again whenever a change of the actor's state on this
+        node changes the result. Changes within 50 ms are coalesced. An action that changes the state would keep triggering
+        itself. A failure ends the stream, with the same trailing metadata as `Invoke`. The metadata `crdtmesh.on-open`
+        names an action that is called once before the first result, and `crdtmesh.on-cancel` names an action that is
+        called once when the reader has gone. Both receive the payload of the watch. `crdtmesh.on-cancel` is not called if
+        the watch fails or the node stops.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Delete(self, request, context):
-        """Removes actors: their states, what was put aside of them, and that instances were spawned and listen. One that is
-        called again begins anew. Changes that are concurrent with it stay, as those of a removal in their data type do; calls
-        that are kept for later stay too. What this node holds is removed on its disk before the answer leaves.
+        """Deletes actors: their states, their losing siblings, and the records of spawned instances and their subscriptions.
+        An actor that is called again starts afresh. Concurrent changes survive according to the data type, and delayed
+        calls remain. The deletion is on this node's disk before the response is sent.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Stop(self, request, context):
-        """Takes actors out of memory, wherever they are, behind the calls that wait for them already; their timers rest. The next
-        call brings them back, with the state as it was. Nodes out of reach can't be told: then the outcome is unknown.
+        """Passivates actors on all nodes, after their queued calls have run, and pauses their timers. The next call
+        reactivates them with their state. If a node is unreachable, the outcome is unknown.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Subscribe(self, request, context):
-        """What actors broadcast on a channel, on whatever node they are, from the initial metadata on. At most once: a listener that
-        is too slow is told how many messages it missed. It learns nothing of what was sent before, or while it was away.
+        """Streams the messages that are published on a topic on any node, starting when the initial metadata is sent.
+        Delivery is at most once: a slow subscriber is told how many messages it missed, and messages from before or
+        between its streams are not delivered.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Publish(self, request, context):
-        """Sends a message to all that listen to a channel. A kept one waits for actors and named subscriptions that are away.
+        """Publishes a message to all subscribers of a topic. A durable message (`keep`) waits for actors and named
+        subscriptions that are offline.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Consume(self, request_iterator, context):
-        """A named subscription: its messages wait while nobody reads, and come again until they were accepted. It begins with the
-        initial metadata of its first stream. All streams of one name, at any node, share its messages.
+        """Reads a named subscription. Its messages wait while there is no reader, and are redelivered until they are
+        accepted. The subscription exists once its first stream has received the initial metadata. All streams with the
+        same name, on any node, share its messages.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -226,7 +230,7 @@ class ActorsServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Unsubscribe(self, request, context):
-        """Ends a named subscription, and drops what waits for it.
+        """Deletes a named subscription and its backlog.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -241,22 +245,23 @@ class ActorsServicer:
         raise NotImplementedError('Method not implemented!')
 
     def InvokeStream(self, request_iterator, context):
-        """Many calls over one stream. Replies come in any order. When the caller has ended its side, the stream ends behind the
-        last of them.
+        """Makes many calls over one stream. Replies arrive in any order. After the caller has closed its side, the stream
+        ends with the last reply.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def List(self, request, context):
-        """The actors of a system that some live node offers.
+        """Lists the actors that some live node hosts.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def History(self, request, context):
-        """What an actor did, in order: events of actors that are declared with a history. Told is what a majority has confirmed.
+        """Returns the events of an actor that is declared with a history, in order. Only events that a majority has confirmed
+        are returned.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -282,28 +287,29 @@ class ActorsServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Calls(self, request, context):
-        """The calls that this node has taken and not answered yet, the oldest first.
+        """Lists the calls that this node has accepted and not yet answered, oldest first.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def KeptCalls(self, request, context):
-        """Calls for later and schedules, wherever they were made, and calls that were given up in the last week.
+        """Lists the durable calls and schedules of the whole mesh, and the dead letters of the last week.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RetryCalls(self, request, context):
-        """Has calls made again that were given up, under their operation ids.
+        """Retries dead letters with their original operation ids.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DropCalls(self, request, context):
-        """Has nobody make calls, and ends schedules. One that an actor declares is refused, and ends with its declaration.
+        """Removes waiting calls, dead letters and schedules. A schedule that an actor declares cannot be dropped; it ends
+        when its declaration is removed.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -317,7 +323,7 @@ class ActorsServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Schedule(self, request, context):
-        """A call that is made at the times of a cron expression, once in the mesh, until it is dropped.
+        """Schedules a call by a cron expression. Each occurrence runs once in the mesh, until the schedule is dropped.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -84,22 +84,25 @@ class ClusterServicer:
         raise NotImplementedError('Method not implemented!')
 
     def RemoveMember(self, request, context):
-        """Takes a node that will not come back off the voter lists: majorities count without it from then on. Refused while
-        it is alive, since it leaves by itself, and while no majority of the voters answers. Its state stays.
+        """Removes a node that will not return from the voter lists, so that majorities no longer count it. Rejected if the
+        node is alive (it should leave by itself), or if no majority of the voters responds. The data that it wrote
+        remains.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Explain(self, request, context):
-        """What this node knows of one entry: store part, dots, contexts and who wrote it last. All of it is on disk.
+        """Returns the CRDT metadata of one entry on this node: its store, dots, causal contexts and last writers. Everything
+        that is returned is on disk.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Changes(self, request, context):
-        """The last changes of one entry, as they came to this node in this run: who made them, and what the entry read as.
+        """Returns the recent changes of one entry that reached this node during its current run, with their authors and
+        values.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

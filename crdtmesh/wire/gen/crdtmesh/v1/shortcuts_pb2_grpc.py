@@ -118,8 +118,9 @@ class MultiplexServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Unary(self, request_iterator, context):
-        """Unary calls of this node's other services, each served as if it had come by itself, and answered when it is done. A
-        unary call costs gRPC several times what the node needs for an update. The first message of the node has no answers.
+        """Carries unary calls of this node's other services. Each is served like a separate call, and answered when it is
+        done. This helps because gRPC's cost per unary call is several times that of an update. The node's first message
+        has no answers.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -75,58 +75,58 @@ class StateServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Get(self, request, context):
-        """One entry as this node holds it; at a level above `local`, joined from as many voters and repaired at them first.
-        What it could have seen is on disk before the answer leaves.
+        """Reads one entry from this node. At a level above `local`, the states of that many voters are joined, and those
+        voters are repaired first. Everything that the read may have seen is on disk before the response is sent.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def List(self, request, context):
-        """The entries of a system in order of their keys, by pages.
+        """Lists the entries of a system in key order, page by page.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Update(self, request, context):
-        """Operations on one entry, or on several of one shard: all of them take effect, or none, here and on every other
-        node. When the level is not reached within the deadline the
-        error is TIMEOUT with outcome unknown: the update stays on this node and spreads when it can.
+        """Applies operations to one entry, or to several entries of one shard, atomically on every node. If the level is not
+        reached by the deadline, the error is TIMEOUT with an unknown outcome: the update stays on this node and is
+        replicated when possible.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Delete(self, request, context):
-        """Removes an entry: what this node has seen of it, and when it was to expire. What others do to it at the same time
-        survives. The key is free again at once.
+        """Deletes an entry and its expiry, as far as this node has seen them. Concurrent changes survive. The key can be
+        reused immediately.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def CompareAndSet(self, request, context):
-        """Writes a value that all voters agree on, if what stands there is what the caller expects. All writes of such a value
-        have one order, whatever is cut off, paused or restarted; each needs a majority. The entry is an LWWRegister, and
-        from here on every change of it is of this kind. When nothing is heard of a majority within the deadline the error
-        is TIMEOUT with outcome unknown: repeat it under the same operation id.
+        """Writes a linearizable register if it has the expected value. All writes of the register have one order, despite
+        partitions, pauses and restarts, and each needs a majority. The entry is an LWWRegister, and from now on every
+        change of it is linearizable. If no majority responds by the deadline, the error is TIMEOUT with an unknown
+        outcome; retry with the same operation id.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Swap(self, request, context):
-        """The same whatever stands there, which the answer tells.
+        """Like CompareAndSet, but replaces any current value and returns it.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Watch(self, request, context):
-        """A snapshot of the selected entries, then their changes: none is skipped and none is shown twice. All that is shown
-        is on this node's disk. A slow reader gets several changes of an entry as one, which says so. A watch ends with
-        its call; for a minute it can be gone on with by its last token.
+        """Streams a snapshot of the selected entries and then their changes, without gaps or duplicates. Everything that is
+        sent is on this node's disk. For a slow reader, several changes of an entry are coalesced and marked as `lagged`.
+        After the call ends, the watch can be resumed with its last token for a minute.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -45,8 +45,8 @@ class TicketsServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Issue(self, request, context):
-        """A ticket for a web page or another client behind a proxy, which shows it as `authorization: Bearer TICKET`. Every
-        node of the cluster takes it. It allows nothing that the caller itself may not do.
+        """Issues an access ticket for a browser client or another client behind a proxy, which sends it as `authorization:
+        Bearer TICKET`. Every node of the cluster accepts it. It cannot grant more than the caller's own permissions.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -103,7 +103,7 @@ export type Member = Message<"crdtmesh.v1.Member"> & {
   stateMs: bigint;
 
   /**
-   * When this node last heard it, in milliseconds since 1970; 0 for never. With a link that is seconds ago at most.
+   * When this node last heard from it, in milliseconds since 1970; 0 for never. For a linked node, at most seconds ago.
    *
    * @generated from field: uint64 heard_at_ms = 9;
    */
@@ -221,7 +221,7 @@ export type StatusResponse = Message<"crdtmesh.v1.StatusResponse"> & {
   security?: SecurityStatus | undefined;
 
   /**
-   * How far each other node is behind this one, as it last said; without those that have never said.
+   * The replication lag of each peer, as of its last report. Peers that have never reported are omitted.
    *
    * @generated from field: repeated crdtmesh.v1.PeerLag lags = 16;
    */
@@ -233,7 +233,7 @@ export type StatusResponse = Message<"crdtmesh.v1.StatusResponse"> & {
   majority?: MajorityStatus | undefined;
 
   /**
-   * Its cores are compiled, as those of a released wheel are; plain ones take 1.5 to 1.8 times as long.
+   * Whether the node is a compiled build, as releases are. An uncompiled build needs 1.5 to 1.8 times the CPU time.
    *
    * @generated from field: bool compiled = 18;
    */
@@ -271,7 +271,7 @@ export const StatusResponseSchema: GenMessage<StatusResponse> = /*@__PURE__*/
   messageDesc(file_crdtmesh_v1_cluster, 4);
 
 /**
- * Where a node keeps its state, and how far its encryption has come.
+ * Where a node stores its state, and the status of its encryption.
  *
  * @generated from message crdtmesh.v1.StorageStatus
  */
@@ -312,7 +312,7 @@ export const StorageStatusSchema: GenMessage<StorageStatus> = /*@__PURE__*/
   messageDesc(file_crdtmesh_v1_cluster, 5);
 
 /**
- * What a node lacks of the events that this one has applied. Of one that can't be reached it is the least.
+ * The replication events that this node has applied and a peer lacks. For an unreachable peer, these are lower bounds.
  *
  * @generated from message crdtmesh.v1.PeerLag
  */
@@ -328,7 +328,7 @@ export type PeerLag = Message<"crdtmesh.v1.PeerLag"> & {
   events: bigint;
 
   /**
-   * How long this node has had the oldest of them, as far as somebody has looked.
+   * The observed age of the oldest missing event, in milliseconds.
    *
    * @generated from field: uint64 ms = 3;
    */
@@ -343,13 +343,13 @@ export const PeerLagSchema: GenMessage<PeerLag> = /*@__PURE__*/
   messageDesc(file_crdtmesh_v1_cluster, 6);
 
 /**
- * Who counts in majorities.
+ * The nodes that count in majorities.
  *
  * @generated from message crdtmesh.v1.MajorityStatus
  */
 export type MajorityStatus = Message<"crdtmesh.v1.MajorityStatus"> & {
   /**
-   * Names the voter list in hex; equal on nodes that count by the same one. Empty while nobody votes.
+   * The id of the voter list in hex; equal on nodes that use the same list. Empty while there are no voters.
    *
    * @generated from field: string list = 1;
    */
@@ -361,14 +361,14 @@ export type MajorityStatus = Message<"crdtmesh.v1.MajorityStatus"> & {
   voters: string[];
 
   /**
-   * Voters that are out of reach.
+   * The voters that are unreachable.
    *
    * @generated from field: repeated string missing = 3;
    */
   missing: string[];
 
   /**
-   * So many voters may be away at once, the missing ones included, before what asks a majority waits.
+   * How many voters may be unavailable at once, including the missing ones, without losing the majority.
    *
    * @generated from field: uint32 may_be_away = 4;
    */
@@ -406,14 +406,14 @@ export type SecurityStatus = Message<"crdtmesh.v1.SecurityStatus"> & {
   linksEncrypted: boolean;
 
   /**
-   * Gossip is sealed with the cluster's key.
+   * Gossip is encrypted with the cluster's key.
    *
    * @generated from field: bool gossip_encrypted = 2;
    */
   gossipEncrypted: boolean;
 
   /**
-   * The name that this node's certificate proves, and when it ends, in seconds since 1970. Empty and 0 without one.
+   * The name in this node's certificate, and its expiry in seconds since 1970. Empty and 0 without a certificate.
    *
    * @generated from field: string certificate = 3;
    */
@@ -481,7 +481,7 @@ export type SystemStatus = Message<"crdtmesh.v1.SystemStatus"> & {
   entries: bigint;
 
   /**
-   * Events applied so far, removals included. A node that has fewer than another lags behind it.
+   * Replication events applied so far, removals included. A node that has fewer than another lags behind it.
    *
    * @generated from field: uint64 events = 3;
    */
@@ -519,7 +519,7 @@ export type RemoveMemberRequest = Message<"crdtmesh.v1.RemoveMemberRequest"> & {
   name: string;
 
   /**
-   * In spite of both reasons to refuse. What a majority has acknowledged may be lost.
+   * Remove the node even if it is alive or no majority responds. Writes that a majority has acknowledged may be lost.
    *
    * @generated from field: bool force = 2;
    */
@@ -538,7 +538,7 @@ export const RemoveMemberRequestSchema: GenMessage<RemoveMemberRequest> = /*@__P
  */
 export type RemoveMemberResponse = Message<"crdtmesh.v1.RemoveMemberResponse"> & {
   /**
-   * Systems of whose voter lists it was taken; empty when it was on none.
+   * The systems from whose voter lists the node was removed; empty if it was on none.
    *
    * @generated from field: repeated string systems = 1;
    */
@@ -590,7 +590,7 @@ export type ExplainRequest = Message<"crdtmesh.v1.ExplainRequest"> & {
   key?: StateKey | undefined;
 
   /**
-   * A node with a link to this one, whose knowledge is to be told too.
+   * A linked node whose view of the entry is returned too.
    *
    * @generated from field: string peer = 2;
    */
@@ -638,14 +638,14 @@ export type ExplainResponse = Message<"crdtmesh.v1.ExplainResponse"> & {
   value?: Value | undefined;
 
   /**
-   * Of the store part, canonically encoded.
+   * The size of the entry's canonically encoded store.
    *
    * @generated from field: uint64 size_bytes = 6;
    */
   sizeBytes: bigint;
 
   /**
-   * Hex, of the store part; equal on nodes that hold the same.
+   * A hash of the store in hex; equal on nodes that hold the same state.
    *
    * @generated from field: string fingerprint = 7;
    */
@@ -659,14 +659,14 @@ export type ExplainResponse = Message<"crdtmesh.v1.ExplainResponse"> & {
   writers: EntryWriter[];
 
   /**
-   * The node whose knowledge this is.
+   * The node that this explanation comes from.
    *
    * @generated from field: string node = 9;
    */
   node: string;
 
   /**
-   * What the peer that was named knows. Its value is left out when it is larger than 240 KiB.
+   * The same entry on the named peer. Its value is omitted if it is larger than 3 MiB.
    *
    * @generated from field: crdtmesh.v1.ExplainResponse peer = 10;
    */
@@ -694,14 +694,14 @@ export type EntryWriter = Message<"crdtmesh.v1.EntryWriter"> & {
   replicaId: string;
 
   /**
-   * Empty unless known: that of the node itself, and of the peer that was named.
+   * The name of that node. Known only for this node itself and for the named peer.
    *
    * @generated from field: string node = 2;
    */
   node: string;
 
   /**
-   * Dots of the store part; 100 intervals at most, as in the others.
+   * The replica's dots in the entry's store. Each list of intervals has at most 100 items.
    *
    * @generated from field: repeated crdtmesh.v1.DotInterval live = 3;
    */
@@ -720,21 +720,21 @@ export type EntryWriter = Message<"crdtmesh.v1.EntryWriter"> & {
   last: bigint;
 
   /**
-   * Of the shard: dots whose events are applied (E).
+   * The shard's applied set: the dots whose events it has applied.
    *
    * @generated from field: repeated crdtmesh.v1.DotInterval applied = 6;
    */
   applied: DotInterval[];
 
   /**
-   * Of the shard: dots that its entries speak for (C).
+   * The shard's known set: the dots that its entries account for.
    *
    * @generated from field: repeated crdtmesh.v1.DotInterval known = 7;
    */
   known: DotInterval[];
 
   /**
-   * Of the shard: which entries were touched is forgotten up to here (L).
+   * The shard's trim point. Up to this dot, it no longer records which entries were touched.
    *
    * @generated from field: uint64 low = 8;
    */
@@ -782,7 +782,7 @@ export type ChangesRequest = Message<"crdtmesh.v1.ChangesRequest"> & {
   key?: StateKey | undefined;
 
   /**
-   * So many at most, the last ones; 0 is 100.
+   * The maximum number of changes, keeping the most recent; 0 means 100.
    *
    * @generated from field: uint32 limit = 2;
    */
@@ -806,14 +806,14 @@ export type ChangesResponse = Message<"crdtmesh.v1.ChangesResponse"> & {
   key?: StateKey | undefined;
 
   /**
-   * Oldest first. They are kept in memory, in one room for all entries: what changes most is forgotten first.
+   * Oldest first. All entries share one buffer in memory, from which the entries that change most are trimmed first.
    *
    * @generated from field: repeated crdtmesh.v1.EntryChange changes = 2;
    */
   changes: EntryChange[];
 
   /**
-   * Of an actor's opaque state: earlier states that it can start from again, oldest first.
+   * For an actor's opaque state: the earlier states that can be restored, oldest first.
    *
    * @generated from field: repeated crdtmesh.v1.Revision revisions = 3;
    */
@@ -828,28 +828,28 @@ export const ChangesResponseSchema: GenMessage<ChangesResponse> = /*@__PURE__*/
   messageDesc(file_crdtmesh_v1_cluster, 20);
 
 /**
- * One change. Without a value there was no entry.
+ * One change. If `before` or `after` is absent, the entry did not exist at that point.
  *
  * @generated from message crdtmesh.v1.EntryChange
  */
 export type EntryChange = Message<"crdtmesh.v1.EntryChange"> & {
   /**
-   * When it came to this node, in milliseconds since 1970.
+   * When it reached this node, in milliseconds since 1970.
    *
    * @generated from field: int64 at_ms = 1;
    */
   atMs: bigint;
 
   /**
-   * The nodes that made it; of a run of a node that is over, the first digits of its replica id. Several where a repair
-   * brought what was missed.
+   * The nodes that made the change; several if a repair delivered missed changes. A run that has ended is shown by the
+   * first digits of its replica id.
    *
    * @generated from field: repeated string nodes = 2;
    */
   nodes: string[];
 
   /**
-   * What the entry read as before and after it, unless `is_unknown`: it was too large to be kept for each change.
+   * The entry's value before and after the change, unless `is_unknown` says that it was too large to record.
    *
    * @generated from field: crdtmesh.v1.Value before = 3;
    */
@@ -866,14 +866,14 @@ export type EntryChange = Message<"crdtmesh.v1.EntryChange"> & {
   isUnknown: boolean;
 
   /**
-   * The action that did it, for a turn of an actor on this node.
+   * The action that made the change, if it was a turn on this node.
    *
    * @generated from field: string action = 6;
    */
   action: string;
 
   /**
-   * Who called, where the call came in at this node: role and name, an actor, or the node that passed it on.
+   * The caller as this node saw it: a role and name, an actor, or the node that forwarded the call.
    *
    * @generated from field: string caller = 7;
    */
@@ -1057,8 +1057,9 @@ export const Cluster: GenService<{
     output: typeof StatusResponseSchema;
   },
   /**
-   * Takes a node that will not come back off the voter lists: majorities count without it from then on. Refused while
-   * it is alive, since it leaves by itself, and while no majority of the voters answers. Its state stays.
+   * Removes a node that will not return from the voter lists, so that majorities no longer count it. Rejected if the
+   * node is alive (it should leave by itself), or if no majority of the voters responds. The data that it wrote
+   * remains.
    *
    * @generated from rpc crdtmesh.v1.Cluster.RemoveMember
    */
@@ -1068,7 +1069,8 @@ export const Cluster: GenService<{
     output: typeof RemoveMemberResponseSchema;
   },
   /**
-   * What this node knows of one entry: store part, dots, contexts and who wrote it last. All of it is on disk.
+   * Returns the CRDT metadata of one entry on this node: its store, dots, causal contexts and last writers. Everything
+   * that is returned is on disk.
    *
    * @generated from rpc crdtmesh.v1.Cluster.Explain
    */
@@ -1078,7 +1080,8 @@ export const Cluster: GenService<{
     output: typeof ExplainResponseSchema;
   },
   /**
-   * The last changes of one entry, as they came to this node in this run: who made them, and what the entry read as.
+   * Returns the recent changes of one entry that reached this node during its current run, with their authors and
+   * values.
    *
    * @generated from rpc crdtmesh.v1.Cluster.Changes
    */

@@ -17,7 +17,7 @@ export const file_crdtmesh_v1_state: GenFile = /*@__PURE__*/
   fileDesc("ChdjcmR0bWVzaC92MS9zdGF0ZS5wcm90bxILY3JkdG1lc2gudjEiNQoIU3RhdGVLZXkSDgoGc3lzdGVtGAEgASgJEgsKA2tleRgCIAEoCRIMCgR0eXBlGAMgASgJIrABCg9HZXRTdGF0ZVJlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIQoFbGV2ZWwYAiABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAMgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEg0KBWFmdGVyGAQgAygJEhUKDXdpdGhvdXRfdG9rZW4YBSABKAgipQEKEEdldFN0YXRlUmVzcG9uc2USDQoFZm91bmQYASABKAgSIgoDa2V5GAIgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIQoFdmFsdWUYAyABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRINCgV0b2tlbhgEIAEoCRIaCg1leHBpcmVzX2F0X21zGAUgASgESACIAQFCEAoOX2V4cGlyZXNfYXRfbXMirgEKEExpc3RTdGF0ZVJlcXVlc3QSDgoGc3lzdGVtGAEgASgJEg4KBnByZWZpeBgCIAEoCRIRCglwYWdlX3NpemUYAyABKA0SEgoKcGFnZV90b2tlbhgEIAEoCRIhCgVsZXZlbBgFIAEoDjISLmNyZHRtZXNoLnYxLkxldmVsEjAKDWxldmVsX29wdGlvbnMYBiABKAsyGS5jcmR0bWVzaC52MS5MZXZlbE9wdGlvbnMiVgoRTGlzdFN0YXRlUmVzcG9uc2USKAoHZW50cmllcxgBIAMoCzIXLmNyZHRtZXNoLnYxLlN0YXRlRW50cnkSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIlMKClN0YXRlRW50cnkSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIQoFdmFsdWUYAiABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZSJcCgtFbnRyeVVwZGF0ZRIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIpCgltdXRhdGlvbnMYAiABKAsyFi5jcmR0bWVzaC52MS5NdXRhdGlvbnMixgIKElVwZGF0ZVN0YXRlUmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIpCgltdXRhdGlvbnMYAiABKAsyFi5jcmR0bWVzaC52MS5NdXRhdGlvbnMSIQoFbGV2ZWwYAyABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAQgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEigKBm90aGVycxgFIAMoCzIYLmNyZHRtZXNoLnYxLkVudHJ5VXBkYXRlEhQKDG9wZXJhdGlvbl9pZBgGIAEoCRITCgZ0dGxfbXMYByABKARIAIgBARIVCg13aXRob3V0X3Rva2VuGAggASgIEhUKDXdpdGhvdXRfdmFsdWUYCSABKAhCCQoHX3R0bF9tcyKCAQoTVXBkYXRlU3RhdGVSZXNwb25zZRIPCgdjaGFuZ2VkGAEgASgIEiEKBXZhbHVlGAIgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSKAoMb3RoZXJfdmFsdWVzGAMgAygLMhIuY3JkdG1lc2gudjEuVmFsdWUSDQoFdG9rZW4YBCABKAkipAEKEkRlbGV0ZVN0YXRlUmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIhCgVsZXZlbBgCIAEoDjISLmNyZHRtZXNoLnYxLkxldmVsEjAKDWxldmVsX29wdGlvbnMYAyABKAsyGS5jcmR0bWVzaC52MS5MZXZlbE9wdGlvbnMSFQoNd2l0aG91dF90b2tlbhgEIAEoCCIzChNEZWxldGVTdGF0ZVJlc3BvbnNlEg0KBWZvdW5kGAEgASgIEg0KBXRva2VuGAIgASgJIs4BChRDb21wYXJlQW5kU2V0UmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIjCghleHBlY3RlZBgCIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGESIAoFdmFsdWUYAyABKAsyES5jcmR0bWVzaC52MS5EYXRhEhMKBnR0bF9tcxgEIAEoBEgAiAEBEhQKDG9wZXJhdGlvbl9pZBgFIAEoCRIVCg13aXRob3V0X3Rva2VuGAYgASgIQgkKB190dGxfbXMioAEKC1N3YXBSZXF1ZXN0EiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EiAKBXZhbHVlGAIgASgLMhEuY3JkdG1lc2gudjEuRGF0YRITCgZ0dGxfbXMYAyABKARIAIgBARIUCgxvcGVyYXRpb25faWQYBCABKAkSFQoNd2l0aG91dF90b2tlbhgFIAEoCEIJCgdfdHRsX21zIoYBCgxTd2FwUmVzcG9uc2USDwoHYXBwbGllZBgBIAEoCBIgCgV2YWx1ZRgCIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGESIwoIcHJldmlvdXMYAyABKAsyES5jcmR0bWVzaC52MS5EYXRhEg8KB3ZlcnNpb24YBCABKAQSDQoFdG9rZW4YBSABKAkirwEKEVdhdGNoU3RhdGVSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRINCgNrZXkYAiABKAlIABIQCgZwcmVmaXgYAyABKAlIABIMCgR0eXBlGAQgASgJEhgKC2ludGVydmFsX21zGAUgASgNSAGIAQESFAoMcmVzdW1lX3Rva2VuGAYgASgJEg4KBmxhdGVzdBgHIAEoCEILCglzZWxlY3Rpb25CDgoMX2ludGVydmFsX21zIqYBChJXYXRjaFN0YXRlUmVzcG9uc2USNAoPc25hcHNob3RfYmVnaW5zGAEgASgOMhsuY3JkdG1lc2gudjEuU25hcHNob3RSZWFzb24SKQoHY2hhbmdlcxgCIAMoCzIYLmNyZHRtZXNoLnYxLlN0YXRlQ2hhbmdlEhkKEXNuYXBzaG90X2NvbXBsZXRlGAMgASgIEhQKDHJlc3VtZV90b2tlbhgEIAEoCSLsAgoLU3RhdGVDaGFuZ2USKwoEa2luZBgBIAEoDjIdLmNyZHRtZXNoLnYxLlN0YXRlQ2hhbmdlLktpbmQSIgoDa2V5GAIgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIQoFdmFsdWUYAyABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRIlCglvbGRfdmFsdWUYBCABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRInCgNzZXQYBSABKAsyGi5jcmR0bWVzaC52MS5TZXREaWZmZXJlbmNlEicKA21hcBgGIAEoCzIaLmNyZHRtZXNoLnYxLk1hcERpZmZlcmVuY2USDgoGbGFnZ2VkGAcgASgIEg8KB2V4cGlyZWQYCCABKAgiTwoES2luZBIUChBLSU5EX1VOU1BFQ0lGSUVEEAASCwoHUFJFU0VOVBABEgoKBkFCU0VOVBACEgsKB0NIQU5HRUQQAxILCgdERUxFVEVEEAQiVQoNU2V0RGlmZmVyZW5jZRIgCgVhZGRlZBgBIAMoCzIRLmNyZHRtZXNoLnYxLkRhdGESIgoHcmVtb3ZlZBgCIAMoCzIRLmNyZHRtZXNoLnYxLkRhdGEiOQoNTWFwRGlmZmVyZW5jZRIoCgRrZXlzGAEgAygLMhouY3JkdG1lc2gudjEuS2V5RGlmZmVyZW5jZSJoCg1LZXlEaWZmZXJlbmNlEgsKA2tleRgBIAEoCRIkCglvbGRfdmFsdWUYAiABKAsyES5jcmR0bWVzaC52MS5EYXRhEiQKCW5ld192YWx1ZRgDIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGEqhAEKDlNuYXBzaG90UmVhc29uEhEKDVNOQVBTSE9UX05PTkUQABISCg5TTkFQU0hPVF9GSVJTVBABEhcKE1NOQVBTSE9UX09USEVSX05PREUQAhIUChBTTkFQU0hPVF9FWFBJUkVEEAMSHAoYU05BUFNIT1RfT1RIRVJfU0VMRUNUSU9OEAQyhAQKBVN0YXRlEkIKA0dldBIcLmNyZHRtZXNoLnYxLkdldFN0YXRlUmVxdWVzdBodLmNyZHRtZXNoLnYxLkdldFN0YXRlUmVzcG9uc2USRQoETGlzdBIdLmNyZHRtZXNoLnYxLkxpc3RTdGF0ZVJlcXVlc3QaHi5jcmR0bWVzaC52MS5MaXN0U3RhdGVSZXNwb25zZRJLCgZVcGRhdGUSHy5jcmR0bWVzaC52MS5VcGRhdGVTdGF0ZVJlcXVlc3QaIC5jcmR0bWVzaC52MS5VcGRhdGVTdGF0ZVJlc3BvbnNlEksKBkRlbGV0ZRIfLmNyZHRtZXNoLnYxLkRlbGV0ZVN0YXRlUmVxdWVzdBogLmNyZHRtZXNoLnYxLkRlbGV0ZVN0YXRlUmVzcG9uc2USTQoNQ29tcGFyZUFuZFNldBIhLmNyZHRtZXNoLnYxLkNvbXBhcmVBbmRTZXRSZXF1ZXN0GhkuY3JkdG1lc2gudjEuU3dhcFJlc3BvbnNlEjsKBFN3YXASGC5jcmR0bWVzaC52MS5Td2FwUmVxdWVzdBoZLmNyZHRtZXNoLnYxLlN3YXBSZXNwb25zZRJKCgVXYXRjaBIeLmNyZHRtZXNoLnYxLldhdGNoU3RhdGVSZXF1ZXN0Gh8uY3JkdG1lc2gudjEuV2F0Y2hTdGF0ZVJlc3BvbnNlMAFiBnByb3RvMw", [file_crdtmesh_v1_values]);
 
 /**
- * An entry is named by all three: the same key may exist with two types.
+ * All three fields identify an entry, because the same key may exist with two types.
  *
  * @generated from message crdtmesh.v1.StateKey
  */
@@ -69,14 +69,14 @@ export type GetStateRequest = Message<"crdtmesh.v1.GetStateRequest"> & {
   levelOptions?: LevelOptions | undefined;
 
   /**
-   * Session tokens of earlier answers, of any node: the answer waits until this node has what they hold.
+   * Session tokens from earlier responses of any node. The read waits until this node has the changes that they cover.
    *
    * @generated from field: repeated string after = 4;
    */
   after: string[];
 
   /**
-   * The answer is to have no token: it takes some 20 bytes for each start of a node that ever wrote.
+   * Omit the token from the response. A token takes about 20 bytes for each run of a node that has ever written.
    *
    * @generated from field: bool without_token = 5;
    */
@@ -110,15 +110,16 @@ export type GetStateResponse = Message<"crdtmesh.v1.GetStateResponse"> & {
   value?: Value | undefined;
 
   /**
-   * For `after` of later reads: they show at least what this answer does. Of two that begin alike up to the first full
-   * stop, in one system, the later one is enough: one whose call began when the other was there. Send all that are left.
+   * A session token. Later reads that pass it in `after` see at least what this response saw. It replaces an older
+   * token of the same system that has the same prefix up to the first full stop, if this call began after the older
+   * token was received. Send all remaining tokens.
    *
    * @generated from field: string token = 4;
    */
   token: string;
 
   /**
-   * When the entry expires, in milliseconds since 1970; not set for one that does not.
+   * When the entry expires, in milliseconds since 1970; not set if it does not expire.
    *
    * @generated from field: optional uint64 expires_at_ms = 5;
    */
@@ -161,7 +162,7 @@ export type ListStateRequest = Message<"crdtmesh.v1.ListStateRequest"> & {
   pageToken: string;
 
   /**
-   * Above `local` each page is joined from so many voters, which have it when the answer comes.
+   * Above `local`, each page is joined from that many voters, and they are repaired before the response is sent.
    *
    * @generated from field: crdtmesh.v1.Level level = 5;
    */
@@ -273,27 +274,27 @@ export type UpdateStateRequest = Message<"crdtmesh.v1.UpdateStateRequest"> & {
   levelOptions?: LevelOptions | undefined;
 
   /**
-   * Further entries, each once and with its type, that change in the same event. All keys have to lie in one shard: give
-   * them a common part in braces, which alone decides, such as {order-7}/lines and {order-7}/total. At most 63.
+   * Up to 63 further entries that change atomically with the first, each listed once and with its type. All keys must
+   * be in one shard. The part of a key in braces selects the shard, as in {order-7}/lines and {order-7}/total.
    *
    * @generated from field: repeated crdtmesh.v1.EntryUpdate others = 5;
    */
   others: EntryUpdate[];
 
   /**
-   * What was done under this id is not done again, so a retry after outcome unknown is safe: it waits for the level, and
-   * answers with changed = false. At most 128 characters; of one client's making and never used for anything else.
-   * Kept with the key for 10 minutes, or for 1,024 later ids. Known where the update is: retry at the node that it was
-   * sent to, or at one that has the token of its answer.
+   * An idempotency key of at most 128 characters, which the client must not reuse for anything else. A retry after an
+   * unknown outcome is not applied again: it waits for the level, and responds with changed = false. The id is stored
+   * with the key for 10 minutes or 1,024 later ids. Only nodes that have the update know the id, so retry at the same
+   * node, or at a node that has caught up with the update's token.
    *
    * @generated from field: string operation_id = 6;
    */
   operationId: string;
 
   /**
-   * The entries live for so long from now, or longer if they do already: then they are removed on every node. Without
-   * operations it is this alone that changes. At most ten years; 0: they do not expire any more. Not set: as the
-   * node's setting `ttl` says for the key, else as it was.
+   * The time to live, at most ten years, after which the entries are removed on every node. It never shortens a later
+   * expiry. Without operations, only the expiry changes. 0 removes the expiry. If not set, the node's setting `ttl` for
+   * the key applies, or else the expiry is unchanged.
    *
    * @generated from field: optional uint64 ttl_ms = 7;
    */
@@ -307,8 +308,8 @@ export type UpdateStateRequest = Message<"crdtmesh.v1.UpdateStateRequest"> & {
   withoutToken: boolean;
 
   /**
-   * The answer leaves out what the entries read as. An update costs as much as what it changes then, however large the
-   * state is; to read and send a set of 20,000 elements takes a node 20 ms.
+   * Omit the new values from the response, so that the cost depends only on the size of the change. Reading and sending
+   * a set of 20,000 elements takes a node 20 ms.
    *
    * @generated from field: bool without_value = 9;
    */
@@ -334,14 +335,14 @@ export type UpdateStateResponse = Message<"crdtmesh.v1.UpdateStateResponse"> & {
   changed: boolean;
 
   /**
-   * The state on this node after the update. Not set if the request leaves it out.
+   * The state on this node after the update. Not set with `without_value`.
    *
    * @generated from field: crdtmesh.v1.Value value = 2;
    */
   value?: Value | undefined;
 
   /**
-   * Those of the further entries, in order.
+   * The values of the entries in `others`, in order.
    *
    * @generated from field: repeated crdtmesh.v1.Value other_values = 3;
    */
@@ -403,7 +404,7 @@ export const DeleteStateRequestSchema: GenMessage<DeleteStateRequest> = /*@__PUR
  */
 export type DeleteStateResponse = Message<"crdtmesh.v1.DeleteStateResponse"> & {
   /**
-   * False when there was nothing.
+   * False if the entry did not exist.
    *
    * @generated from field: bool found = 1;
    */
@@ -436,7 +437,7 @@ export type CompareAndSetRequest = Message<"crdtmesh.v1.CompareAndSetRequest"> &
   key?: StateKey | undefined;
 
   /**
-   * Null, or not set, stands for nothing: no entry, or one that was removed or has expired.
+   * Null or unset means that the entry does not exist, was deleted or has expired.
    *
    * @generated from field: crdtmesh.v1.Data expected = 2;
    */
@@ -450,17 +451,17 @@ export type CompareAndSetRequest = Message<"crdtmesh.v1.CompareAndSetRequest"> &
   value?: Data | undefined;
 
   /**
-   * The value lives for so long from now; 0: it does not expire. Not set: as the node's setting `ttl` says for the key,
-   * else as the one before it.
+   * The time to live; 0 for no expiry. If not set, the node's setting `ttl` for the key applies, or else that of the
+   * previous value.
    *
    * @generated from field: optional uint64 ttl_ms = 4;
    */
   ttlMs?: bigint | undefined;
 
   /**
-   * What was done under this id is not done again, at whichever node it is repeated: the answer then says `applied`, and
-   * what stands there now. One that was not applied is tried anew. At most 128 characters; kept with the value for 10
-   * minutes, or for 1,024 later ids.
+   * An idempotency key of at most 128 characters. If the write was applied, a retry at any node responds with `applied`
+   * and the current value. Otherwise the retry is a new attempt. The id is stored with the value for 10 minutes or
+   * 1,024 later ids.
    *
    * @generated from field: string operation_id = 5;
    */
@@ -491,7 +492,7 @@ export type SwapRequest = Message<"crdtmesh.v1.SwapRequest"> & {
   key?: StateKey | undefined;
 
   /**
-   * As in CompareAndSetRequest, like the others.
+   * This and the following fields are as in CompareAndSetRequest.
    *
    * @generated from field: crdtmesh.v1.Data value = 2;
    */
@@ -525,29 +526,28 @@ export const SwapRequestSchema: GenMessage<SwapRequest> = /*@__PURE__*/
  */
 export type SwapResponse = Message<"crdtmesh.v1.SwapResponse"> & {
   /**
-   * False: something else stood there than was expected, and stands there still.
+   * False if the current value was not the expected value, in which case it is unchanged.
    *
    * @generated from field: bool applied = 1;
    */
   applied: boolean;
 
   /**
-   * What stands there now; null for nothing.
+   * The current value; null for none.
    *
    * @generated from field: crdtmesh.v1.Data value = 2;
    */
   value?: Data | undefined;
 
   /**
-   * What stood there before; null for nothing, and in the answer to a repeat.
+   * The value before the write; null if there was none, and in the response to a deduplicated retry.
    *
    * @generated from field: crdtmesh.v1.Data previous = 3;
    */
   previous?: Data | undefined;
 
   /**
-   * Of the value that stands there now. Grows with each write of the key, also after the value was removed or has
-   * expired; below 2^53.
+   * The version of the current value, below 2^53. It grows with each write of the key, even across deletion and expiry.
    *
    * @generated from field: uint64 version = 4;
    */
@@ -578,7 +578,7 @@ export type WatchStateRequest = Message<"crdtmesh.v1.WatchStateRequest"> & {
   system: string;
 
   /**
-   * Neither: all entries of the system.
+   * If neither is set, all entries of the system are watched.
    *
    * @generated from oneof crdtmesh.v1.WatchStateRequest.selection
    */
@@ -604,21 +604,21 @@ export type WatchStateRequest = Message<"crdtmesh.v1.WatchStateRequest"> & {
   type: string;
 
   /**
-   * Changes that come within so many milliseconds after a message share the next one; 50 if not set, 0 for none.
+   * After sending a message, batch changes for this many milliseconds; 50 if not set, and no batching if 0.
    *
    * @generated from field: optional uint32 interval_ms = 5;
    */
   intervalMs?: number | undefined;
 
   /**
-   * Of the last message that the reader has; empty to begin.
+   * The token of the last message that the reader received; empty for a new watch.
    *
    * @generated from field: string resume_token = 6;
    */
   resumeToken: string;
 
   /**
-   * Changes say what an entry reads as now, and nothing of what was shown before. The node remembers no values for it.
+   * Send only new values, without old values or differences. The node then keeps no values for this watch.
    *
    * @generated from field: bool latest = 7;
    */
@@ -637,7 +637,7 @@ export const WatchStateRequestSchema: GenMessage<WatchStateRequest> = /*@__PURE_
  */
 export type WatchStateResponse = Message<"crdtmesh.v1.WatchStateResponse"> & {
   /**
-   * Set where a snapshot begins: what the reader has is to be forgotten.
+   * Set if a snapshot begins with this message. The reader must discard all entries that it has.
    *
    * @generated from field: crdtmesh.v1.SnapshotReason snapshot_begins = 1;
    */
@@ -649,7 +649,7 @@ export type WatchStateResponse = Message<"crdtmesh.v1.WatchStateResponse"> & {
   changes: StateChange[];
 
   /**
-   * The snapshot is complete with this message; what follows are changes.
+   * The snapshot is complete with this message, and later messages are changes.
    *
    * @generated from field: bool snapshot_complete = 3;
    */
@@ -683,42 +683,42 @@ export type StateChange = Message<"crdtmesh.v1.StateChange"> & {
   key?: StateKey | undefined;
 
   /**
-   * PRESENT, and CHANGED unless `set` or `map` is there: what the entry reads as.
+   * The entry's value, for PRESENT, and for CHANGED unless `set` or `map` is set.
    *
    * @generated from field: crdtmesh.v1.Value value = 3;
    */
   value?: Value | undefined;
 
   /**
-   * DELETED, and CHANGED unless `set` or `map` is there: what was shown before. Not set for an entry that is new.
+   * The previously sent value, for DELETED, and for CHANGED unless `set` or `map` is set. Not set for a new entry.
    *
    * @generated from field: crdtmesh.v1.Value old_value = 4;
    */
   oldValue?: Value | undefined;
 
   /**
-   * CHANGED: how a set differs from what was shown before.
+   * For CHANGED: how a set differs from the previously sent value.
    *
    * @generated from field: crdtmesh.v1.SetDifference set = 5;
    */
   set?: SetDifference | undefined;
 
   /**
-   * CHANGED: how a map differs from what was shown before.
+   * For CHANGED: how a map differs from the previously sent value.
    *
    * @generated from field: crdtmesh.v1.MapDifference map = 6;
    */
   map?: MapDifference | undefined;
 
   /**
-   * The reader was slow: changes that it would have got one by one were joined into this one.
+   * The reader was slow, so several changes were coalesced into this one.
    *
    * @generated from field: bool lagged = 7;
    */
   lagged: boolean;
 
   /**
-   * DELETED: nobody removed it, its time was over by this node's clock.
+   * For DELETED: the entry expired by this node's clock.
    *
    * @generated from field: bool expired = 8;
    */
@@ -749,7 +749,7 @@ export enum StateChange_Kind {
   PRESENT = 1,
 
   /**
-   * There is no state under the one key that is watched: the whole snapshot.
+   * The one watched key does not exist. This is the whole snapshot.
    *
    * @generated from enum value: ABSENT = 2;
    */
@@ -859,21 +859,21 @@ export enum SnapshotReason {
   SNAPSHOT_FIRST = 1,
 
   /**
-   * The token is of another node, or of an earlier run of this one.
+   * The token is from another node, or from an earlier run of this node.
    *
    * @generated from enum value: SNAPSHOT_OTHER_NODE = 2;
    */
   SNAPSHOT_OTHER_NODE = 2,
 
   /**
-   * The reader was away for too long, or too much was under way.
+   * The reader was away for too long, or too much data was in flight.
    *
    * @generated from enum value: SNAPSHOT_EXPIRED = 3;
    */
   SNAPSHOT_EXPIRED = 3,
 
   /**
-   * The token is of a watch of other entries.
+   * The token is from a watch of other entries.
    *
    * @generated from enum value: SNAPSHOT_OTHER_SELECTION = 4;
    */
@@ -891,8 +891,8 @@ export const SnapshotReasonSchema: GenEnum<SnapshotReason> = /*@__PURE__*/
  */
 export const State: GenService<{
   /**
-   * One entry as this node holds it; at a level above `local`, joined from as many voters and repaired at them first.
-   * What it could have seen is on disk before the answer leaves.
+   * Reads one entry from this node. At a level above `local`, the states of that many voters are joined, and those
+   * voters are repaired first. Everything that the read may have seen is on disk before the response is sent.
    *
    * @generated from rpc crdtmesh.v1.State.Get
    */
@@ -902,7 +902,7 @@ export const State: GenService<{
     output: typeof GetStateResponseSchema;
   },
   /**
-   * The entries of a system in order of their keys, by pages.
+   * Lists the entries of a system in key order, page by page.
    *
    * @generated from rpc crdtmesh.v1.State.List
    */
@@ -912,9 +912,9 @@ export const State: GenService<{
     output: typeof ListStateResponseSchema;
   },
   /**
-   * Operations on one entry, or on several of one shard: all of them take effect, or none, here and on every other
-   * node. When the level is not reached within the deadline the
-   * error is TIMEOUT with outcome unknown: the update stays on this node and spreads when it can.
+   * Applies operations to one entry, or to several entries of one shard, atomically on every node. If the level is not
+   * reached by the deadline, the error is TIMEOUT with an unknown outcome: the update stays on this node and is
+   * replicated when possible.
    *
    * @generated from rpc crdtmesh.v1.State.Update
    */
@@ -924,8 +924,8 @@ export const State: GenService<{
     output: typeof UpdateStateResponseSchema;
   },
   /**
-   * Removes an entry: what this node has seen of it, and when it was to expire. What others do to it at the same time
-   * survives. The key is free again at once.
+   * Deletes an entry and its expiry, as far as this node has seen them. Concurrent changes survive. The key can be
+   * reused immediately.
    *
    * @generated from rpc crdtmesh.v1.State.Delete
    */
@@ -935,10 +935,10 @@ export const State: GenService<{
     output: typeof DeleteStateResponseSchema;
   },
   /**
-   * Writes a value that all voters agree on, if what stands there is what the caller expects. All writes of such a value
-   * have one order, whatever is cut off, paused or restarted; each needs a majority. The entry is an LWWRegister, and
-   * from here on every change of it is of this kind. When nothing is heard of a majority within the deadline the error
-   * is TIMEOUT with outcome unknown: repeat it under the same operation id.
+   * Writes a linearizable register if it has the expected value. All writes of the register have one order, despite
+   * partitions, pauses and restarts, and each needs a majority. The entry is an LWWRegister, and from now on every
+   * change of it is linearizable. If no majority responds by the deadline, the error is TIMEOUT with an unknown
+   * outcome; retry with the same operation id.
    *
    * @generated from rpc crdtmesh.v1.State.CompareAndSet
    */
@@ -948,7 +948,7 @@ export const State: GenService<{
     output: typeof SwapResponseSchema;
   },
   /**
-   * The same whatever stands there, which the answer tells.
+   * Like CompareAndSet, but replaces any current value and returns it.
    *
    * @generated from rpc crdtmesh.v1.State.Swap
    */
@@ -958,9 +958,9 @@ export const State: GenService<{
     output: typeof SwapResponseSchema;
   },
   /**
-   * A snapshot of the selected entries, then their changes: none is skipped and none is shown twice. All that is shown
-   * is on this node's disk. A slow reader gets several changes of an entry as one, which says so. A watch ends with
-   * its call; for a minute it can be gone on with by its last token.
+   * Streams a snapshot of the selected entries and then their changes, without gaps or duplicates. Everything that is
+   * sent is on this node's disk. For a slow reader, several changes of an entry are coalesced and marked as `lagged`.
+   * After the call ends, the watch can be resumed with its last token for a minute.
    *
    * @generated from rpc crdtmesh.v1.State.Watch
    */

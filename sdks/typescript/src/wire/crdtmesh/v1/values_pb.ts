@@ -67,8 +67,8 @@ export type Data = Message<"crdtmesh.v1.Data"> & {
     case: "map";
   } | {
     /**
-     * Decimal digits of an integer that 64 bits don't hold: what a counter of several replicas may add up to.
-     * Never an argument of an operation.
+     * The decimal digits of an integer beyond 64 bits, which a counter can reach when several replicas add to it. Never
+     * an argument of an operation.
      *
      * @generated from field: string big_integer = 8;
      */
@@ -119,7 +119,7 @@ export const DataMapSchema: GenMessage<DataMap> = /*@__PURE__*/
   messageDesc(file_crdtmesh_v1_values, 2);
 
 /**
- * What a replicated state reads as: a counter is an integer, a set is a list, a register is the value it holds.
+ * The value of a replicated state: an integer for a counter, a list for a set, and the stored value for a register.
  *
  * @generated from message crdtmesh.v1.Value
  */
@@ -169,7 +169,7 @@ export const OperationSchema: GenMessage<Operation> = /*@__PURE__*/
   messageDesc(file_crdtmesh_v1_values, 4);
 
 /**
- * What a turn or an update did, in order. All of it becomes one event, or nothing does.
+ * The operations of a turn or an update, in order. They are applied atomically, as one replication event.
  *
  * @generated from message crdtmesh.v1.Mutations
  */
@@ -188,7 +188,7 @@ export const MutationsSchema: GenMessage<Mutations> = /*@__PURE__*/
   messageDesc(file_crdtmesh_v1_values, 5);
 
 /**
- * Numbers that go with a level; each belongs to one of them.
+ * Parameters of levels. Each field applies to one level.
  *
  * @generated from message crdtmesh.v1.LevelOptions
  */
@@ -201,14 +201,14 @@ export type LevelOptions = Message<"crdtmesh.v1.LevelOptions"> & {
   count: number;
 
   /**
-   * For LEVEL_MAJORITY: at least so many, as far as there are voters.
+   * For LEVEL_MAJORITY: at least this many voters, or all if there are fewer.
    *
    * @generated from field: uint32 min_cap = 2;
    */
   minCap: number;
 
   /**
-   * For LEVEL_MAJORITY: so many beyond it; 1 covers one change of the voter list.
+   * For LEVEL_MAJORITY: this many voters in addition to a majority; 1 covers one change of the voter list.
    *
    * @generated from field: uint32 extra = 3;
    */
@@ -223,14 +223,14 @@ export const LevelOptionsSchema: GenMessage<LevelOptions> = /*@__PURE__*/
   messageDesc(file_crdtmesh_v1_values, 6);
 
 /**
- * How far a write must have got before it is acknowledged, and from how many voters a read is joined. Voters are the
- * nodes that have caught up and have not left; one that is out of reach still counts.
+ * The consistency level: how many voters must have a write before it is acknowledged, or take part in a read. Voters
+ * are the nodes that have caught up and have not left; an unreachable voter still counts.
  *
  * @generated from enum crdtmesh.v1.Level
  */
 export enum Level {
   /**
-   * What the actor's settings say; `local` for replicated data types.
+   * The level in the actor's settings; `local` for replicated data types.
    *
    * @generated from enum value: LEVEL_DEFAULT = 0;
    */
@@ -258,7 +258,7 @@ export enum Level {
   ALL = 3,
 
   /**
-   * At so many voters as `LevelOptions.count` says.
+   * At the number of voters in `LevelOptions.count`.
    *
    * @generated from enum value: LEVEL_TO = 4;
    */
@@ -305,14 +305,14 @@ export enum ErrorCode {
   NO_HOST = 3,
 
   /**
-   * The handler raised; its turn left nothing.
+   * The handler raised an error, and its turn was rolled back.
    *
    * @generated from enum value: HANDLER_ERROR = 4;
    */
   HANDLER_ERROR = 4,
 
   /**
-   * The actor's queue, or the host's, is at its bound.
+   * The actor's mailbox or its host's queue is full.
    *
    * @generated from enum value: MAILBOX_FULL = 5;
    */
@@ -326,14 +326,14 @@ export enum ErrorCode {
   TIMEOUT = 6,
 
   /**
-   * The host went away with the call.
+   * The host disconnected while it had the call.
    *
    * @generated from enum value: HOST_LOST = 7;
    */
   HOST_LOST = 7,
 
   /**
-   * The node that was running the call went out of reach.
+   * The node that was running the call became unreachable.
    *
    * @generated from enum value: PEER_LOST = 8;
    */
@@ -361,14 +361,14 @@ export enum ErrorCode {
   DRAINING = 11,
 
   /**
-   * The request is malformed, or asks for what this version doesn't do.
+   * The request is malformed, or asks for a feature that this version lacks.
    *
    * @generated from enum value: INVALID_REQUEST = 12;
    */
   INVALID_REQUEST = 12,
 
   /**
-   * The node is at a bound of its own: too many watches, or they hold too much.
+   * The node has reached one of its limits, such as the number or the memory of watches.
    *
    * @generated from enum value: LIMIT_REACHED = 13;
    */
@@ -382,7 +382,7 @@ export enum ErrorCode {
   FORBIDDEN = 14,
 
   /**
-   * A call before it on the same actor was refused, so what it had done was undone; call again.
+   * The call was rolled back because an earlier call on the same actor was rejected; retry it.
    *
    * @generated from enum value: UNDONE = 15;
    */
@@ -396,8 +396,8 @@ export const ErrorCodeSchema: GenEnum<ErrorCode> = /*@__PURE__*/
   enumDesc(file_crdtmesh_v1_values, 1);
 
 /**
- * What an error says about the call's effect. In the trailing metadata `crdtmesh-outcome` it is `not_applied` or `unknown`;
- * an error without it came from gRPC itself, on its way: then the outcome is unknown.
+ * Whether a failed call may have taken effect. The trailing metadata `crdtmesh-outcome` is `not_applied` or `unknown`.
+ * An error without that metadata came from gRPC itself, and its outcome is unknown.
  *
  * @generated from enum crdtmesh.v1.Outcome
  */
@@ -415,7 +415,7 @@ export enum Outcome {
   NOT_APPLIED = 1,
 
   /**
-   * The call may have had its effect, or still get it.
+   * The call may have taken effect, or may still do so.
    *
    * @generated from enum value: OUTCOME_UNKNOWN = 2;
    */
