@@ -15,7 +15,7 @@ import (
 	"example.com/crdtmesh/internal/wire"
 )
 
-// ActorType is what a program hosts: the state of an actor, and a handler for each of its actions. See [Mesh.Serve].
+// ActorType defines an actor that a program hosts: its state type and a handler for each action. See [Mesh.Serve].
 type ActorType[S State] struct {
 	name       string
 	newState   func() S
@@ -29,7 +29,7 @@ type ActorType[S State] struct {
 	err        error
 }
 
-// Hosted is an [ActorType] of whatever state.
+// Hosted is an [ActorType] with any state type.
 type Hosted interface {
 	definition(system string) (*definition, error)
 }
@@ -43,14 +43,14 @@ type definition struct {
 type handler struct {
 	// run runs the action on a state with an encoded argument.
 	run func(ctx context.Context, state State, typeURL string, payload []byte) (any, error)
-	// What it takes and gives; nil for nothing.
+	// The types of the argument and the result; nil if there is none.
 	argument, answer reflect.Type
 	// retriesOn is [Retry.On] of the action's policy; nil if there is none.
 	retriesOn func(error) bool
 }
 
-// NewActor defines an actor. The state is [PNCounter], [GCounter], [ORSet], [LWWRegister], [LWWMap], [EWFlag], [Own] or [Stateless],
-// with the type of what it holds: NewActor("shopping", crdtmesh.ORSet[string]).
+// NewActor defines an actor. The state is [PNCounter], [GCounter], [ORSet], [LWWRegister], [LWWMap], [EWFlag], [Own] or
+// [Stateless], with its element type if it has one: NewActor("shopping", crdtmesh.ORSet[string]).
 func NewActor[S State](name string, state func() S) *ActorType[S] {
 	return &ActorType[S]{name: name, newState: state, handlers: map[string]*handler{}}
 }
@@ -61,13 +61,13 @@ func (a *ActorType[S]) Template() *ActorType[S] {
 	return a
 }
 
-// Handle says what an action does. The handler is a
+// Handle sets the handler of an action. The handler is a
 //
 //	func(ctx context.Context, state S, argument A) (R, error)
 //
-// of which the argument and R may be left out. Turns of one actor run one after another on each node. The context ends when the
-// caller stops waiting; [TurnOf] it tells who that is, and calls other actors. An error or a panic ends the turn, which leaves
-// nothing then; the caller gets its words.
+// where the argument and R are optional. On each node, the turns of one actor run one at a time. The context ends when
+// the caller stops waiting. Use [TurnOf] with it to identify the caller or to call other actors. An error or a panic
+// rolls the turn back, and the caller gets its message.
 func (a *ActorType[S]) Handle(action string, function any) *ActorType[S] {
 	made, err := makeHandler[S](function)
 	if err != nil {
@@ -77,11 +77,11 @@ func (a *ActorType[S]) Handle(action string, function any) *ActorType[S] {
 	return a
 }
 
-// timerPeriodMax is what the wire has room for: 31 bits of milliseconds.
+// timerPeriodMax is the longest period that the protocol can express: 31 bits of milliseconds.
 const timerPeriodMax = math.MaxInt32 * time.Millisecond
 
-// Every has the node call an action again and again, without argument, once the actor is active; on another node when its own has
-// died. A call is left out while the one before it is under way.
+// Every makes the node call an action periodically, without an argument, once the actor is active. If that node dies,
+// another node takes over. A call is skipped while the previous call is still running.
 func (a *ActorType[S]) Every(period time.Duration, action string) *ActorType[S] {
 	if period < time.Millisecond || period > timerPeriodMax {
 		a.refuse("actor %s, action %s: expected a period of 1ms to %v, got %v", a.name, action, timerPeriodMax, period)
@@ -90,14 +90,14 @@ func (a *ActorType[S]) Every(period time.Duration, action string) *ActorType[S] 
 	return a
 }
 
-// Cron has an action called at the times of a cron expression, once in the mesh, without argument: a.Cron("0 6 * * *",
-// "Europe/Berlin", "report"). Without a zone it speaks of UTC.
+// Cron schedules an action, without an argument: a.Cron("0 6 * * *", "Europe/Berlin", "report"). Each occurrence runs
+// once in the mesh. An empty zone means UTC.
 func (a *ActorType[S]) Cron(times, zone, action string) *ActorType[S] {
 	a.crons = append(a.crons, [3]string{action, times, zone})
 	return a
 }
 
-// Listen has the messages of a topic run an action; see [Turn.Broadcast].
+// Listen subscribes an action to a topic; see [Turn.Broadcast].
 func (a *ActorType[S]) Listen(topic, action string) *ActorType[S] {
 	if topic == "" {
 		a.refuse("actor %s, action %s: expected a topic, got none", a.name, action)
@@ -106,7 +106,8 @@ func (a *ActorType[S]) Listen(topic, action string) *ActorType[S] {
 	return a
 }
 
-// ListenInOrder is Listen, and kept messages come one after the other, those of one node as they were published.
+// ListenInOrder is like Listen, but delivers durable messages one at a time, in the order in which each node published
+// them.
 func (a *ActorType[S]) ListenInOrder(topic, action string) *ActorType[S] {
 	a.inOrder = append(a.inOrder, action)
 	return a.Listen(topic, action)
@@ -187,7 +188,7 @@ func (a *ActorType[S]) definition(system string) (*definition, error) {
 	return &definition{declared, func() State { return a.newState() }, a.handlers}, nil
 }
 
-// declareCalls declares what the node itself calls: timers, and actions that listen.
+// declareCalls adds the actor's timers, schedules, subscriptions and retry policies to its declaration.
 func (a *ActorType[S]) declareCalls(declared *wire.Actor) error {
 	called := []string{}
 	for _, timer := range a.timers {
@@ -209,7 +210,7 @@ func (a *ActorType[S]) declareCalls(declared *wire.Actor) error {
 		return nil
 	}
 	declared.TimerActions = a.timers
-	// With metadata an actor is active from its registration on, so that its timers run.
+	// The node activates an actor with metadata at registration, so that its timers run.
 	declared.Metadata = &wire.Metadata{Tags: map[string]string{}}
 	if len(a.inOrder) > 0 {
 		names, err := json.Marshal(a.inOrder)

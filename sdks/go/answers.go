@@ -12,15 +12,15 @@ import (
 )
 
 const (
-	// answerSizeMax bounds what one turn answers and changes: a node takes messages of 16 MiB, and a larger one would end the stream
-	// with all turns on it.
+	// answerSizeMax limits the result and changes of one turn. A node accepts messages up to 16 MiB, and a larger
+	// message would end the stream with all its turns.
 	answerSizeMax = 8 << 20
 
-	failureSizeMax   = 2_000 // of a message: the last line of a trace fits; a dumped state doesn't
-	tracebackSizeMax = 8_000 // the node keeps no more
+	failureSizeMax   = 2_000 // enough for an error message, but not for a state dump
+	tracebackSizeMax = 8_000 // the node stores no more than this
 )
 
-// finished is a turn that is done.
+// finished is the outcome of a successful turn.
 type finished struct {
 	turn      uint64
 	typeURL   string
@@ -28,17 +28,17 @@ type finished struct {
 	mutations []byte
 	state     *wire.ActorState
 	workflow  *wire.Workflow
-	keeps     bool // the broadcast
+	keeps     bool // the broadcast is durable
 	answers   string
 }
 
-// answers are the turns that are done and not yet told to the node.
+// answers queues the results of finished turns until they are sent to the node.
 type answers struct {
 	mutex   sync.Mutex
 	names   handles
 	batches []*wire.HostBatch
-	size    int             // of the last one
-	spare   *wire.HostBatch // one that was sent, and serves again
+	size    int             // size of the last batch
+	spare   *wire.HostBatch // a sent batch that can be reused
 	hasWork chan struct{}
 }
 
@@ -64,7 +64,7 @@ func (a *answers) add(done finished) error {
 	return nil
 }
 
-// fail queues the failure of a turn that left nothing.
+// fail queues the failure of a turn that was rolled back.
 func (a *answers) fail(failure *wire.TurnFailure) {
 	if len(failure.Message) > failureSizeMax {
 		failure.Message = failure.Message[:failureSizeMax] + "…"
@@ -84,7 +84,7 @@ func (a *answers) wake() {
 	}
 }
 
-// last is the message that takes something of this size.
+// last returns the batch for an item of this size, and starts a new batch if the last one is full.
 func (a *answers) last(size int) *wire.HostBatch {
 	a.size += size
 	if len(a.batches) == 0 || a.size > batchSizeMax || len(a.batches[len(a.batches)-1].Turn) == batchCallsMax {
@@ -96,7 +96,7 @@ func (a *answers) last(size int) *wire.HostBatch {
 	return a.batches[len(a.batches)-1]
 }
 
-// take is the next message, nil for none; it takes the one before back.
+// take returns the next batch, or nil if there is none. It keeps the previously sent batch for reuse.
 func (a *answers) take(sent *wire.HostBatch) *wire.HostBatch {
 	a.mutex.Lock()
 	defer a.mutex.Unlock()

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// backoff are the pauses between attempts: doubling from 50 ms to 2 s, each drawn between half of that and all of it.
+// backoff is exponential backoff with jitter: the ceiling doubles from 50 ms to 2 s, and a pause is 50 to 100 % of it.
 type backoff struct{ attempts int }
 
 func (b *backoff) wait(ctx context.Context) {

@@ -18,13 +18,13 @@ type Actor struct {
 // Actor names an actor of a system.
 func (m *Mesh) Actor(system, name string) Actor { return Actor{m, actorName{system, name, ""}} }
 
-// Of says that the actor is an instance of a template, and spawns it if need be.
+// Of marks the actor as an instance of a template. Calling it spawns it if necessary.
 func (a Actor) Of(template string) Actor {
 	a.name.parent = template
 	return a
 }
 
-// String is SYSTEM/NAME; "" for no actor.
+// String returns SYSTEM/NAME, or "" for the zero Actor.
 func (a Actor) String() string {
 	if a.name == (actorName{}) {
 		return ""
@@ -38,7 +38,7 @@ func (m *Mesh) named(id *wire.ActorId) Actor {
 
 type terms struct {
 	metadata  map[string]string
-	scheduled int64 // milliseconds from now, or since 1970; 0 for at once
+	scheduled int64 // milliseconds from now or since 1970; 0 for immediately
 	err       error
 }
 
@@ -56,12 +56,13 @@ func termsOfCall(options []CallOption) terms {
 	return chosen
 }
 
-// WithOperationID makes a retry safe: what was done under an id is not done again, and answers what the first try did. Retry at the
-// same node, within ten minutes. An answer above 256 bytes is not kept: then the zero value comes, so have [Call] give a *T where that
-// could be taken for an answer.
+// WithOperationID sets an idempotency key. A retry with the same id, at the same node and within ten minutes, is not
+// applied again and returns the first result. A result above 256 bytes is not stored, so the retry returns the zero
+// value. Use a pointer type with [Call] if you need to tell that apart from a real result.
 func WithOperationID(id string) CallOption { return WithMetadata("crdtmesh.operation", id) }
 
-// WithMetadata sends a text along, for the handler or the node: "crdtmesh.write" with "majority" waits for a majority of the nodes.
+// WithMetadata adds metadata for the handler or the node. For example, "crdtmesh.write" with "majority" waits for a
+// majority of the nodes.
 func WithMetadata(name, text string) CallOption {
 	return func(t *terms) {
 		if t.metadata == nil {
@@ -71,8 +72,8 @@ func WithMetadata(name, text string) CallOption {
 	}
 }
 
-// Call calls an action of an actor and waits for its answer. The argument, nil for none, and the answer travel as JSON; []byte and
-// protobuf messages as themselves. Without a deadline in the context it waits for ten seconds at most.
+// Call calls an action and waits for its result. The argument (nil for none) and the result are sent as JSON, except
+// for []byte and protobuf messages. If the context has no deadline, the timeout is ten seconds.
 func Call[T any](ctx context.Context, actor Actor, action string, argument any, options ...CallOption) (T, error) {
 	var result T
 	found := actor.call(ctx, action, argument, options)
@@ -109,7 +110,7 @@ func (a Actor) call(ctx context.Context, action string, argument any, options []
 	})
 }
 
-// checkSize refuses what no message can carry: the one that tried would take all other calls with it.
+// checkSize rejects a call that is too large or not valid UTF-8. Sending it would fail all calls on the stream.
 func (a Actor) checkSize(action string, payload []byte, metadata map[string]string) error {
 	size := len(payload)
 	texts := []string{a.name.system, a.name.name, a.name.parent, action}

@@ -12,14 +12,15 @@ import (
 )
 
 const (
-	// answerGrace is how long the node's own word is awaited after a deadline, since it knows the outcome.
+	// answerGrace is how long after a deadline the client still waits for the node's reply, because the node knows the
+	// outcome.
 	answerGrace = 250 * time.Millisecond
 
-	// callSizeMax bounds payload and metadata of one call: a node takes messages of 16 MiB, and a larger one would end the stream
-	// with all calls on it.
+	// callSizeMax limits the payload and metadata of one call. A node accepts messages up to 16 MiB, and a larger
+	// message would end the stream with all its calls.
 	callSizeMax = 15 << 20
 
-	batchSizeMax  = 1 << 20 // a batch this large costs nothing per call already
+	batchSizeMax  = 1 << 20 // larger batches would not lower the cost per call
 	batchCallsMax = 4096
 )
 
@@ -34,7 +35,7 @@ type call struct {
 
 	id     uint64
 	isSent bool
-	answer chan answer // has room for one
+	answer chan answer // capacity 1
 }
 
 type answer struct {
@@ -43,19 +44,20 @@ type answer struct {
 	err     error
 }
 
-// calls are the calls of one client: queued, or in flight on its stream. When the stream breaks, those in flight may have happened;
-// the queued ones go out on the next.
+// calls holds a client's queued calls and its calls in flight. If the stream breaks, calls in flight fail with an
+// unknown outcome, and queued calls are sent on the next stream.
 type calls struct {
 	mutex     sync.Mutex
 	queue     []*call
 	sent      map[uint64]*call
 	cancelled []uint64
 	lastID    uint64
-	// refusedAt is the first call that the node refused since it shuts down; it took none behind it. 0 for none.
+	// refusedAt is the id of the first call that the node rejected because it is shutting down, or 0. The node accepts
+	// no call with a higher id.
 	refusedAt uint64
 	absence   error         // why there is no stream; nil while there is one
-	hasOther  bool          // there is another node, for what one refuses
-	hasWork   chan struct{} // has room for one
+	hasOther  bool          // rejected calls can go to another node
+	hasWork   chan struct{} // capacity 1
 	sender    atomic.Pointer[sender]
 
 	expiry    *time.Timer // nil before the first call
@@ -66,7 +68,7 @@ func newCalls(hasOther bool) *calls {
 	return &calls{sent: map[uint64]*call{}, hasOther: hasOther, hasWork: make(chan struct{}, 1)}
 }
 
-// spent has calls that are answered, whose channels serve others.
+// spent pools finished calls, so that their channels are reused.
 var spent = sync.Pool{New: func() any { return &call{answer: make(chan answer, 1)} }}
 
 // do makes a call and waits for its answer.
@@ -89,7 +91,7 @@ func (c *calls) do(ctx context.Context, wanted call) answer {
 		if !errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			return answer{err: c.giveUp(asked, ctx.Err())}
 		}
-		found = <-asked.answer // at the latest from expire
+		found = <-asked.answer // expire sends an answer if the node does not
 	}
 	*asked = call{answer: asked.answer}
 	spent.Put(asked)
@@ -103,7 +105,7 @@ func (c *calls) wake() {
 	}
 }
 
-// giveUp takes a call back, and says what became of it; the node is told if it had been sent.
+// giveUp withdraws a call and returns its error. If the call was sent, the next batch cancels it at the node.
 func (c *calls) giveUp(asked *call, reason error) *Error {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
@@ -119,7 +121,7 @@ func (c *calls) giveUp(asked *call, reason error) *Error {
 	return contextError(reason, true)
 }
 
-// unsent is the error of a call that never left.
+// unsent returns the error of a call that was never sent.
 func (c *calls) unsent(reason error) *Error {
 	if c.absence != nil {
 		return &Error{Code: "not_connected", Outcome: NotApplied, Message: c.absence.Error(), cause: reason}
@@ -127,7 +129,7 @@ func (c *calls) unsent(reason error) *Error {
 	return contextError(reason, false)
 }
 
-// streamOpened says that calls have a way again.
+// streamOpened records that calls can be sent again.
 func (c *calls) streamOpened(sender *sender) {
 	c.mutex.Lock()
 	c.absence = nil
@@ -135,8 +137,8 @@ func (c *calls) streamOpened(sender *sender) {
 	c.sender.Store(sender)
 }
 
-// takeBatch fills the next message to send, with so many calls at most, and reports whether there is one. From here on its calls
-// are in flight.
+// takeBatch fills the next message with up to callsMax calls, and marks them as in flight. It reports whether there is
+// anything to send.
 func (c *calls) takeBatch(batch *wire.CallBatch, names *handles, callsMax int) bool {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
@@ -171,8 +173,8 @@ func (c *calls) takeBatch(batch *wire.CallBatch, names *handles, callsMax int) b
 	return true
 }
 
-// receive hands answers to their callers; what a node refuses since it shuts down is kept for another one. It reports whether the
-// stream is done with: the node shuts down, owes nothing, and there is another one.
+// receive delivers replies to their callers, and requeues calls that a draining node rejected. It reports whether to
+// fail over now: the node is shutting down, no call is in flight, and there is another node.
 func (c *calls) receive(batch *wire.ReplyBatch, types map[uint32]string) (isDone bool) {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
@@ -201,7 +203,7 @@ func (c *calls) receive(batch *wire.ReplyBatch, types map[uint32]string) (isDone
 }
 
 func (c *calls) end(id uint64, found answer) {
-	if asked := c.sent[id]; asked != nil { // else its caller stopped waiting
+	if asked := c.sent[id]; asked != nil { // otherwise its caller stopped waiting
 		delete(c.sent, id)
 		asked.answer <- found
 	}
@@ -213,7 +215,7 @@ func (c *calls) requeue(asked *call) {
 	c.queue = append(c.queue, asked)
 }
 
-// streamLost fails the calls in flight, but keeps those that the node surely didn't take for the next stream.
+// streamLost fails the calls in flight, but requeues calls that the node cannot have accepted.
 func (c *calls) streamLost(err error) {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
@@ -227,7 +229,7 @@ func (c *calls) streamLost(err error) {
 	c.refusedAt, c.cancelled, c.absence = 0, nil, err
 }
 
-// close fails everything that is left.
+// close fails all remaining calls.
 func (c *calls) close() {
 	c.streamLost(errors.New("the client was closed"))
 	c.mutex.Lock()

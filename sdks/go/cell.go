@@ -9,7 +9,7 @@ import (
 	"example.com/crdtmesh/internal/wire"
 )
 
-// cell is one actor on a host's stream: the copy of its state, and what is to be done with it, in order.
+// cell is one actor on a host's stream: the copy of its state, and its queue of tasks.
 type cell struct {
 	turns      *turns
 	id         *wire.ActorId
@@ -17,7 +17,7 @@ type cell struct {
 	state      State
 	broken     error // why the state can't be used
 
-	// What the worker has taken from the queue, and how far it is. The two change places, so that neither costs memory.
+	// The tasks that the worker has taken, and the index of the next. taken and queue are swapped to avoid allocations.
 	taken []task
 	next  int
 
@@ -26,10 +26,10 @@ type cell struct {
 	isBusy bool
 }
 
-// queueKeptMax is the longest queue whose memory an actor keeps.
+// queueKeptMax is the largest queue capacity that is kept for reuse.
 const queueKeptMax = 256
 
-// task is a turn, or a change of the state by others.
+// task is a turn, or a state update from the node.
 type task struct {
 	update *wire.StateUpdate
 
@@ -62,7 +62,7 @@ func (c *cell) add(next task) {
 	}
 }
 
-// work does what is queued, until nothing is.
+// work runs queued tasks until the queue is empty.
 func (c *cell) work() {
 	for hasMore := true; hasMore; hasMore = c.takeQueue() {
 		for c.next < len(c.taken) {
@@ -77,7 +77,7 @@ func (c *cell) work() {
 	}
 }
 
-// takeQueue takes what has gathered; without anything the worker is done.
+// takeQueue takes the queued tasks. If there are none, it marks the cell as idle and returns false.
 func (c *cell) takeQueue() bool {
 	clear(c.taken)
 	if cap(c.taken) > queueKeptMax {
@@ -108,7 +108,7 @@ func (c *cell) load(update *wire.StateUpdate) error {
 	return fmt.Errorf("received a kind of state that this version doesn't know")
 }
 
-// run runs a turn and answers it. Whatever a handler does ends its turn alone.
+// run runs a turn and answers it. A panic in the handler fails only this turn.
 func (c *cell) run(next *task) {
 	defer c.turns.forget(next)
 	hasReturned := false
@@ -178,7 +178,7 @@ func (c *cell) fail(next *task, failure *wire.TurnFailure) {
 	c.turns.answers.fail(failure)
 }
 
-// describe puts into words why a handler didn't return.
+// describe returns the error message for a handler that panicked or exited its goroutine.
 func describe(reason any) string {
 	if reason == nil {
 		return "the handler ended its goroutine"

@@ -8,8 +8,8 @@ import (
 	"example.com/crdtmesh/internal/wire"
 )
 
-// entries are the elements of a set by their identities, or the values of a map by their keys. A turn undoes what it changed
-// entry by entry, so it costs what it changes, however large the state is.
+// entries holds the elements of a set by identity, or the values of a map by key. An undo log makes the cost of a turn
+// depend on its changes, and not on the size of the state.
 type entries struct {
 	turn
 	now  map[string]*wire.Data
@@ -18,7 +18,7 @@ type entries struct {
 
 type formerEntry struct {
 	key   string
-	value *wire.Data // nil for none
+	value *wire.Data // nil if the key was absent
 }
 
 func (e *entries) put(key string, value *wire.Data) {
@@ -41,7 +41,7 @@ func (e *entries) empty() {
 // Len is the number of elements or keys.
 func (e *entries) Len() int { return len(e.now) }
 
-// Clear takes everything out that this node has seen.
+// Clear removes all elements or keys that this node has seen.
 func (e *entries) Clear() {
 	if len(e.now) > 0 {
 		e.empty()
@@ -64,7 +64,7 @@ func (e *entries) rollBack() {
 // Set is the state of an [ORSet].
 type Set[T any] struct{ entries }
 
-// ORSet makes the state of an actor a set; adding an element wins over every removal that had not seen it.
+// ORSet makes the state of an actor a set in which an add wins over concurrent removals.
 func ORSet[T any]() *Set[T] { return &Set[T]{entries{now: map[string]*wire.Data{}}} }
 
 func (*Set[T]) typeName() string { return "ORSet" }
@@ -88,15 +88,15 @@ func (s *Set[T]) change(added, removed []*wire.Data) error {
 	return nil
 }
 
-// Add puts an element in. Adding one that is there counts too: it then survives removals elsewhere that have not seen this add.
-// It panics, which ends the turn, when the mesh can't hold the element.
+// Add adds an element. Adding an element that is already present makes it survive concurrent removals. Add panics,
+// which fails the turn, if the mesh can't hold the element.
 func (s *Set[T]) Add(element T) {
 	data := mustHold(element)
 	s.record("add", data)
 	s.put(identity(data), data)
 }
 
-// Remove takes an element out, and reports whether it was in the set.
+// Remove removes an element, and reports whether it was in the set.
 func (s *Set[T]) Remove(element T) bool {
 	key := identity(mustHold(element))
 	data, isThere := s.now[key]
@@ -113,7 +113,7 @@ func (s *Set[T]) Has(element T) bool {
 	return isThere
 }
 
-// Values are the elements; texts come in alphabetical order.
+// Values returns the elements. Strings are sorted.
 func (s *Set[T]) Values() []T {
 	found := make([]T, 0, len(s.now))
 	for _, key := range sortedKeys(s.now) {
@@ -125,7 +125,8 @@ func (s *Set[T]) Values() []T {
 // Map is the state of an [LWWMap].
 type Map[V any] struct{ entries }
 
-// LWWMap makes the state of an actor a map from text to values; of concurrent writes of a key the later one holds.
+// LWWMap makes the state of an actor a map from strings to values. If a key is written concurrently, the later write
+// wins.
 func LWWMap[V any]() *Map[V] { return &Map[V]{entries{now: map[string]*wire.Data{}}} }
 
 func (*Map[V]) typeName() string { return "LWWMap" }
@@ -140,7 +141,7 @@ func (m *Map[V]) load(value *wire.Data) error {
 	return nil
 }
 
-// Put writes the value of a key over all that this node has seen. It panics, which ends the turn, when the mesh can't hold it.
+// Put sets the value of a key. It panics, which fails the turn, if the mesh can't hold the value.
 func (m *Map[V]) Put(key string, value V) {
 	data := mustHold(value)
 	m.record("put", mustHold(key), data)
@@ -157,13 +158,13 @@ func (m *Map[V]) Remove(key string) bool {
 	return isThere
 }
 
-// Get is the value of a key, and whether there is one.
+// Get returns the value of a key, and whether the key is present.
 func (m *Map[V]) Get(key string) (V, bool) {
 	data, isThere := m.now[key]
 	return mustRead[V](data), isThere
 }
 
-// All are keys and values, in the order of the keys.
+// All iterates over the keys and values in key order.
 func (m *Map[V]) All() iter.Seq2[string, V] {
 	return func(yield func(string, V) bool) {
 		for _, key := range sortedKeys(m.now) {

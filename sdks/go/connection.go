@@ -19,18 +19,18 @@ import (
 const (
 	connectTimeout = 2 * time.Second
 
-	// sentBytesMax is the largest message that a node takes.
+	// sentBytesMax is the largest message that a node accepts.
 	sentBytesMax = 16 << 20
 
 	serverName = "node.crdtmesh.internal" // in the certificate of every node
 )
 
-// connection leads to one node.
+// connection is the HTTP/2 client for one address.
 type connection struct {
 	address string
 	url     string
 	token   string
-	isName  bool // which may stand for several nodes, as that of a Service in Kubernetes does
+	isName  bool // the host is a name, which may resolve to several nodes, as a Kubernetes Service does
 	open    func() *http.Client
 	http    atomic.Pointer[http.Client]
 }
@@ -57,7 +57,7 @@ func newConnection(address string, options *options) (*connection, error) {
 			},
 			TLSClientConfig:    &tls.Config{ServerName: serverName, RootCAs: options.authority, MinVersion: tls.VersionTLS12},
 			DisableCompression: true,
-			// Nodes allow a ping each five seconds. One that went away without a word is noticed so.
+			// Pings detect a node that vanished without closing its connection. Nodes allow one every five seconds.
 			HTTP2:     &http.HTTP2Config{SendPingTimeout: 10 * time.Second, PingTimeout: 5 * time.Second},
 			Protocols: new(http.Protocols),
 		}
@@ -70,7 +70,8 @@ func newConnection(address string, options *options) (*connection, error) {
 	return made, nil
 }
 
-// renew has later calls dialled anew: they may reach another node of this name. The node ends the connection of earlier ones.
+// renew makes further calls use a new connection, which may reach another node with this name. The node closes the old
+// connection.
 func (c *connection) renew() { c.http.Swap(c.open()).CloseIdleConnections() }
 
 func (c *connection) close() { c.http.Load().CloseIdleConnections() }
@@ -103,7 +104,7 @@ func unary[Q, A any](ctx context.Context, c *connection, method string, request 
 	if err != nil {
 		return nil, statusError(ctx, err)
 	}
-	// Spawn's messages tell a failure in an answer that is none to gRPC.
+	// Spawn's methods report errors in the trailers, with the gRPC status OK.
 	if told, hasStatus := any(answer.Msg).(interface{ GetStatus() *wire.RequestStatus }); hasStatus {
 		if failure := trailerError(answer.Trailer(), told.GetStatus().GetMessage()); failure != nil {
 			return nil, failure
@@ -112,15 +113,15 @@ func unary[Q, A any](ctx context.Context, c *connection, method string, request 
 	return answer.Msg, nil
 }
 
-// checkVersion names a node that is older than this SDK, which may lack what is asked of it.
+// checkVersion returns an error if the node is older than this SDK, because it may lack features.
 func (c *connection) checkVersion(ctx context.Context) error {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
 	status, err := unary[wire.StatusRequest, wire.StatusResponse](ctx, c, "crdtmesh.v1.Cluster/Status", &wire.StatusRequest{})
-	if err != nil { // "forbidden" for a token that isn't known: all that are may ask
+	if err != nil { // "forbidden" means an unknown token, because every role may ask for the status
 		return err
 	}
-	// What came before the first SDK has the number of the release behind it, and tells of no majority.
+	// Builds from before the first SDK have the same version number as its release, but report no majority.
 	if isOlder(status.GetVersion(), Version) || status.GetMajority() == nil {
 		return notApplied("old_node", "the node at %s is older than this SDK (%s); update the node, or use the SDK of its version", c.address, Version)
 	}

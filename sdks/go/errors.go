@@ -12,41 +12,41 @@ import (
 	"example.com/crdtmesh/internal/wire"
 )
 
-// Error says why a call failed, and what became of it.
+// Error says why a call failed, and whether it may have taken effect.
 type Error struct {
-	// Code is the node's reason, such as "handler_error" or "timeout"; or one of this side: "not_connected", "connection_lost",
-	// "cancelled", "invalid_request".
+	// Code is the node's error code, such as "handler_error" or "timeout", or one of the client's: "not_connected",
+	// "connection_lost", "cancelled", "invalid_request".
 	Code string
 	// Outcome is [NotApplied] or [Unknown].
 	Outcome Outcome
-	// Message is for people. That of a "handler_error" is the handler's own.
+	// Message is for people. For a "handler_error", it is the handler's message.
 	Message string
-	// Reason says for programs why the action refused the call, such as "sold_out"; it is empty for other failures. See [Refuse].
+	// Reason is the machine-readable reason of a refusal, such as "sold_out"; empty for other failures. See [Refuse].
 	Reason string
-	// Values are what else the action tells programs then.
+	// Values are the details of a refusal.
 	Values map[string]any
 
 	cause error
-	token string // what a later read in the same session waits for, to see what the call may have done
+	token string // session token that covers the call's possible changes
 }
 
-// Outcome says what became of a call that failed.
+// Outcome says whether a failed call may have taken effect.
 type Outcome string
 
 const (
 	// NotApplied means that nothing was changed: a retry is safe.
 	NotApplied Outcome = "not_applied"
-	// Unknown means that the call may have had its effect, or still get it: retry it with [WithOperationID].
+	// Unknown means that the call may have taken effect, or may still do so. Use [WithOperationID] to retry safely.
 	Unknown Outcome = "unknown"
 )
 
 func (e *Error) Error() string { return fmt.Sprintf("%s: %s", e.Code, e.Message) }
 
-// Unwrap gives the context's error of a call that its caller gave up.
+// Unwrap returns the cause, such as the context's error if the caller stopped waiting.
 func (e *Error) Unwrap() error { return e.cause }
 
-// MayHaveHappened reports whether the call behind an error may have had its effect. It is false for nil, and for an error that
-// says that nothing was changed.
+// MayHaveHappened reports whether the call that returned this error may have taken effect. It is false for nil, and for
+// errors with the outcome [NotApplied].
 func MayHaveHappened(err error) bool {
 	var known *Error
 	if errors.As(err, &known) {
@@ -64,7 +64,7 @@ func CodeOf(err error) string {
 	return ""
 }
 
-// messageOf is the message of an error without its code, for a message that says more.
+// messageOf returns an error's message without its code, for use in another message.
 func messageOf(err error) string {
 	var known *Error
 	if errors.As(err, &known) {
@@ -81,7 +81,7 @@ func maybeApplied(code, format string, arguments ...any) *Error {
 	return &Error{Code: code, Outcome: Unknown, Message: fmt.Sprintf(format, arguments...)}
 }
 
-// contextError is the error of a call whose context has ended while it was under way, by the context's error.
+// contextError converts the error of a context that ended before the call's reply arrived.
 func contextError(reason error, isSent bool) *Error {
 	code := "cancelled"
 	if errors.Is(reason, context.DeadlineExceeded) {
@@ -96,13 +96,14 @@ func contextError(reason error, isSent bool) *Error {
 func failureOf(code wire.ErrorCode, outcome wire.Outcome, message, refusal string) *Error {
 	name := strings.ToLower(strings.TrimPrefix(code.String(), "ERROR_CODE_"))
 	if _, isKnown := wire.ErrorCode_name[int32(code)]; !isKnown {
-		name = "unspecified" // of a newer node
+		name = "unspecified" // a code from a newer node
 	}
 	found := &Error{Code: name, Outcome: outcomeOf(outcome == wire.Outcome_NOT_APPLIED), Message: message}
 	return found.refused(refusal)
 }
 
-// statusError translates how a gRPC call ended. The node's own words are in its trailing metadata; without them gRPC gave up.
+// statusError converts the error of a gRPC call. The node's error code is in the trailers. Without one, the error came
+// from gRPC itself.
 func statusError(ctx context.Context, err error) error {
 	if err == nil {
 		return nil

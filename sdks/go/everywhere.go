@@ -8,17 +8,18 @@ import (
 	"example.com/crdtmesh/internal/wire"
 )
 
-// Answer is what one node has answered to [Everywhere].
+// Answer is one node's result or error in [Everywhere].
 type Answer[T any] struct {
 	Value T
 	Err   error
 }
 
-// OnNode has a call run by the host of this node, where several have one. An opaque state lives at one place, and can't be called so.
+// OnNode runs a call on the host of the named node. It is not allowed for actors with opaque state, which run on only
+// one node.
 func OnNode(name string) CallOption { return WithMetadata("crdtmesh.node", name) }
 
-// Everywhere calls an action on every node that has a host of the actor; the answers are by the names of the nodes. Each is a call of
-// its own, and all have the deadline of the context.
+// Everywhere calls an action on every node that has a host of the actor, and returns the results by node name. The
+// calls are independent and share the context's deadline.
 func Everywhere[T any](ctx context.Context, actor Actor, action string, argument any, options ...CallOption) (map[string]Answer[T], error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()

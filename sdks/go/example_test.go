@@ -31,9 +31,9 @@ func Example() {
 	fmt.Println(total, err)
 }
 
-// An update that may have happened is repeated under its operation id, and done once.
+// A call with an unknown outcome is retried with the same operation id, and takes effect once.
 func ExampleMayHaveHappened() {
-	var mesh *crdtmesh.Mesh // of Connect
+	var mesh *crdtmesh.Mesh // from Connect
 	till := mesh.Actor("shop", "till")
 	for {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
@@ -49,7 +49,7 @@ func ExampleMayHaveHappened() {
 // State can be changed and read without an actor.
 func ExampleKey_Update() {
 	ctx := context.Background()
-	var mesh *crdtmesh.Mesh // of Connect
+	var mesh *crdtmesh.Mesh // from Connect
 	list := mesh.State("home", "shopping")
 	if _, err := list.Update(ctx, "ORSet", []crdtmesh.Operation{crdtmesh.Op("add", "milk")}); err != nil {
 		log.Fatal(err)
@@ -61,9 +61,9 @@ func ExampleKey_Update() {
 	fmt.Println(entry.Value)
 }
 
-// A watch shows the state of now, and then each change.
+// A watch yields the current state, and then each change.
 func ExampleKey_Watch() {
-	var mesh *crdtmesh.Mesh // of Connect
+	var mesh *crdtmesh.Mesh // from Connect
 	for entry, err := range mesh.State("home", "shopping").Watch(context.Background(), "ORSet") {
 		if err != nil {
 			log.Fatal(err)
@@ -74,7 +74,7 @@ func ExampleKey_Watch() {
 
 // One program of the whole mesh does the work at a time.
 func ExampleMesh_Lock() {
-	var mesh *crdtmesh.Mesh // of Connect
+	var mesh *crdtmesh.Mesh // from Connect
 	err := mesh.Lock(context.Background(), "shop", "stocktaking", func(ctx context.Context, token uint64) error {
 		// ctx ends when the lock is lost. The resource refuses any token below the highest one that it has seen.
 		return ctx.Err()

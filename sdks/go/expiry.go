@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// expiryStep bounds how often the calls are looked through for those whose time is up.
+// expiryStep is the minimum time between two scans for expired calls.
 const expiryStep = 10 * time.Millisecond
 
-// expect sees to it that a call ends when its time is up; the caller holds the mutex. One timer serves all calls of a client: each
-// timer that is set wakes a thread, which costs more than everything else that a caller does.
+// expect ensures that expire runs by the deadline. The caller holds the mutex. One timer serves all calls of a client,
+// because setting a timer wakes a thread, which costs more than the rest of a call.
 func (c *calls) expect(deadline time.Time) {
 	if !c.expiresAt.IsZero() && !deadline.Before(c.expiresAt) {
 		return
@@ -23,7 +23,8 @@ func (c *calls) expect(deadline time.Time) {
 	}
 }
 
-// expire ends the calls whose time is up. For those under way the node's own word is awaited a little longer: it knows the outcome.
+// expire fails the calls whose deadline has passed. Calls in flight get answerGrace longer, because the node knows
+// their outcome.
 func (c *calls) expire() {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()

@@ -2,14 +2,14 @@ package crdtmesh
 
 import "example.com/crdtmesh/internal/wire"
 
-// handles gives numbers to the names that repeat on one stream, in one direction.
+// handles assigns numeric handles to repeated names on one stream, in one direction.
 type handles struct {
 	actors         numbers[actorName]
 	actions, types numbers[string]
 	bindings       []*wire.Binding
 }
 
-// numbers are those of the names of one kind; the first is 1.
+// numbers maps the names of one kind to their handles, which start at 1.
 type numbers[N comparable] map[N]uint32
 
 func (n *numbers[N]) of(name N) (number uint32, isNew bool) {
@@ -48,7 +48,7 @@ func (h *handles) ofAction(name string) uint32 {
 	return number
 }
 
-// ofType is 0 for no type.
+// ofType returns the handle of a type URL, or 0 for an empty URL.
 func (h *handles) ofType(url string) uint32 {
 	if url == "" {
 		return 0
@@ -60,14 +60,14 @@ func (h *handles) ofType(url string) uint32 {
 	return number
 }
 
-// makeRoom forgets all names when the next batch might not find numbers for its own.
+// makeRoom forgets all names if the next batch might run out of handles.
 func (h *handles) makeRoom(calls int) {
 	if max(len(h.actors), len(h.actions), len(h.types))+calls > handlesMax {
 		*h = handles{}
 	}
 }
 
-// take is what the next message has to bind.
+// take returns the new bindings that the next message must include.
 func (h *handles) take() []*wire.Binding {
 	bindings := h.bindings
 	h.bindings = nil

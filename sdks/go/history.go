@@ -8,25 +8,26 @@ import (
 	"example.com/crdtmesh/internal/wire"
 )
 
-// Event is what an actor did; see [History].
+// Event is one event in an actor's history; see [History].
 type Event[T any] struct {
-	// Place is that among all events of the actor, from 1.
+	// Place is the sequence number, starting at 1.
 	Place uint64
 	At    time.Time
 	// Caller is an actor, a user as ROLE/NAME, "local" for the node's machine, or node/NAME for somebody at another node.
 	Caller string
-	// Action ran.
+	// Action is the action that ran.
 	Action string
-	// Name is that of the event's class; empty where the call itself is the event, and Value its argument.
+	// Name is the name of the event's class. It is empty if the call itself is the event; Value is then its argument.
 	Name  string
 	Value T
 }
 
-// History yields the events of an actor behind a place, 0 for all; with follow it goes on with what comes, until the context ends:
+// History yields an actor's events after a sequence number (0 for all). With follow, it keeps yielding new events until
+// the context ends:
 //
 //	for event, err := range crdtmesh.History[any](ctx, mesh.Actor("shop", "ann"), 0, false) { ... }
 //
-// A majority has each of them. An event that is no T comes as an error.
+// All events are confirmed by a majority. An event that is not a T is yielded with an error.
 func History[T any](ctx context.Context, actor Actor, after uint64, follow bool) iter.Seq2[Event[T], error] {
 	return func(yield func(Event[T], error) bool) {
 		request, life := &wire.HistoryRequest{Actor: actor.name.id(), After: after, Limit: 1024}, uint64(0)
@@ -37,7 +38,7 @@ func History[T any](ctx context.Context, actor Actor, after uint64, follow bool)
 				yield(Event[T]{}, err)
 				return
 			}
-			if life != 0 && life != page.GetLife() { // the actor was deleted, and did something since: that is another history
+			if life != 0 && life != page.GetLife() { // the actor was deleted and recreated
 				life, request.After = page.GetLife(), 0
 				continue
 			}

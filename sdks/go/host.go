@@ -12,7 +12,7 @@ import (
 	"example.com/crdtmesh/internal/wire"
 )
 
-// Host runs actors beside a node; see [Mesh.Serve].
+// Host runs actors for a node; see [Mesh.Serve].
 type Host struct {
 	mesh     *Mesh
 	system   string
@@ -22,15 +22,15 @@ type Host struct {
 	leaving  *latch        // closed by Leave
 	ended    chan struct{} // closed when the host has ended
 	endedBy  error
-	absence  error         // why there is no node; for who waits for the end
-	accepted chan struct{} // closed when a node has taken the actors
+	absence  error         // why there is no node; read only after the host has ended
+	accepted chan struct{} // closed when a node has accepted the actors
 	accept   sync.Once
 
 	jobsOverdue *latch // closed when the drain timeout is over
 }
 
-// Serve hosts actors of a system, and returns when the node has taken them; the context is for that alone. From then on the host
-// comes back by itself when the node does. [Host.Leave] ends it.
+// Serve hosts actors of a system, and returns when the node has accepted them. The context limits only that wait.
+// Afterwards the host reconnects automatically, until [Host.Leave] ends it.
 func (m *Mesh) Serve(ctx context.Context, system string, actors ...Hosted) (*Host, error) {
 	host := &Host{
 		mesh: m, system: system, actors: map[string]*definition{},
@@ -71,7 +71,7 @@ func (h *Host) Wait() error {
 // errRefused says that trying again would not help.
 var errRefused = errors.New("the node refused the actors")
 
-// warningPeriod keeps a host that tries again and again from filling the log.
+// warningPeriod limits how often a reconnecting host logs a warning.
 const warningPeriod = 10 * time.Second
 
 func (h *Host) run() {
@@ -102,7 +102,7 @@ func (h *Host) run() {
 	h.endedBy = errors.New("the host was stopped")
 }
 
-// serve runs one stream from the registration to its end; it reports whether the node took the actors.
+// serve runs one stream from the registration to its end; it reports whether the node accepted the actors.
 func (h *Host) serve(node *connection) (hasServed bool, err error) {
 	ctx, cancel := context.WithCancel(h.life)
 	defer cancel()
@@ -121,7 +121,7 @@ func (h *Host) serve(node *connection) (hasServed bool, err error) {
 		return false, statusError(ctx, err)
 	}
 	status := first.GetRegistered().GetStatus()
-	if first.GetIsConflict() { // another host declares them otherwise, and may leave
+	if first.GetIsConflict() { // another host has a conflicting definition, but may leave
 		return false, errors.New(status.GetMessage())
 	}
 	if status.GetStatus() != wire.Status_OK {

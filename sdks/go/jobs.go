@@ -19,7 +19,7 @@ const (
 	jobTimeoutMetadata  = "crdtmesh.job-timeout"
 	jobPriorityMetadata = "crdtmesh.job-priority"
 	jobNewMetadata      = "crdtmesh.job-new"
-	// jobWait is how often a node answers who waits, also when nothing happens: so a dead one is noticed.
+	// jobWait is how often a node responds to a waiting client even without a change, so that a dead node is noticed.
 	jobWait = 20 * time.Second
 	// stepPeriod is how often a handler's progress is sent.
 	stepPeriod = 250 * time.Millisecond
@@ -28,21 +28,21 @@ const (
 // ErrUnknownJob matches, with [errors.Is], the "invalid_request" error for an ID that was never submitted or whose result has expired.
 var ErrUnknownJob = errors.New("unknown job")
 
-// Job is a call whose answer is kept; any program finds it again by its ID. See [Submit].
+// Job is a durable call whose result is stored. Any program can look it up by its ID. See [Submit].
 type Job struct {
 	mesh *Mesh
-	// ID is its name in the mesh.
+	// ID identifies the job in the mesh.
 	ID string
 }
 
-// Step is how far a job is, as its handler told by [Turn.Progress].
+// Step is the progress of a job, as its handler reported it with [Turn.Progress].
 type Step struct {
 	// Fraction is from 0 to 1.
 	Fraction float64
 	Text     string
 }
 
-// WithJobID names a job: the same ID again is the same job, so to submit it twice does no harm.
+// WithJobID sets the ID of a job. Submitting the same ID again refers to the same job.
 func WithJobID(id string) CallOption { return WithMetadata(jobMetadata, id) }
 
 // WithPriority sets the priority of a job, 0 by default. Among the waiting jobs of one action at one node, a higher priority starts first.
@@ -50,10 +50,10 @@ func WithPriority(priority int) CallOption {
 	return WithMetadata(jobPriorityMetadata, strconv.Itoa(priority))
 }
 
-// WithResultFor has the answer of a job kept for so long; a day without it.
+// WithResultFor sets how long the result of a job is stored; a day by default.
 func WithResultFor(length time.Duration) CallOption { return withMilliseconds(jobTTLMetadata, length) }
 
-// WithJobTimeout ends a job that takes longer; without it a job has no deadline.
+// WithJobTimeout limits how long one attempt of a job may take. By default there is no limit.
 func WithJobTimeout(length time.Duration) CallOption {
 	return withMilliseconds(jobTimeoutMetadata, length)
 }
@@ -67,8 +67,8 @@ func withMilliseconds(name string, length time.Duration) CallOption {
 	}
 }
 
-// Submit calls an action whose answer is kept. It returns when the call is kept on disk; the job then runs for as long as it takes,
-// beside the other calls of its actor, which has no state. When its host is stopped or lost it begins again, under the same ID.
+// Submit submits a job, and returns when it is on disk. The actor must be stateless. The job runs concurrently with the
+// actor's other calls, for as long as it takes. If its host is stopped or lost, it starts again with the same ID.
 func Submit(ctx context.Context, actor Actor, action string, argument any, options ...CallOption) (Job, error) {
 	isNew := termsOfCall(options).metadata[jobMetadata] == ""
 	id, options := jobOptions(options)
@@ -80,19 +80,19 @@ func Submit(ctx context.Context, actor Actor, action string, argument any, optio
 	if err != nil {
 		return job, notApplied("invalid_request", "%v", err)
 	}
-	// Under its ID it may be submitted twice, so it is tried again while the node is away.
+	// The ID makes the submission idempotent, so it is retried after transient errors.
 	_, err = patiently[wire.InvocationRequest, wire.InvocationResponse](ctx, actor.mesh, "crdtmesh.v1.Actors/Invoke", request, 0)
 	return job, err
 }
 
-// Submit calls an action whose answer is kept, when this turn has had its effect: [Submit], as an effect. It returns the ID of the job.
+// Submit submits a job after this turn is committed, and returns the job's ID. See [Submit].
 func (t *Turn) Submit(actor Actor, action string, argument any, options ...CallOption) string {
 	id, options := jobOptions(options)
 	t.Effect(actor, action, argument, options...)
 	return id
 }
 
-// jobOptions make a call a job; they give its ID.
+// jobOptions returns the job's ID, and the options that make a call a job.
 func jobOptions(options []CallOption) (string, []CallOption) {
 	id := termsOfCall(options).metadata[jobMetadata]
 	if id == "" {
@@ -101,11 +101,11 @@ func jobOptions(options []CallOption) (string, []CallOption) {
 	return id, append([]CallOption{After(0), WithJobID(id)}, options...)
 }
 
-// Job is a job that any program has submitted.
+// Job returns a handle for a job that any program has submitted.
 func (m *Mesh) Job(id string) Job { return Job{m, id} }
 
-// Result waits for the answer of a job until the context ends, which the job does not mind. One that was cancelled is refused with
-// the reason "cancelled".
+// Result waits for the result of a job. If the context ends first, the job continues. A cancelled job returns a refusal
+// with the reason "cancelled".
 func Result[T any](ctx context.Context, job Job) (T, error) {
 	var result T
 	var last *wire.JobState
@@ -124,7 +124,7 @@ func Result[T any](ctx context.Context, job Job) (T, error) {
 	return result, nil
 }
 
-// Progress yields what the handler of a job tells, the last step of each second, until the job ends.
+// Progress yields the steps that the job's handler reports, at most one per second, until the job ends.
 func (j Job) Progress(ctx context.Context) iter.Seq2[Step, error] {
 	return func(yield func(Step, error) bool) {
 		before := Step{}
@@ -138,7 +138,7 @@ func (j Job) Progress(ctx context.Context) iter.Seq2[Step, error] {
 	}
 }
 
-// Cancel ends a job wherever it runs; one that has ended stays as it is.
+// Cancel cancels the job. A job that has already ended keeps its outcome.
 func (j Job) Cancel(ctx context.Context) error {
 	_, err := j.ask(ctx, &wire.JobRequest{Id: j.ID, Cancel: true})
 	return err
@@ -182,8 +182,9 @@ func (j Job) ask(ctx context.Context, request *wire.JobRequest) (*wire.JobState,
 	return state, err
 }
 
-// patiently asks what a node may wait with its answer to. It asks the next node if one goes away, until none was there for as long as
-// a call may take. The outcome of an error is unknown if the outcome of any attempt was unknown.
+// patiently makes an idempotent call, to which the node may delay its response by wait. It retries transient errors
+// until wait plus the default timeout has passed. The outcome of an error is unknown if the outcome of any attempt was
+// unknown.
 func patiently[Q, A any](ctx context.Context, mesh *Mesh, method string, request *Q, wait time.Duration) (*A, error) {
 	until, pauses := time.Now().Add(wait+defaultTimeout), backoff{}
 	mayHaveArrived := false
@@ -210,8 +211,8 @@ func hasEnded(state *wire.JobState) bool {
 	return state.GetPhase() == "done" || state.GetPhase() == "failed"
 }
 
-// Progress tells who waits for a job how much of it is done, from 0 to 1, and what it is at. Other calls are told nothing. It may be
-// called as often as the handler likes.
+// Progress reports a job's progress to waiting clients: a fraction from 0 to 1, and the current step. It does nothing
+// outside a job, and may be called at any rate.
 func (t *Turn) Progress(fraction float64, text string) {
 	if !(fraction >= 0 && fraction <= 1) {
 		panic(fmt.Sprintf("expected a fraction from 0 to 1, got %v", fraction))
@@ -221,7 +222,7 @@ func (t *Turn) Progress(fraction float64, text string) {
 	}
 }
 
-// progress sends the steps of one job, and leaves out those that come too soon behind another.
+// progress returns a function that sends the steps of one job. It drops steps within stepPeriod of the last one sent.
 func (t *turns) progress(turn uint64) func(float64, string) {
 	var last time.Time
 	return func(fraction float64, text string) {

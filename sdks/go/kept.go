@@ -8,29 +8,29 @@ import (
 	"example.com/crdtmesh/internal/wire"
 )
 
-// KeptCall is a call that is kept in the mesh: it waits, comes again, runs, or was given up. See [Mesh.KeptCalls].
+// KeptCall is a durable call, schedule, timer, job or dead letter. See [Mesh.KeptCalls].
 type KeptCall struct {
-	// ID is for [Mesh.RetryCalls] and [Mesh.DropCalls], and the same on every node; of a job its own, for [Mesh.Job].
+	// ID is for [Mesh.RetryCalls] and [Mesh.DropCalls], and is the same on every node. For a job, it is the job's ID.
 	ID string
 	// Kind is "call", "timer", "schedule", "job" or "message".
 	Kind string
-	// Phase is "waiting" for its time or for a host, "running", or "given up", for a week.
+	// Phase is "waiting" for its due time or a host, "running", or "given up" (a dead letter, listed for a week).
 	Phase  string
 	Actor  Actor
 	Action string
-	// At is when it is due next, or was given up.
+	// At is when it is due next, or when it became a dead letter.
 	At time.Time
-	// Times say when it comes again: a cron expression with its zone, or the period of a timer; "" for once.
+	// Times is a cron expression with its zone, or the period of a timer; "" if the call does not repeat.
 	Times string
-	// Reason is how its last try failed.
+	// Reason is the error of its last attempt.
 	Reason string
-	// By is who asked for it: an actor, or role and name of a client.
+	// By is who requested it: an actor, or a client's role and name.
 	By string
-	// Step is how far a job is that runs.
+	// Step is the progress of a running job.
 	Step Step
 }
 
-// KeptCalls lists what was given up in the last week, then what is due next, a thousand at most.
+// KeptCalls lists the dead letters of the last week, followed by the calls that are due next, up to 1,000 in total.
 func (m *Mesh) KeptCalls(ctx context.Context) ([]KeptCall, error) {
 	found, err := ask[wire.ListKeptCallsRequest, wire.ListKeptCallsResponse](ctx, m, "crdtmesh.v1.Actors/KeptCalls", &wire.ListKeptCallsRequest{})
 	calls := make([]KeptCall, 0, len(found.GetCalls()))
@@ -44,12 +44,12 @@ func (m *Mesh) KeptCalls(ctx context.Context) ([]KeptCall, error) {
 	return calls, err
 }
 
-// RetryCalls has calls made again that were given up, under their operation IDs. It reports for each whether there was one. For operators.
+// RetryCalls retries dead letters with their original operation IDs, and reports whether each existed. For operators.
 func (m *Mesh) RetryCalls(ctx context.Context, ids ...string) ([]bool, error) {
 	return m.changeCalls(ctx, "crdtmesh.v1.Actors/RetryCalls", ids)
 }
 
-// DropCalls has nobody make calls any more, and ends schedules. It reports for each whether there was one. For operators.
+// DropCalls removes waiting calls, dead letters and schedules, and reports whether each existed. For operators.
 func (m *Mesh) DropCalls(ctx context.Context, ids ...string) ([]bool, error) {
 	return m.changeCalls(ctx, "crdtmesh.v1.Actors/DropCalls", ids)
 }
@@ -67,8 +67,9 @@ func (m *Mesh) changeCalls(ctx context.Context, method string, ids []string) ([]
 	return found.GetFound(), err
 }
 
-// Schedule has an action called at the times of a cron expression, once in the mesh, until it is dropped: Schedule(ctx, report, "send",
-// nil, "0 6 * * *", "Europe/Berlin"). Without a zone it speaks of UTC. It returns when it is due first. For operators.
+// Schedule schedules an action by a cron expression until it is dropped: Schedule(ctx, report, "send", nil, "0 6 * *
+// *", "Europe/Berlin"). Each occurrence runs once in the mesh. An empty zone means UTC. It returns the first due time.
+// For operators.
 func Schedule(ctx context.Context, actor Actor, action string, argument any, times, zone string) (time.Time, error) {
 	call, err := actor.invocation(action, argument, nil)
 	if err != nil {

@@ -10,36 +10,38 @@ import (
 )
 
 const (
-	lockKeyPrefix = "lock/" // so that an actor of the same name is another entry
+	lockKeyPrefix = "lock/" // avoids collisions with actors of the same name
 	lockTTL       = 15 * time.Second
-	lockTTLMin    = time.Second // three renewals fit in, each with a round trip and the disks of a majority
-	lockRenewals  = 3           // within a time to live: two tries may fail
+	lockTTLMin    = time.Second // fits three renewals, each with a majority's disk write
+	lockRenewals  = 3           // per TTL, which leaves time to retry a failed renewal
 
-	// Who waits looks again after an eighth of the time that it has waited, within these bounds.
+	// A waiting client polls again after an eighth of the time that it has waited so far, within these bounds.
 	lockLookMin = 50 * time.Millisecond
 	lockLookMax = 500 * time.Millisecond
 
 	lockReleaseTimeout = 2 * time.Second
 
-	lockMovePause = 50 * time.Millisecond // between two renewals at different addresses: none of them may be there
+	lockMovePause = 50 * time.Millisecond // before retrying a renewal at the next address
 )
 
 // LockOption is an option of [Mesh.Lock].
 type LockOption func(*lock)
 
-// LockTTL is after how long others get the lock when its holder is not heard of any more: 15 seconds by default, one at least.
+// LockTTL sets the lease time, after which others can acquire a lock that is not renewed. It is 15 seconds by default,
+// and at least one second.
 func LockTTL(ttl time.Duration) LockOption { return func(l *lock) { l.ttl = ttl } }
 
-// LockWait is how long to wait for the lock; 0 tries once. Without it the wait ends with the context alone.
+// LockWait sets how long to wait for the lock; 0 tries once. By default, only the context ends the wait.
 func LockWait(wait time.Duration) LockOption {
 	return func(l *lock) { l.wait, l.hasWait = wait, true }
 }
 
-// Lock does work while no other program has the lock. The token grows with each holder: give it along with each write, and let the
-// resource refuse any that is lower than the highest one that it has seen, since a holder that stood still may go on too late.
+// Lock runs work while holding a distributed lock. The fencing token grows with each holder. Pass it with each write,
+// and let the resource reject tokens below the highest that it has seen, because a paused holder may continue after its
+// lease has expired.
 //
-// The error is that of the work. Its code is "lock_taken" when others had the lock for as long as the caller would wait. When the
-// lock is lost while the work runs, the context of the work ends, and the code is "lock_lost".
+// Lock returns the error of work, or an error with the code "lock_taken" if the lock did not become free in time. If
+// the lock is lost while work runs, its context is cancelled and the code is "lock_lost".
 func (m *Mesh) Lock(ctx context.Context, system, name string, work func(ctx context.Context, token uint64) error, options ...LockOption) (err error) {
 	held := &lock{entry: m.State(system, lockKeyPrefix+name), name: system + "/" + name, me: newHolder(), ttl: lockTTL}
 	for _, choose := range options {
@@ -54,7 +56,7 @@ func (m *Mesh) Lock(ctx context.Context, system, name string, work func(ctx cont
 	}
 	working, interrupt := context.WithCancelCause(ctx)
 	defer interrupt(nil)
-	renewing, stop := context.WithCancel(context.WithoutCancel(ctx)) // the work may need time to end with its context
+	renewing, stop := context.WithCancel(context.WithoutCancel(ctx)) // keep renewing until work has returned
 	ended := make(chan error, 1)
 	go func() {
 		lost := held.renew(renewing, until)
@@ -72,7 +74,7 @@ func (m *Mesh) Lock(ctx context.Context, system, name string, work func(ctx cont
 	return work(working, token)
 }
 
-// lock is an agreed value that names its holder, and expires when nobody renews it. Its version is the token.
+// lock is a linearizable register that names its holder and expires unless it is renewed. Its version is the token.
 type lock struct {
 	entry   Key
 	name    string
@@ -87,10 +89,10 @@ func newHolder() string {
 	return fmt.Sprintf("%s/%d/%016x", host, os.Getpid(), rand.Uint64())
 }
 
-// take waits until the lock is free, and takes it; until is when others may have it unless it is renewed.
+// take waits until the lock is free, and acquires it. until is when the lease expires.
 func (l *lock) take(ctx context.Context) (token uint64, until time.Time, err error) {
 	cameAt := time.Now()
-	var maybeSince time.Time // when the first try began that may have taken it
+	var maybeSince time.Time // start of the first attempt that may have acquired the lock
 	for {
 		beganAt := time.Now()
 		written, err := l.write(ctx, nil, l.me, Once(l.me))
@@ -116,7 +118,7 @@ func (l *lock) take(ctx context.Context) (token uint64, until time.Time, err err
 			pause(ctx, lockLookMin+rand.N(lockLookMax-lockLookMin))
 			continue
 		}
-		if written.Applied { // by an earlier try, and it has expired since
+		if written.Applied { // an earlier attempt acquired it, and it has expired since
 			l.me = newHolder()
 		}
 		maybeSince = time.Time{}
@@ -134,7 +136,7 @@ func (l *lock) take(ctx context.Context) (token uint64, until time.Time, err err
 
 func (l *lock) isLate(cameAt time.Time) bool { return l.hasWait && time.Since(cameAt) >= l.wait }
 
-// look waits until the lock seems to be free, or the time is over; whoever comes first gets it.
+// look polls until the lock appears free or the waiting time is over. Waiters are not served in order.
 func (l *lock) look(ctx context.Context, cameAt time.Time) {
 	for ctx.Err() == nil && !l.isLate(cameAt) {
 		waited := time.Since(cameAt)
@@ -159,8 +161,8 @@ func (l *lock) write(ctx context.Context, expected, value any, options ...StateO
 	return l.entry.CompareAndSet(ctx, expected, value, options...)
 }
 
-// renew prolongs the lock's life until the context ends, which gives nil; or says why the lock is lost. A node may go without a
-// word: a renewal without an answer is made again at the next address.
+// renew renews the lease until the context ends, and then returns nil. If the lock is lost, it returns the reason. A
+// failed renewal is retried at the next address, because a node may vanish without closing its connections.
 func (l *lock) renew(ctx context.Context, until time.Time) error {
 	why, next := "nobody answered in time", l.ttl/lockRenewals
 	for {
@@ -197,7 +199,7 @@ func holderOf(value any) any {
 	return value
 }
 
-// release removes this holder; where that fails the lock is free when its time is over.
+// release releases the lock. If that fails, the lock becomes free when its TTL expires.
 func (l *lock) release(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lockReleaseTimeout)
 	defer cancel()

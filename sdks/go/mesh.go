@@ -20,19 +20,19 @@ import (
 // DefaultAddress is where a node on this machine listens.
 const DefaultAddress = "127.0.0.1:9980"
 
-// defaultTimeout is that of a call whose context has no deadline.
+// defaultTimeout applies to calls whose context has no deadline.
 const defaultTimeout = 10 * time.Second
 
-// Mesh is a client of one node at a time. It may be used by many goroutines.
+// Mesh is a client that is connected to one node at a time. It is safe for concurrent use.
 type Mesh struct {
 	nodes []*connection
 	calls *calls
 
 	mutex     sync.Mutex
-	current   *connection   // nil while there is none
-	connected chan struct{} // closed when there is one
-	reason    error         // why there is none
-	refused   chan struct{} // closed when all nodes refuse this client, and none ever took it
+	current   *connection   // nil while disconnected
+	connected chan struct{} // closed while connected
+	reason    error         // why the client is disconnected
+	refused   chan struct{} // closed if every node rejects this client at the first attempt
 
 	stop    context.CancelFunc
 	stopped chan struct{}
@@ -48,19 +48,20 @@ type options struct {
 // ConnectOption is an option of [Connect].
 type ConnectOption func(*options)
 
-// At names the nodes: HOST:PORT, tls:HOST:PORT or unix:PATH. The client goes on with the next one when its node is gone.
+// At sets the addresses of the nodes: HOST:PORT, tls:HOST:PORT or unix:PATH. The client fails over to the next address
+// if it loses its node.
 func At(addresses ...string) ConnectOption {
 	return func(o *options) { o.addresses = addresses }
 }
 
-// WithToken is for nodes beyond this machine, at tls: addresses: a token as `crdtmesh tokens issue` prints it, and the certificate
-// of the cluster's authority.
+// WithToken sets the credentials for tls: addresses: a token from `crdtmesh tokens issue`, and the certificate of the
+// cluster's authority.
 func WithToken(token string, authority *x509.CertPool) ConnectOption {
 	return func(o *options) { o.token, o.authority = token, authority }
 }
 
-// Connect connects to a node, by default to the one on this machine. The context is for connecting alone; without a deadline it
-// takes ten seconds at most.
+// Connect connects to a node, by default the local node. The context limits only the time to connect, which is ten
+// seconds if it has no deadline.
 func Connect(ctx context.Context, choices ...ConnectOption) (*Mesh, error) {
 	chosen := &options{addresses: []string{DefaultAddress}}
 	for _, choose := range choices {
@@ -91,7 +92,7 @@ func Connect(ctx context.Context, choices ...ConnectOption) (*Mesh, error) {
 
 var errClosed = notApplied("not_connected", "the client was closed")
 
-// Close ends the connection. Calls under way fail, and watches and subscriptions end.
+// Close ends the connection. Calls in flight fail, and watches and subscriptions end.
 func (m *Mesh) Close() {
 	m.stop()
 	<-m.stopped
@@ -101,7 +102,7 @@ func (m *Mesh) Close() {
 	}
 }
 
-// withDeadline gives a context that has none the default one.
+// withDeadline adds the default timeout to a context that has no deadline.
 func withDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, has := ctx.Deadline(); has {
 		return ctx, func() {}
@@ -109,7 +110,7 @@ func withDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, defaultTimeout)
 }
 
-// node is the node that is connected; it waits for one.
+// node returns the connected node, and waits if there is none.
 func (m *Mesh) node(ctx context.Context) (*connection, error) {
 	for {
 		m.mutex.Lock()
@@ -134,7 +135,7 @@ func (m *Mesh) node(ctx context.Context) (*connection, error) {
 	}
 }
 
-// after is the node whose address follows that of another one; nil stands for the node that is connected.
+// after returns the node whose address follows that of the given node; nil means the connected node.
 func (m *Mesh) after(node *connection) *connection {
 	if node == nil {
 		m.mutex.Lock()
@@ -155,7 +156,7 @@ func (m *Mesh) setNode(node *connection, reason error) {
 	m.current, m.reason = node, reason
 }
 
-// keepConnected holds a stream of calls to one of the nodes, and goes on to the next whenever one fails.
+// keepConnected maintains a stream of calls to one of the nodes, and moves to the next whenever it fails.
 func (m *Mesh) keepConnected() {
 	defer close(m.stopped)
 	pause, refusals := backoff{}, 0
@@ -165,7 +166,8 @@ func (m *Mesh) keepConnected() {
 		m.setNode(nil, err)
 		m.calls.streamLost(err)
 		code := CodeOf(err)
-		if (code == "old_node" || code == "forbidden") && refusals == attempt { // later on an update of the mesh may be under way
+		// Only rejections in the first round are final. Later ones may be due to a rolling upgrade.
+		if (code == "old_node" || code == "forbidden") && refusals == attempt {
 			refusals++
 		}
 		if refusals == len(m.nodes) {
@@ -180,7 +182,7 @@ func (m *Mesh) keepConnected() {
 	}
 }
 
-// serve carries calls to a node until the stream ends; it reports whether there was an answer.
+// serve sends calls to a node until the stream ends. It reports whether the node replied and is not shutting down.
 func (m *Mesh) serve(node *connection) (hasServed bool, err error) {
 	ctx, cancel := context.WithCancel(m.life)
 	defer cancel()
@@ -211,7 +213,8 @@ func (m *Mesh) serve(node *connection) (hasServed bool, err error) {
 			types[binding.GetHandle()] = binding.GetTypeUrl()
 		}
 		if m.calls.receive(batch, types) {
-			node.renew() // and not at once, since its name may still lead to the same one
+			// Returning false causes a backoff, which is needed because the name may still resolve to this node.
+			node.renew()
 			return false, errors.New("the node is shutting down")
 		}
 	}

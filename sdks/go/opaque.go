@@ -11,11 +11,11 @@ import (
 	"example.com/crdtmesh/internal/wire"
 )
 
-// Opaque is a state that nodes keep whole and unread, as JSON. The actor runs on one node at a time. A handler changes Value and
-// Tags in place or assigns new ones.
+// Opaque is a state that nodes store as uninterpreted JSON. The actor runs on one node at a time. A handler changes
+// Value and Tags in place or assigns new values.
 type Opaque[T any] struct {
 	Value T
-	// Tags are texts that are kept with the state.
+	// Tags are strings that are stored with the state.
 	Tags map[string]string
 
 	typeURL    string
@@ -25,7 +25,7 @@ type Opaque[T any] struct {
 	isUnloaded bool
 }
 
-// Own makes the state of an actor a type of yours, such as a struct. It must survive encoding/json.
+// Own makes the state of an actor your own type, such as a struct. It must round-trip through encoding/json.
 func Own[T any]() *Opaque[T] { return &Opaque[T]{isUnloaded: true} }
 
 func (*Opaque[T]) typeName() string { return "" }
@@ -38,7 +38,7 @@ func (o *Opaque[T]) change(_, _ []*wire.Data) error { return o.load(nil) }
 
 func (o *Opaque[T]) done() []byte { return nil }
 
-// loadOpaque takes the node's state over. It is decoded by the turn that wants it.
+// loadOpaque stores the node's state, which the next turn decodes.
 func (o *Opaque[T]) loadOpaque(state *wire.ActorState) {
 	o.typeURL, o.text, o.tags = state.GetState().GetTypeUrl(), nil, state.GetTags()
 	if o.typeURL != "" {
@@ -64,14 +64,14 @@ func (o *Opaque[T]) begin() error {
 			return fmt.Errorf("the state doesn't fit %T: %w; it was written by another version of the code", o.Value, err)
 		}
 	}
-	// Other code may have written the same state in other words; what a turn leaves is compared with ours.
+	// Re-encode for later comparisons, because other code may have encoded an equal state differently.
 	var err error
 	o.text, err = json.Marshal(o.Value)
 	o.isUnloaded = err != nil
 	return err
 }
 
-// left is what the node is told of a turn's changes; nil for none.
+// left returns the state and tags to send to the node, or nil if the turn changed neither.
 func (o *Opaque[T]) left() (*wire.ActorState, error) {
 	text, err := json.Marshal(o.Value)
 	if err != nil {
@@ -97,7 +97,7 @@ func (o *Opaque[T]) commit() {
 
 func (o *Opaque[T]) rollBack() { o.isUnloaded, o.nextText = true, nil }
 
-// opaqueState is what the host does with an Opaque beyond what it does with every state.
+// opaqueState has the methods that the host needs for an Opaque, in addition to those of State.
 type opaqueState interface {
 	loadOpaque(state *wire.ActorState)
 	begin() error

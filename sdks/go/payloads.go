@@ -15,8 +15,8 @@ const (
 	bytesType = "type.googleapis.com/google.protobuf.BytesValue"
 )
 
-// encodePayload gives type URL and bytes of an argument or an answer: nil as none, []byte and protobuf messages as themselves,
-// everything else as JSON.
+// encodePayload returns the type URL and bytes of an argument or result. nil is no payload, []byte and protobuf
+// messages keep their own encoding, and everything else becomes JSON.
 func encodePayload(value any) (string, []byte, error) {
 	switch found := value.(type) {
 	case nil:
@@ -31,7 +31,7 @@ func encodePayload(value any) (string, []byte, error) {
 	return jsonType, wrap(text), err
 }
 
-// decodePayload reads an argument or an answer into what target points to; no payload leaves it as it is.
+// decodePayload decodes an argument or result into target. Without a payload, target is unchanged.
 func decodePayload(typeURL string, payload []byte, target any) error {
 	if typeURL == "" || strings.HasSuffix(typeURL, ".Noop") {
 		return nil

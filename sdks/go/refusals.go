@@ -10,11 +10,12 @@ import (
 	"example.com/crdtmesh/internal/wire"
 )
 
-// Refuse is for a handler that refuses a call by intent: its caller can tell the reason from that of a bug.
+// Refuse returns an error with which a handler rejects a call on purpose, so that the caller can tell it from a bug.
 //
 //	return crdtmesh.Refuse("sold_out", "only 3 left", map[string]any{"left": 3})
 //
-// The caller gets an [Error] with Reason and Values, which may be anything that JSON has, 900 characters in all.
+// The caller gets an [Error] with Reason and Values. The values must be JSON-serializable, up to about 900 characters
+// in total.
 func Refuse(reason, message string, values map[string]any) error {
 	if message == "" {
 		message = reason
@@ -22,14 +23,14 @@ func Refuse(reason, message string, values map[string]any) error {
 	return &Error{Code: "handler_error", Outcome: NotApplied, Message: message, Reason: reason, Values: values}
 }
 
-const refusalSizeMax = 1_024 // what a node passes on
+const refusalSizeMax = 1_024 // the longest refusal that a node forwards
 
 type refusal struct {
 	Reason string         `json:"reason"`
 	Values map[string]any `json:"values"`
 }
 
-// refused reads what a failure tells programs into its error; there is nothing in most of them.
+// refused sets Reason and Values from a serialized refusal, if there is one.
 func (e *Error) refused(text string) *Error {
 	told := refusal{}
 	if text != "" && json.Unmarshal([]byte(text), &told) == nil {
@@ -38,7 +39,7 @@ func (e *Error) refused(text string) *Error {
 	return e
 }
 
-// failureOfTurn is what the node is told of a handler's error.
+// failureOfTurn converts a handler's error to the message for the node.
 func failureOfTurn(err error) *wire.TurnFailure {
 	var known *Error
 	if !errors.As(err, &known) || known.Reason == "" {
@@ -59,7 +60,7 @@ func failureOfTurn(err error) *wire.TurnFailure {
 	return &wire.TurnFailure{Message: known.Message, Refusal: text}
 }
 
-// inASCII escapes what headers can't carry, as JSON has it.
+// inASCII replaces non-ASCII characters with JSON escapes, because headers can't carry them.
 func inASCII(text string) string {
 	written := strings.Builder{}
 	for _, sign := range text {

@@ -54,7 +54,7 @@ func (r Retry) check() error {
 	return nil
 }
 
-// declared is the policy as the tag crdtmesh.retry has it.
+// declared returns the policy in the format of the tag crdtmesh.retry.
 func (r Retry) declared() [3]int64 {
 	return [3]int64{int64(r.Attempts), r.Backoff.Milliseconds(), r.MaxBackoff.Milliseconds()}
 }

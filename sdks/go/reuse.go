@@ -2,8 +2,8 @@ package crdtmesh
 
 import "example.com/crdtmesh/internal/wire"
 
-// reuse empties a message that was sent, or worked off, for the next one. Its columns keep their memory: with one call at a time
-// they would be a third of what a call takes.
+// reuse resets a sent or processed message, but keeps the memory of its columns. With one call at a time, allocating
+// them would be a third of a call's cost.
 func reuse(message any) {
 	switch m := message.(type) {
 	case *wire.CallBatch:

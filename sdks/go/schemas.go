@@ -15,10 +15,10 @@ import (
 	"example.com/crdtmesh/internal/wire"
 )
 
-// schemasSizeMax bounds the schemas that a host tells in its registration; further actions come without one.
+// schemasSizeMax limits the schemas in a host's registration. Further actions get no schema.
 const schemasSizeMax = 512 << 10
 
-// schemas are the JSON Schemas of all actions of a host, from the types of their handlers: for forms, and for programs that ask.
+// schemas derives the JSON Schemas of a host's actions from the types of their handlers, for forms and tools.
 func schemas(actors map[string]*definition) []*wire.ActionSchema {
 	found, size := []*wire.ActionSchema{}, 0
 	for _, actor := range sortedKeys(actors) {
@@ -34,7 +34,7 @@ func schemas(actors map[string]*definition) []*wire.ActionSchema {
 	return found
 }
 
-// schemaOf is the schema of a type by the rules of encoding/json; "" for nil, which is nothing.
+// schemaOf returns the schema of a type according to encoding/json, or "" for nil.
 func schemaOf(kind reflect.Type) string {
 	if kind == nil {
 		return ""
@@ -65,7 +65,7 @@ var (
 	messageType       = reflect.TypeFor[proto.Message]()
 )
 
-// of is the schema of a type; one that lets all pass for what has no certain form.
+// of returns the schema of a type. For a type without a known JSON format, the schema accepts anything.
 func (d definitions) of(kind reflect.Type) map[string]any {
 	is := func(wanted reflect.Type) bool {
 		return kind.Implements(wanted) || reflect.PointerTo(kind).Implements(wanted)
@@ -111,12 +111,12 @@ func (d definitions) ofStruct(kind reflect.Type) map[string]any {
 	}
 	name, isKnown := d.names[kind]
 	if !isKnown {
-		base, _, _ := strings.Cut(kind.Name(), "[") // without the types that a generic one holds
+		base, _, _ := strings.Cut(kind.Name(), "[") // without type arguments
 		name = base
 		for number := 2; d.found[name] != nil; number++ {
 			name = fmt.Sprint(base, number)
 		}
-		d.names[kind], d.found[name] = name, map[string]any{} // a struct may hold itself
+		d.names[kind], d.found[name] = name, map[string]any{} // a struct may be recursive
 		d.found[name] = d.object(kind)
 	}
 	return map[string]any{"$ref": "#/$defs/" + name}
@@ -124,12 +124,12 @@ func (d definitions) ofStruct(kind reflect.Type) map[string]any {
 
 func (d definitions) object(kind reflect.Type) map[string]any {
 	properties, required := map[string]any{}, []string{}
-	// Of fields with one name encoding/json takes the outermost.
+	// If several fields have the same name, encoding/json uses the outermost.
 	fields := reflect.VisibleFields(kind)
 	slices.SortStableFunc(fields, func(a, b reflect.StructField) int { return len(a.Index) - len(b.Index) })
 	for _, field := range fields {
 		name, options, _ := strings.Cut(field.Tag.Get("json"), ",")
-		isPromoted := field.Anonymous && name == "" && isStruct(field.Type) // its fields come by themselves
+		isPromoted := field.Anonymous && name == "" && isStruct(field.Type) // its fields are listed separately
 		if field.Tag.Get("json") == "-" || !field.IsExported() || isPromoted || isWithinNamed(kind, field.Index) {
 			continue
 		}
@@ -151,7 +151,7 @@ func (d definitions) object(kind reflect.Type) map[string]any {
 	return map[string]any{"type": "object", "properties": properties, "required": required}
 }
 
-// isWithinNamed reports whether a field is one of an embedded struct that has a name of its own in JSON, or none.
+// isWithinNamed reports whether a field belongs to an embedded struct whose JSON tag has a name or is "-".
 func isWithinNamed(kind reflect.Type, index []int) bool {
 	for depth := 1; depth < len(index); depth++ {
 		if name, _, _ := strings.Cut(kind.FieldByIndex(index[:depth]).Tag.Get("json"), ","); name != "" {

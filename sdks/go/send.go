@@ -12,7 +12,7 @@ import (
 // delayMax is the longest delay. On the wire a number below 10^11 milliseconds is a delay, and a greater one a time.
 const delayMax = 366 * 24 * time.Hour
 
-// After has a call made later; see [Send] and [Turn.Effect].
+// After delays a call, which makes it durable; see [Send] and [Turn.Effect].
 func After(delay time.Duration) CallOption {
 	return func(t *terms) {
 		if t.scheduled = max(1, int64((delay+time.Millisecond-1)/time.Millisecond)); delay < 0 || delay > delayMax {
@@ -21,7 +21,7 @@ func After(delay time.Duration) CallOption {
 	}
 }
 
-// AtTime has a call made at a time; see [Send] and [Turn.Effect].
+// AtTime delays a call until a time, which makes it durable; see [Send] and [Turn.Effect].
 func AtTime(due time.Time) CallOption {
 	return func(t *terms) {
 		if t.scheduled = due.UnixMilli(); t.scheduled < 1e11 {
@@ -38,9 +38,9 @@ func WithCallID(id string) CallOption {
 	}
 }
 
-// Send calls an action without waiting for its answer: it returns when the call is in the queue of the actor. With [After] or
-// [AtTime] it returns when the call is kept on disk. Whichever node has the actor at that time makes the call then, once, or again
-// when that node dies over it.
+// Send makes a one-way call, and returns when the call is in the actor's mailbox. With [After] or [AtTime], the call is
+// durable, and Send returns when it is on disk. The node that has the actor at the due time makes the call, and it is
+// retried if that node fails.
 func Send(ctx context.Context, actor Actor, action string, argument any, options ...CallOption) error {
 	request, err := actor.invocation(action, argument, options)
 	if err != nil {
@@ -50,7 +50,7 @@ func Send(ctx context.Context, actor Actor, action string, argument any, options
 	return err
 }
 
-// invocation is a call whose answer nobody waits for.
+// invocation builds the request for a one-way call.
 func (a Actor) invocation(action string, argument any, options []CallOption) (*wire.InvocationRequest, error) {
 	chosen := termsOfCall(options)
 	if chosen.err != nil {

@@ -7,22 +7,23 @@ import (
 	"example.com/crdtmesh/internal/wire"
 )
 
-// aloneSizeMax is what a caller writes itself: the buffer of an idle socket takes it at once, so nobody waits beyond its context.
+// aloneSizeMax is the largest payload that a caller writes itself. It fits into the buffer of an idle socket, so the
+// write cannot block beyond the caller's context.
 const aloneSizeMax = 32 << 10
 
 // sender writes the calls of a client to one stream.
 type sender struct {
 	calls  *calls
-	mutex  sync.Mutex // held while something is written
+	mutex  sync.Mutex // held during a write
 	stream stream[wire.CallBatch, wire.ReplyBatch]
 	names  handles
-	batch  wire.CallBatch // what is written, and serves again
-	// isClosed says that the stream is gone: what were sent on it would never be answered.
+	batch  wire.CallBatch // reused for each write
+	// isClosed is set when the stream has ended, so that a call sent on it would never be answered.
 	isClosed bool
 }
 
-// sendOne writes a call that is alone from the goroutine of its caller, which saves waking another one: half of the cost of a call
-// when there is one at a time. It reports whether it did.
+// sendOne writes the only pending call from its caller's goroutine, and reports whether it did. With one call at a
+// time, waking the writer would be half of a call's cost.
 func (s *sender) sendOne(asked *call) bool {
 	if len(asked.payload) > aloneSizeMax || !s.mutex.TryLock() {
 		return false
@@ -41,7 +42,7 @@ func (s *sender) close() {
 	s.isClosed = true
 }
 
-// run writes what gathers, until the context ends.
+// run writes queued calls until the context ends.
 func (s *sender) run(ctx context.Context) {
 	for {
 		for s.sendNext() {
@@ -60,8 +61,8 @@ func (s *sender) sendNext() bool {
 	return s.sendBatch(batchCallsMax)
 }
 
-// sendBatch writes the next batch, and reports whether it did. Only now is it taken: what gathers while one is written goes out
-// together. The reader of the stream hears of a failure.
+// sendBatch writes the next batch, and reports whether it did. The batch is built as late as possible, so that calls
+// made during a write share the next one. The stream's reader reports failures.
 func (s *sender) sendBatch(callsMax int) bool {
 	defer reuse(&s.batch)
 	return s.calls.takeBatch(&s.batch, &s.names, callsMax) && s.stream.send(&s.batch) == nil

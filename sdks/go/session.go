@@ -7,8 +7,8 @@ import (
 	"sync"
 )
 
-// Session is what a client has seen and done, to be continued at any node: a read in it shows at least what had been answered in it
-// when the read began. Its zero value is a new one.
+// Session gives a client read-your-writes and monotonic reads across nodes. A read sees the results of all calls in the
+// session that had finished when it started. The zero value is an empty session.
 type Session struct {
 	mutex sync.Mutex
 	known map[string][]string // tokens by system
@@ -23,8 +23,8 @@ func (s *Session) tokens(system string) []string {
 	return slices.Clone(s.known[system])
 }
 
-// saw takes the token of an answer, SHARD-DISK.REST. It replaces those of its shard and disk that were there when the call began;
-// and those of other disks, if the call has waited for them.
+// saw records a response's token, SHARD-DISK.REST. It replaces the tokens of the same shard and disk that the session
+// had when the call began, and also those of the shard's other disks if the call waited for them.
 func (s *Session) saw(system, token string, before []string, hasAwaited bool) {
 	if s == nil || token == "" {
 		return
@@ -40,7 +40,7 @@ func (s *Session) saw(system, token string, before []string, hasAwaited bool) {
 	s.known[system] = append(kept, token)
 }
 
-// failed takes the token of a call of which nobody knows what became, and gives its error back.
+// failed records the token of an error with an unknown outcome, and returns the error.
 func (s *Session) failed(system string, err error) error {
 	var known *Error
 	if errors.As(err, &known) {

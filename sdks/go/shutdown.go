@@ -79,7 +79,7 @@ func (h *Host) LeaveOnSignal(drainTimeout time.Duration) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), returnTime)
 	defer cancel()
-	_ = h.drain(ctx, 0) // to end handlers that outlast the timeout is what was asked for
+	_ = h.drain(ctx, 0) // an error only means that handlers outlasted the timeout
 	return nil
 }
 

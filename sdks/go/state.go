@@ -7,12 +7,12 @@ import (
 	"example.com/crdtmesh/internal/wire"
 )
 
-// Entry is one replicated state, as the node that was asked holds it.
+// Entry is one replicated state, as the queried node holds it.
 type Entry struct {
 	// Type is "ORSet", "PNCounter", ...
 	Type string
-	// Value is what the state reads as: nil, bool, int64, *big.Int, float64, string, []byte, []any or map[string]any. [As] makes a
-	// type of yours of it.
+	// Value is nil, bool, int64, *big.Int, float64, string, []byte, []any or map[string]any. [As] converts it to your
+	// own type.
 	Value any
 }
 
@@ -22,15 +22,15 @@ type Operation struct {
 	arguments []any
 }
 
-// Op is an operation such as Op("add", "milk"); docs/reference/types has those of each type.
+// Op returns an operation such as Op("add", "milk"). docs/reference/types lists the operations of each type.
 func Op(name string, arguments ...any) Operation { return Operation{name, arguments} }
 
-// Key names an entry of a system; that of an actor's state is the actor's name.
+// Key names an entry of a system. The key of an actor's state is the actor's name.
 type Key struct {
 	mesh   *Mesh
 	system string
 	key    string
-	node   *connection // that agreed values are written at; nil for the one that the client is connected to
+	node   *connection // the node for linearizable writes; nil for the connected node
 }
 
 // State names an entry.
@@ -55,7 +55,7 @@ type StateOption func(*stateTerms)
 // In makes the call a part of a session.
 func In(session *Session) StateOption { return func(t *stateTerms) { t.session = session } }
 
-// Once makes a retry of an update safe: what was done under an id is not done again. Retry at the same node, within ten minutes.
+// Once sets an idempotency key for an update. A retry at the same node within ten minutes is not applied again.
 func Once(operationID string) StateOption {
 	return func(t *stateTerms) { t.operationID = operationID }
 }
@@ -63,7 +63,7 @@ func Once(operationID string) StateOption {
 // AtMajority reads from a majority of the nodes, or waits until a majority has the update on disk.
 func AtMajority() StateOption { return func(t *stateTerms) { t.level = wire.Level_LEVEL_MAJORITY } }
 
-// For lets the entry live for so long from now, or longer if it does already; 0: it does not expire.
+// For sets the entry's time to live, which never shortens a later expiry. 0 removes the expiry.
 func For(ttl time.Duration) StateOption {
 	milliseconds := uint64(max(ttl, 0).Milliseconds())
 	return func(t *stateTerms) { t.ttl = &milliseconds }
@@ -82,10 +82,11 @@ func ask[Q, A any](ctx context.Context, mesh *Mesh, method string, request *Q) (
 	return askAt[Q, A](ctx, mesh, nil, method, request)
 }
 
-// leavingPause is how long the stream to a node that shuts down may take to go on to the next one.
+// leavingPause is the time that the client gets to fail over from a draining node before a unary call is retried.
 const leavingPause = 20 * time.Millisecond
 
-// askAt makes a unary call at a node; nil for the one that is connected. What that refuses since it shuts down goes to the next one.
+// askAt makes a unary call at a node. If node is nil, it uses the connected node, and retries at the next node if a
+// draining node rejects the call.
 func askAt[Q, A any](ctx context.Context, mesh *Mesh, node *connection, method string, request *Q) (*A, error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
@@ -112,7 +113,8 @@ func askAt[Q, A any](ctx context.Context, mesh *Mesh, node *connection, method s
 	}
 }
 
-// Get reads the entry; nil if there is none. The type may be "" at the node's own level when only one exists under the key.
+// Get reads the entry, and returns nil if it does not exist. Without [AtMajority], the type may be "" if the key has
+// only one type.
 func (k Key) Get(ctx context.Context, typeName string, options ...StateOption) (*Entry, error) {
 	chosen := termsOf(options)
 	before := chosen.session.tokens(k.system)
@@ -129,7 +131,7 @@ func (k Key) Get(ctx context.Context, typeName string, options ...StateOption) (
 	return entryOf(found.GetValue()), nil
 }
 
-// Update does operations on the entry as one event: all take effect, or none. It returns what the entry reads as afterwards.
+// Update applies operations to the entry atomically, and returns its new value.
 func (k Key) Update(ctx context.Context, typeName string, operations []Operation, options ...StateOption) (*Entry, error) {
 	chosen := termsOf(options)
 	mutations := &wire.Mutations{}
@@ -156,7 +158,7 @@ func (k Key) Update(ctx context.Context, typeName string, operations []Operation
 	return entryOf(found.GetValue()), nil
 }
 
-// Delete removes the entry, as far as the node has seen it, and reports whether there was one. What others do at the same time survives.
+// Delete removes the entry, and reports whether it existed. Concurrent changes survive.
 func (k Key) Delete(ctx context.Context, typeName string, options ...StateOption) (bool, error) {
 	chosen := termsOf(options)
 	before := chosen.session.tokens(k.system)

@@ -10,24 +10,24 @@ import (
 	"example.com/crdtmesh/internal/wire"
 )
 
-// State is what a handler gets of its actor: *[Counter], *[GrowingCounter], *[Set], *[Register], *[Map], *[Flag], *[Opaque] or
-// *[None]. It reads as it was when the turn began, with what the turn has changed. What a turn does counts when its handler
-// returns without an error; else it leaves nothing.
+// State is the actor's state as a handler gets it: *[Counter], *[GrowingCounter], *[Set], *[Register], *[Map], *[Flag],
+// *[Opaque] or *[None]. It shows the state at the start of the turn plus the turn's own changes. These are committed if
+// the handler returns no error, and otherwise rolled back.
 type State interface {
-	// typeName is that of the data type; "" for none.
+	// typeName returns the name of the data type, or "" if the state is not a CRDT.
 	typeName() string
-	// load takes a whole state over; nil for one that nobody has changed.
+	// load loads a full state; nil is the initial state.
 	load(value *wire.Data) error
-	// change takes over what others did to a set.
+	// change applies other writers' changes to a set.
 	change(added, removed []*wire.Data) error
-	// done is what the turn did, as a serialized Mutations.
+	// done returns the turn's operations as a serialized Mutations message.
 	done() []byte
 	// commit makes the turn's changes the state, rollBack undoes them.
 	commit()
 	rollBack()
 }
 
-// turn records what a handler does. It is the part that all replicated states share.
+// turn records a handler's operations. All replicated states embed it.
 type turn struct {
 	mutations []byte
 }
@@ -56,20 +56,20 @@ func (t *turn) change(added, removed []*wire.Data) error {
 	return fmt.Errorf("expected a whole state, got %d changed elements", len(added)+len(removed))
 }
 
-// scalar is a state that is one value, kept as it was before the turn, too.
+// scalar is a state with one value. It keeps the value from before the turn, in order to roll back.
 type scalar[T any] struct {
 	turn
 	value, before T
 }
 
-// Value is what the state reads as, with what this turn has changed.
+// Value returns the current value, including this turn's changes.
 func (s *scalar[T]) Value() T { return s.value }
 
 func (s *scalar[T]) settle(value T) { s.value, s.before, s.mutations = value, value, nil }
 func (s *scalar[T]) commit()        { s.settle(s.value) }
 func (s *scalar[T]) rollBack()      { s.settle(s.before) }
 
-// Counter is the state of a [PNCounter]: it goes up and down on all nodes at once, and every increment and decrement counts.
+// Counter is the state of a [PNCounter]. Any node can increment and decrement it, and no update is lost.
 type Counter struct{ scalar[int64] }
 
 // PNCounter makes the state of an actor a counter that goes up and down.
@@ -91,7 +91,7 @@ func (c *Counter) Decrement(amount int64) {
 	c.add("decrement", amount, -amount)
 }
 
-// Reset sets the count to zero, as far as this node has seen it. An update concurrent with it survives.
+// Reset resets the count to zero. Concurrent updates survive.
 func (c *Counter) Reset() { resetCount(&c.scalar) }
 
 func (c *Counter) add(name string, amount, change int64) {
@@ -111,7 +111,7 @@ func (*GrowingCounter) typeName() string { return "GCounter" }
 
 func (c *GrowingCounter) load(value *wire.Data) error { return loadCount(&c.scalar, value) }
 
-// Increment adds an amount of 0 or more. It panics as that of [Counter] does.
+// Increment adds an amount of 0 or more. It panics as [Counter.Increment] does.
 func (c *GrowingCounter) Increment(amount int64) {
 	requireAmount("Increment", amount, c.value <= math.MaxInt64-max(amount, 0))
 	if amount != 0 {
@@ -120,7 +120,7 @@ func (c *GrowingCounter) Increment(amount int64) {
 	}
 }
 
-// Reset sets the count to zero, as far as this node has seen it. An increment concurrent with it survives.
+// Reset resets the count to zero. Concurrent increments survive.
 func (c *GrowingCounter) Reset() { resetCount(&c.scalar) }
 
 func requireAmount(name string, amount int64, fits bool) {
@@ -148,7 +148,7 @@ func loadCount(count *scalar[int64], value *wire.Data) error {
 // Flag is the state of an [EWFlag].
 type Flag struct{ scalar[bool] }
 
-// EWFlag makes the state of an actor a flag; of concurrent changes an Enable wins.
+// EWFlag makes the state of an actor a flag in which Enable wins over a concurrent Disable.
 func EWFlag() *Flag { return &Flag{} }
 
 func (*Flag) typeName() string { return "EWFlag" }
@@ -158,13 +158,13 @@ func (f *Flag) load(value *wire.Data) error {
 	return nil
 }
 
-// Enable turns the flag on, over what this node has seen.
+// Enable turns the flag on.
 func (f *Flag) Enable() {
 	f.record("enable")
 	f.value = true
 }
 
-// Disable turns the flag off, over what this node has seen.
+// Disable turns the flag off. A concurrent Enable wins.
 func (f *Flag) Disable() {
 	f.record("disable")
 	f.value = false
@@ -173,7 +173,7 @@ func (f *Flag) Disable() {
 // Register is the state of an [LWWRegister].
 type Register[T any] struct{ scalar[*wire.Data] }
 
-// LWWRegister makes the state of an actor one value; of concurrent writes the later one holds.
+// LWWRegister makes the state of an actor a single value. If it is written concurrently, the later write wins.
 func LWWRegister[T any]() *Register[T] { return &Register[T]{} }
 
 func (*Register[T]) typeName() string { return "LWWRegister" }
@@ -183,11 +183,11 @@ func (r *Register[T]) load(value *wire.Data) error {
 	return nil
 }
 
-// Value is the value, with what this turn has set; the zero value of a register that was never set, or cleared. It panics, which
-// ends the turn, when the value is no T.
+// Value returns the current value, or the zero value if the register was never set or was cleared. It panics, which
+// fails the turn, if the value is not a T.
 func (r *Register[T]) Value() T { return mustRead[T](r.value) }
 
-// Set writes a value over all that this node has seen. It panics when the mesh can't hold it.
+// Set writes a value. It panics if the mesh can't hold the value.
 func (r *Register[T]) Set(value T) {
 	data := mustHold(value)
 	r.record("set", data)
@@ -200,7 +200,7 @@ func (r *Register[T]) Clear() {
 	r.value = nil
 }
 
-// None is the state of an actor that has none.
+// None is the state of a stateless actor.
 type None struct{ turn }
 
 // Stateless says that an actor has no state.

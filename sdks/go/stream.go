@@ -19,17 +19,17 @@ import (
 // stream carries messages both ways. One goroutine sends, one receives.
 type stream[Q, A any] interface {
 	send(message *Q) error
-	// receive gives the next message, which is good until the one after it is asked for.
+	// receive returns the next message, which is valid until the next call of receive.
 	receive() (*A, error)
-	// endSending says that no message follows.
+	// endSending half-closes the stream.
 	endSending() error
 }
 
-// bufferKeptMax is the largest buffer that is kept: what one large message took is given back.
+// bufferKeptMax is the largest buffer that is reused, so that one large message does not pin memory.
 const bufferKeptMax = 1 << 20
 
-// openStream calls a method with streams both ways, which ends with its context. On the node's own machine the messages go past
-// gRPC, which costs both ends a tenth; proto/crdtmesh/v1/shortcuts.proto says how.
+// openStream opens a bidirectional stream, which ends with its context. On the node's own machine, the messages bypass
+// gRPC at a tenth of the cost; see proto/crdtmesh/v1/shortcuts.proto.
 func openStream[Q, A any](ctx context.Context, c *connection, method string) (stream[Q, A], error) {
 	key, socket, err := c.shortcut(ctx)
 	if err != nil {
@@ -41,7 +41,7 @@ func openStream[Q, A any](ctx context.Context, c *connection, method string) (st
 		call.RequestHeader().Set("crdtmesh-shortcut", key)
 		context.AfterFunc(ctx, func() { _ = socket.Close() })
 	}
-	if err := call.Send(nil); err != nil { // the headers alone
+	if err := call.Send(nil); err != nil { // sends only the headers
 		if socket != nil {
 			_ = socket.Close()
 		}
@@ -67,19 +67,19 @@ func (s remoteStream[Q, A]) send(message *Q) error { return s.call.Send(message)
 func (s remoteStream[Q, A]) receive() (*A, error)  { return s.call.Receive() }
 func (s remoteStream[Q, A]) endSending() error     { return s.call.CloseRequest() }
 
-// localStream has its messages on a Unix socket, each behind its length in four bytes.
+// localStream carries its messages on a Unix socket, each prefixed with its length in four bytes.
 type localStream[Q, A any] struct {
 	socket *net.UnixConn
 	reader *bufio.Reader
 
-	toSend, received []byte // buffers that serve again
-	message          A      // the one that was received last
+	toSend, received []byte // reused buffers
+	message          A      // the last message received
 
 	ended chan struct{} // closed when the call has ended
 	end   error         // how it ended
 }
 
-// lastMessages is how long what the node wrote before the end of a call may take to be read.
+// lastMessages is the time allowed for reading the messages that the node wrote before the call ended.
 const lastMessages = time.Second
 
 func (s *localStream[Q, A]) send(message *Q) error {
@@ -125,7 +125,8 @@ func readFrame(reader io.Reader, buffer []byte) ([]byte, error) {
 	return data, err
 }
 
-// shortcut connects to the node's socket for one stream; without one the stream stays with gRPC. An error says that there is no node.
+// shortcut connects to the node's Unix socket for one stream. It returns no socket if the stream must use gRPC, and an
+// error if the node is unreachable.
 func (c *connection) shortcut(ctx context.Context) (string, *net.UnixConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
@@ -138,7 +139,7 @@ func (c *connection) shortcut(ctx context.Context) (string, *net.UnixConn, error
 	}
 	found, err := (&net.Dialer{}).DialContext(ctx, "unix", offer.GetPath())
 	if err != nil {
-		return "", nil, nil // another machine's path, or another container's
+		return "", nil, nil // the path belongs to another machine or container
 	}
 	socket := found.(*net.UnixConn)
 	key := offer.GetKey()
@@ -147,7 +148,7 @@ func (c *connection) shortcut(ctx context.Context) (string, *net.UnixConn, error
 	if _, err = socket.Write(frame); err == nil {
 		_, err = readFrame(socket, nil)
 	}
-	if !stop() || err != nil { // another node's socket under the same path
+	if !stop() || err != nil { // another node listens at the same path
 		_ = socket.Close()
 		return "", nil, nil
 	}

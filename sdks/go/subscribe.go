@@ -13,20 +13,20 @@ import (
 	"example.com/crdtmesh/internal/wire"
 )
 
-// Message is what an actor has broadcast; see [Subscribe].
+// Message is a message on a topic; see [Subscribe].
 type Message[T any] struct {
 	Value T
-	// Publisher is the actor.
+	// Publisher is the actor that published the message.
 	Publisher Actor
 	// Lagged is how many messages before this one were missed, since the reader was too slow.
 	Lagged uint64
 }
 
-// Subscribe yields the messages that actors broadcast on a topic from here on, until the context ends:
+// Subscribe yields the messages that actors broadcast on a topic after this call, until the context ends:
 //
 //	for message, err := range crdtmesh.Subscribe[Cart](ctx, mesh, "shop", "sold") { ... }
 //
-// Each comes at most once; what is broadcast while there is no connection is missed. A value that is no T comes as an error.
+// Delivery is at most once: messages are missed while there is no connection. A value that is not a T yields an error.
 func Subscribe[T any](ctx context.Context, mesh *Mesh, system, topic string) iter.Seq2[Message[T], error] {
 	return func(yield func(Message[T], error) bool) {
 		request := &wire.SubscribeRequest{System: system, Topic: topic}
@@ -44,8 +44,8 @@ func Subscribe[T any](ctx context.Context, mesh *Mesh, system, topic string) ite
 	}
 }
 
-// Publish sends a message to all that listen to a topic. A kept one waits for actors and named subscriptions that are away, and is on
-// disk when this returns.
+// Publish sends a message to all subscribers of a topic. With keep, the message is durable: it is on disk when Publish
+// returns, and waits for actors and named subscriptions that are offline.
 func (m *Mesh) Publish(ctx context.Context, system, topic string, message any, keep bool) error {
 	value, err := anyOf(message)
 	if err != nil {
@@ -72,18 +72,18 @@ func (m *Mesh) Unsubscribe(ctx context.Context, system, topic, name string) (boo
 	return found.GetFound(), err
 }
 
-// KeptMessage is a message of a named subscription. It comes again until it is accepted, within ten minutes each time.
+// KeptMessage is a message of a named subscription. It is redelivered unless it is accepted within ten minutes.
 type KeptMessage[T any] struct {
 	Value T
-	// Publisher is the actor; its zero value for a client.
+	// Publisher is the actor that published the message, or the zero value for a client.
 	Publisher Actor
-	// OperationID is the same when the message comes again.
+	// OperationID stays the same when the message is redelivered.
 	OperationID string
 	take        func(*wire.Taken)
 	id          uint64
 }
 
-// Accept tells the node that the message was taken. The answer is for its publisher, if that asked for answers; nil for none.
+// Accept acknowledges the message. The answer (nil for none) goes to the publisher's reply action, if it named one.
 func (k KeptMessage[T]) Accept(answer any) error {
 	value, err := anyOf(answer)
 	if err == nil {
@@ -92,7 +92,7 @@ func (k KeptMessage[T]) Accept(answer any) error {
 	return err
 }
 
-// Reject has the message come again, after 1, 2, 4 and so on seconds; after eight times it is given up.
+// Reject asks for redelivery, after 1, 2, 4 and so on seconds. After eight redeliveries the message is a dead letter.
 func (k KeptMessage[T]) Reject(reason string) { k.take(&wire.Taken{Id: k.id, Rejected: &reason}) }
 
 // Consume yields the messages of a named subscription, until the context ends:
@@ -133,7 +133,7 @@ func consume[T any](ctx context.Context, mesh *Mesh, first *wire.ConsumeBatch) i
 					}
 				}
 			}()
-			take := func(taken *wire.Taken) { // if the stream has ended the message comes again
+			take := func(taken *wire.Taken) { // if the stream has ended, the message is redelivered
 				mutex.Lock()
 				defer mutex.Unlock()
 				delete(unanswered, taken.GetId())
@@ -169,7 +169,8 @@ func consume[T any](ctx context.Context, mesh *Mesh, first *wire.ConsumeBatch) i
 	}
 }
 
-// follow reads the messages of a call until take wants no more, which gives nil. It goes on when its node is back, or at the next.
+// follow passes the messages of a streaming call to take, and returns nil when take returns false. It reopens the call
+// after transient errors.
 func follow[Q, A any](ctx context.Context, mesh *Mesh, method string, request *Q, take func(*A) bool) error {
 	return again(ctx, mesh, func(ctx context.Context, node *connection, reached func()) error {
 		return followAt(ctx, node, method, request, func(message *A) bool {
@@ -179,7 +180,7 @@ func follow[Q, A any](ctx context.Context, mesh *Mesh, method string, request *Q
 	})
 }
 
-// again calls a node, and calls again when that one is back, or the next, until the call ends well or another try would not help.
+// again runs call at the connected node, and repeats it until it succeeds or fails with an error that is not transient.
 func again(ctx context.Context, mesh *Mesh, call func(ctx context.Context, node *connection, reached func()) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

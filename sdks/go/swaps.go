@@ -6,20 +6,20 @@ import (
 	"example.com/crdtmesh/internal/wire"
 )
 
-// Swapped says what became of a write of an agreed value.
+// Swapped is the result of a write to a linearizable register.
 type Swapped struct {
-	// Applied is false when something else stood there than was expected.
+	// Applied is false if the current value was not the expected value.
 	Applied bool
-	// Value is what stands there now, nil for nothing.
+	// Value is the current value; nil for none.
 	Value any
-	// Previous is what the write took the place of; nil for nothing, and in the answer to a repeat under an operation id.
+	// Previous is the value before the write; nil if there was none, and in the result of a deduplicated retry.
 	Previous any
-	// Version is that of the value that stands there now. It grows with each write, also after a removal.
+	// Version is the version of the current value. It grows with each write, even across deletion.
 	Version uint64
 }
 
-// CompareAndSet writes a value that a majority of the nodes agrees on, if what stands there is what is expected; nil stands for
-// nothing. The entry is an LWWRegister. Of the options [In], [Once] and [For] have a meaning; a retry may go to any node.
+// CompareAndSet writes a linearizable register if it has the expected value; nil means no value. The entry is an
+// LWWRegister, and each write needs a majority. The options [In], [Once] and [For] apply. A retry may go to any node.
 func (k Key) CompareAndSet(ctx context.Context, expected, value any, options ...StateOption) (*Swapped, error) {
 	known, err := toData(expected, 0)
 	if err != nil {
@@ -35,7 +35,7 @@ func (k Key) CompareAndSet(ctx context.Context, expected, value any, options ...
 	})
 }
 
-// Swap writes a value as CompareAndSet does, whatever stands there.
+// Swap is like CompareAndSet, but replaces any current value.
 func (k Key) Swap(ctx context.Context, value any, options ...StateOption) (*Swapped, error) {
 	next, err := toData(value, 0)
 	if err != nil {

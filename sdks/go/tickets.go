@@ -7,17 +7,18 @@ import (
 	"example.com/crdtmesh/internal/wire"
 )
 
-// TicketTerms say what a ticket lets its holder do.
+// TicketTerms are the permissions of an access ticket.
 type TicketTerms struct {
 	// Keys are patterns of SYSTEM/KEY, such as "shop/*". The key of an actor is its name, that of an instance TEMPLATE/NAME.
 	Keys []string
-	// Call, Read and Write let it call these actors, and read and write their states.
+	// Call, Read and Write allow calling these actors, and reading and writing their states.
 	Call, Read, Write bool
-	// TTL is how long it is good: five minutes if 0, an hour at most, since nobody can take it back.
+	// TTL is the ticket's lifetime: five minutes if 0, and at most an hour because it cannot be revoked.
 	TTL time.Duration
 }
 
-// Ticket makes a ticket for a web page, which every node takes as a bearer token. It allows nothing that this client may not do.
+// Ticket issues an access ticket for a browser client, which every node accepts as a bearer token. It cannot grant more
+// than this client's own permissions.
 func (m *Mesh) Ticket(ctx context.Context, terms TicketTerms) (string, error) {
 	if terms.TTL < 0 {
 		return "", notApplied("invalid_request", "expected a time to live of 0 or more, got %v", terms.TTL)

@@ -9,26 +9,27 @@ import (
 	"example.com/crdtmesh/internal/wire"
 )
 
-// effectsMax bounds the effects of one turn: each becomes a call of its own in a mailbox, which holds as many.
+// effectsMax limits the effects of one turn to the capacity of a mailbox, because each effect becomes a call.
 const effectsMax = 1024
 
-// Turn is one run of a handler: who called, and what is to be done behind it. What a handler asks for here begins when its turn is
-// on disk, and not at all when the handler fails. A method panics, which ends the turn, when the mesh can't carry what it is given.
+// Turn is one run of a handler. It identifies the caller, and collects the effects that the handler requests. Effects
+// start when the turn is on disk, and never if the handler fails. Its methods panic, which fails the turn, if an
+// argument is invalid or can't be encoded.
 type Turn struct {
 	self     Actor
 	caller   Actor
 	metadata map[string]string
 	workflow *wire.Workflow
-	// Of the broadcast: whether it is kept, and the action that is told of answers.
+	// For the broadcast: whether it is durable, its reply action, and its message ID.
 	keeps              bool
 	answers, messageID string
-	tell               func(float64, string) // of a job; nil for other calls
+	tell               func(float64, string) // reports a job's progress; nil for other calls
 	shutdown           <-chan struct{}
 }
 
 type turnKey struct{}
 
-// TurnOf is the turn of a handler, by the context that the handler got; nil for any other context.
+// TurnOf returns the turn that belongs to a handler's context, or nil for any other context.
 func TurnOf(ctx context.Context) *Turn {
 	found, _ := ctx.Value(turnKey{}).(*Turn)
 	return found
@@ -37,24 +38,24 @@ func TurnOf(ctx context.Context) *Turn {
 // Self is the actor that runs.
 func (t *Turn) Self() Actor { return t.self }
 
-// Caller is the actor that called, and whether one did.
+// Caller returns the calling actor, and whether the caller is an actor.
 func (t *Turn) Caller() (Actor, bool) { return t.caller, t.caller.name.name != "" }
 
-// Metadata are the texts that the caller sent along.
+// Metadata returns the metadata that the caller sent.
 func (t *Turn) Metadata() map[string]string { return t.metadata }
 
-// OperationID names what this call is to do, also when it is made again; "" for a call that is not repeated. Pass it on to whoever
-// does a thing once under a name, such as a bank.
+// OperationID returns the call's idempotency key, which is the same in every attempt, or "" if it has none. Pass it on
+// to external services that deduplicate requests, such as a payment provider.
 func (t *Turn) OperationID() string { return t.metadata["crdtmesh.operation"] }
 
-// MessageID says which message was answered, in an action that is told of answers: what [WithMessageID] has called it.
+// MessageID returns, in a reply action, the [WithMessageID] of the message that the reply belongs to.
 func (t *Turn) MessageID() string { return t.metadata["crdtmesh.message"] }
 
-// Actor names another actor of the same system: for the methods here, or to wait for its answer by [Call].
+// Actor names another actor of the same system, for the methods of Turn or for [Call].
 func (t *Turn) Actor(name string) Actor { return t.self.mesh.Actor(t.self.name.system, name) }
 
-// Effect calls an actor when this turn has had its effect. Nobody waits for the answer. With [After] or [AtTime] the call is made
-// later, and outlives nodes and restarts.
+// Effect requests a one-way call, which starts after this turn is committed. With [After] or [AtTime], the call is
+// durable and survives restarts and node failures.
 func (t *Turn) Effect(actor Actor, action string, argument any, options ...CallOption) {
 	request, err := actor.invocation(action, argument, options)
 	if err != nil {
@@ -74,19 +75,20 @@ func (t *Turn) CancelCall(id string) { t.Effect(t.self, "crdtmesh.cancel-call", 
 // BroadcastOption is an option of [Turn.Broadcast].
 type BroadcastOption func(*Turn)
 
-// Keep has a message wait for actors and named subscriptions that are away, and come again to each until that one has taken it.
+// Keep makes a message durable: it waits for actors and named subscriptions that are offline, and is redelivered until
+// each has accepted it.
 func Keep() BroadcastOption { return func(t *Turn) { t.keeps = true } }
 
-// KeepForAnswers is [Keep], and an action of this actor is called with what each listener answers: [Turn.Caller] is the listener, and
-// the metadata crdtmesh.failure says why it was given up.
+// KeepForAnswers is like [Keep], and names a reply action of this actor, which is called with each subscriber's result.
+// There, [Turn.Caller] is the subscriber, and the metadata crdtmesh.failure says why the message became a dead letter.
 func KeepForAnswers(action string) BroadcastOption {
 	return func(t *Turn) { t.keeps, t.answers = true, action }
 }
 
-// WithMessageID names a message for the action of [KeepForAnswers], such as by the number of an order.
+// WithMessageID identifies a message to the reply action of [KeepForAnswers], for example by an order number.
 func WithMessageID(id string) BroadcastOption { return func(t *Turn) { t.messageID = id } }
 
-// Broadcast sends a message to all that listen to a topic of this system, when this turn has had its effect; one for each turn.
+// Broadcast publishes a message to a topic of this system after this turn is committed. A turn can publish one message.
 func (t *Turn) Broadcast(topic string, message any, options ...BroadcastOption) {
 	if topic == "" || t.asked().Broadcast != nil {
 		panic(fmt.Sprintf("expected one broadcast a turn, with a topic, got %.64q; use effects for more", topic))
@@ -110,13 +112,14 @@ func (t *Turn) Broadcast(topic string, message any, options ...BroadcastOption) 
 	}
 }
 
-// Pipe hands what this handler returns to another actor of the system, whose answer the caller gets.
+// Pipe passes this handler's result to another actor of the system, whose result goes to the caller.
 func (t *Turn) Pipe(to Actor, action string) {
 	t.checkTarget(to, action)
 	t.workflow.Routing = &wire.Workflow_Pipe{Pipe: &wire.Pipe{Actor: to.name.name, ActionName: action, RegisterRef: to.name.parent}}
 }
 
-// Forward hands this call, with its argument as it came, to another actor of the system, whose answer the caller gets.
+// Forward forwards this call with its original argument to another actor of the system, whose result goes to the
+// caller.
 func (t *Turn) Forward(to Actor, action string) {
 	t.checkTarget(to, action)
 	t.workflow.Routing = &wire.Workflow_Forward{Forward: &wire.Forward{Actor: to.name.name, ActionName: action, RegisterRef: to.name.parent}}
@@ -136,7 +139,7 @@ func (t *Turn) asked() *wire.Workflow {
 	return t.workflow
 }
 
-// anyOf is the message of an argument; nil for none.
+// anyOf encodes an argument as an Any, or returns nil if there is no argument.
 func anyOf(value any) (*anypb.Any, error) {
 	typeURL, payload, err := encodePayload(value)
 	if typeURL == "" || err != nil {

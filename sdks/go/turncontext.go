@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// turnContext is the context of a handler. Few handlers wait for anything, so what waiting takes, a timer and a channel, is made
-// when it is asked for: a timer for each turn would wake a thread each time.
+// turnContext is the context of a handler. Its timer and channel are created on first use, because few handlers wait,
+// and a timer for each turn would wake a thread each time.
 type turnContext struct {
 	Turn
-	life     context.Context // of the stream
+	life     context.Context // the stream's context
 	deadline time.Time       // zero for none
 
 	mutex   sync.Mutex
@@ -46,7 +46,7 @@ func (c *turnContext) made() context.Context {
 	return c.context
 }
 
-// end says that nobody waits for the turn any longer.
+// end cancels the context.
 func (c *turnContext) end() {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
@@ -56,7 +56,7 @@ func (c *turnContext) end() {
 	}
 }
 
-// hasEnded is what Err tells, without making a context.
+// hasEnded reports whether Err would return an error, without creating the inner context.
 func (c *turnContext) hasEnded() bool {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()

@@ -12,24 +12,24 @@ import (
 	"example.com/crdtmesh/internal/wire"
 )
 
-// turnsMax bounds the turns that are taken and not yet answered; beyond it the stream is not read. A node sends fewer.
+// turnsMax limits the unanswered turns; at the limit, the stream is not read. A correct node sends fewer.
 const turnsMax = 16_384
 
-// turns runs the turns of one host stream: those of one actor one after the other, different actors at once.
+// turns runs the turns of one host stream, sequentially per actor and concurrently across actors.
 type turns struct {
 	host    *Host
 	stream  stream[wire.HostBatch, wire.TurnBatch]
 	life    context.Context
 	answers answers
 	sending sync.Mutex     // held while answers are written
-	open    sync.WaitGroup // turns taken and not yet answered
-	room    chan struct{}  // has an item for each of them
-	busy    chan *cell     // actors with something to do, for goroutines that wait
-	idle    atomic.Int32   // how many wait
+	open    sync.WaitGroup // counts unanswered turns
+	room    chan struct{}  // semaphore with one item per unanswered turn
+	busy    chan *cell     // passes actors with work to idle workers
+	idle    atomic.Int32   // number of idle workers
 
 	shutdown *latch // closed when the host or its node begins to shut down
 
-	// What the node has bound, by its numbers. Only the reader has these.
+	// The names that the node has bound, by handle. Only the reader uses these maps.
 	cells   map[uint32]*cell
 	actions map[uint32]string
 	types   map[uint32]string
@@ -84,7 +84,7 @@ func (t *turns) write(hasLeft <-chan struct{}) {
 		}
 		t.sending.Unlock()
 		if err != nil {
-			return // the reader has the reason, or gets it now
+			return // the reader reports the error
 		}
 		select {
 		case <-t.answers.hasWork:
@@ -121,7 +121,7 @@ func (t *turns) leave() error {
 	return t.stream.send(&wire.HostBatch{Leaving: true})
 }
 
-// send writes the answers that have gathered.
+// send writes the queued answers.
 func (t *turns) send() error {
 	for batch := t.answers.take(nil); batch != nil; batch = t.answers.take(batch) {
 		if err := t.stream.send(batch); err != nil {
@@ -135,7 +135,8 @@ func (t *turns) send() error {
 	return nil
 }
 
-// answered sees to it that the answer of a turn goes out. The only turn there is does it itself, which saves waking a goroutine.
+// answered gets a turn's answer sent. If it is the only open turn, it sends the answer itself, which saves waking the
+// writer.
 func (t *turns) answered() {
 	if len(t.room) == 1 && t.sending.TryLock() {
 		defer t.sending.Unlock()
@@ -145,7 +146,7 @@ func (t *turns) answered() {
 	t.answers.wake()
 }
 
-// end ends our side, and then the host: all turns are answered.
+// end half-closes the stream and then stops the host. All turns must have been answered.
 func (t *turns) end() {
 	if t.stream.endSending() == nil {
 		ended := make(chan struct{})
@@ -162,7 +163,7 @@ func (t *turns) end() {
 	t.host.stop()
 }
 
-// take works a message off: bindings, releases, states, turns, cancellations.
+// take processes a batch: bindings, releases, states, turns and cancellations.
 func (t *turns) take(batch *wire.TurnBatch) error {
 	if batch.GetShuttingDown() {
 		t.shutdown.close()
@@ -182,7 +183,7 @@ func (t *turns) take(batch *wire.TurnBatch) error {
 	}
 	for _, number := range batch.GetReleased() {
 		if former := t.cells[number]; former != nil {
-			t.cells[number] = newCell(t, former.id) // one that is busy goes on with a turn that the node has given up
+			t.cells[number] = newCell(t, former.id) // a busy cell finishes its abandoned turn separately
 		}
 	}
 	for _, update := range batch.GetStates() {
@@ -192,7 +193,7 @@ func (t *turns) take(batch *wire.TurnBatch) error {
 		}
 		cell.add(task{update: update})
 	}
-	var extras map[uint64]*wire.TurnExtra // what few turns have
+	var extras map[uint64]*wire.TurnExtra // few turns have extras
 	if len(batch.GetExtras()) > 0 {
 		extras = map[uint64]*wire.TurnExtra{}
 	}
@@ -234,12 +235,12 @@ func (t *turns) start(batch *wire.TurnBatch, i int, extra *wire.TurnExtra) error
 	next.context = &turnContext{life: t.life, Turn: Turn{self: mesh.named(cell.id), caller: mesh.named(extra.GetCaller()), metadata: extra.GetMetadata()}}
 	next.context.shutdown = t.shutdown.closed
 	if extra.GetMetadata()[jobMetadata] != "" && cell.definition != nil && !cell.definition.declared.GetSettings().GetStateful() {
-		cell = newCell(t, cell.id) // it may take days, and the others of its actor go on
+		cell = newCell(t, cell.id) // a job may run for days, and must not block its actor
 		next.context.tell = t.progress(next.turn)
 	}
 	if timeoutMs := at(batch.TimeoutMs, i); timeoutMs != 0 {
-		// A little after the caller's deadline: the node tells the caller that the outcome is unknown, and what a handler makes of
-		// its end must not come first.
+		// Slightly after the caller's deadline, so that the node reports an unknown outcome before the handler can fail
+		// because of its context.
 		next.context.deadline = time.Now().Add(time.Duration(timeoutMs)*time.Millisecond + answerGrace)
 	}
 	t.mutex.Lock()
@@ -264,7 +265,7 @@ func (t *turns) forget(next *task) {
 	t.mutex.Unlock()
 }
 
-// at is an item of a column, which is left out when all of it is zero.
+// at returns an item of a column, or the zero value if the column was omitted.
 func at[T any](column []T, i int) T {
 	if i < len(column) {
 		return column[i]

@@ -17,8 +17,8 @@ import (
 // valueDepthMax is the deepest nesting of lists and maps that the mesh holds.
 const valueDepthMax = 28
 
-// toData is the message of a value that states can hold: nil, bool, integers of 64 bits, floats, text, []byte, and slices and
-// maps with text keys of these.
+// toData converts a value to its protobuf message. States can hold nil, bool, 64-bit integers, floats, strings, []byte,
+// and slices and string-keyed maps of these.
 func toData(value any, depth int) (*wire.Data, error) {
 	switch found := value.(type) {
 	case nil:
@@ -84,7 +84,7 @@ func containerToData(value reflect.Value, depth int) (*wire.Data, error) {
 	return &wire.Data{Kind: &wire.Data_Map{Map: &wire.DataMap{Entries: entries}}}, nil
 }
 
-// fromData is the value of a message: nil, bool, int64, *big.Int, float64, string, []byte, []any or map[string]any.
+// fromData converts a protobuf message to nil, bool, int64, *big.Int, float64, string, []byte, []any or map[string]any.
 func fromData(data *wire.Data) any {
 	switch kind := data.GetKind().(type) {
 	case *wire.Data_Boolean:
@@ -117,7 +117,8 @@ func fromData(data *wire.Data) any {
 	return nil
 }
 
-// identity tells values apart as the mesh does: true, 1, 1.0 and "1" are four. Texts have the order of their identities.
+// identity returns a key that distinguishes values as the mesh does: true, 1, 1.0 and "1" all differ. The keys of
+// strings sort like the strings.
 func identity(data *wire.Data) string {
 	if text, isText := data.GetKind().(*wire.Data_Text); isText {
 		return "t" + text.Text

@@ -98,7 +98,7 @@ func TestACopyOfAStateDoesWhatThePythonLibraryDoes(t *testing.T) {
 	}
 }
 
-// run runs a turn, and gives what the node is told.
+// run runs a turn, and returns the mutations that would be sent to the node.
 func run(state State, turn []operation, fails bool) (told []string, isRefused bool) {
 	told = []string{}
 	defer func() {

@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// Version is that of this SDK. It works with nodes of this version and of every later one.
+// Version is the version of this SDK. It works with nodes of this version and all later versions.
 const Version = "0.1.0"
 
-// isOlder compares versions such as "0.10.2"; what is no number counts as 0.
+// isOlder compares versions such as "0.10.2". Parts that are not numbers count as 0.
 func isOlder(version, than string) bool {
 	ours, theirs := strings.Split(version, "."), strings.Split(than, ".")
 	for i := range min(len(ours), len(theirs)) {

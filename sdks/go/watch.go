@@ -9,8 +9,8 @@ import (
 	"example.com/crdtmesh/internal/wire"
 )
 
-// Watch yields the entry as it is, nil if there is none, and again whenever it reads as something else, until the context ends. It
-// goes on when its node is back, or at the next one. A slow reader gets the last value, not each. The type may be "".
+// Watch yields the entry (nil if it does not exist), and again whenever its value changes, until the context ends. It
+// reconnects automatically. A slow reader gets only the latest value. The type may be "".
 func (k Key) Watch(ctx context.Context, typeName string) iter.Seq2[*Entry, error] {
 	return func(yield func(*Entry, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
@@ -35,7 +35,8 @@ func (k Key) Watch(ctx context.Context, typeName string) iter.Seq2[*Entry, error
 	}
 }
 
-// read takes what comes at once: a connection holds thousands of changes before its node notices that nobody reads them.
+// read consumes changes as they arrive, because a connection buffers thousands of them before the node notices a slow
+// reader.
 func (k Key) read(ctx context.Context, typeName string, seen *shown) error {
 	request := &wire.WatchStateRequest{
 		System: k.system, Selection: &wire.WatchStateRequest_Key{Key: k.key}, Type: typeName,
@@ -47,9 +48,9 @@ func (k Key) read(ctx context.Context, typeName string, seen *shown) error {
 	})
 }
 
-// shown is the entry as a watch shows it; a change of a large set or map tells the difference alone.
+// shown is the current value of a watched entry. It is needed because large sets and maps arrive as differences.
 type shown struct {
-	news chan struct{} // has an item when something came since next
+	news chan struct{} // signals that changes have arrived
 
 	mutex  sync.Mutex
 	value  *wire.Value
@@ -84,7 +85,7 @@ func (s *shown) take(message *wire.WatchStateResponse) {
 	}
 }
 
-// next gives the entry, and whether it reads as something else than the last time.
+// next returns the entry, and whether its value differs from the one returned last time.
 func (s *shown) next() (entry *Entry, isOther bool) {
 	s.mutex.Lock()
 	value, hasAny := s.value, s.hasAny

@@ -3,8 +3,8 @@ package crdtmesh
 // idleWorkersMax bounds the goroutines that wait for an actor with something to do.
 const idleWorkersMax = 64
 
-// begin has a goroutine work an actor's queue off: one that waits, or a new one. The stack of a new one grows while a handler runs,
-// which costs as much as the handler.
+// begin hands an actor's queue to an idle worker, or starts a new one. Workers are reused because growing a new
+// goroutine's stack costs as much as a handler.
 func (t *turns) begin(busy *cell) {
 	select {
 	case t.busy <- busy:
@@ -16,7 +16,7 @@ func (t *turns) begin(busy *cell) {
 func (t *turns) workOn(busy *cell) {
 	isDone := false
 	defer func() {
-		if !isDone { // a handler has ended this goroutine
+		if !isDone { // a handler called runtime.Goexit
 			go t.workOn(busy)
 		}
 	}()
@@ -27,7 +27,7 @@ func (t *turns) workOn(busy *cell) {
 	isDone = true
 }
 
-// nextBusy waits for an actor with something to do; nil when there are enough goroutines that do so, or the stream has ended.
+// nextBusy waits for an actor with work. It returns nil if enough workers are idle, or the stream has ended.
 func (t *turns) nextBusy() *cell {
 	defer t.idle.Add(-1)
 	if t.idle.Add(1) > idleWorkersMax {

@@ -1,11 +1,11 @@
-/** What a program hosts. */
+/** Actor definitions for hosts. */
 import { Opaque } from './opaque.js'
 import { type Retry, retryTag } from './retry.js'
 import type { ActionTypes } from './schemas.js'
 import { Replicated } from './states.js'
 import type { Turn } from './turn.js'
 
-/** The state of an actor that has none. */
+/** The state of a stateless actor. */
 export class Stateless {}
 
 export type AnyState = Replicated | Opaque<unknown> | Stateless
@@ -24,38 +24,38 @@ export interface ActorOptions {
   /** Makes it a template, whose instances have names and states of their own. */
   template?: boolean
   /**
-   * Actions that the node calls again and again, without argument, once the actor is active, and after how many seconds
-   * each: `{ tick: 0.5 }`. A call is left out while the one before it is under way.
+   * Actions that the node calls periodically, without an argument, once the actor is active, with their periods in
+   * seconds: `{ tick: 0.5 }`. A call is skipped while the previous call is still running.
    */
   timers?: Record<string, number>
   /**
-   * Actions that are called at the times of a cron expression, once in the mesh, and the zone of whose clock it speaks, UTC
-   * if left out: `{ report: ['0 6 * * *', 'Europe/Berlin'] }`.
+   * Actions that run on a cron schedule, once in the mesh, with an optional time zone (UTC by default): `{ report: ['0
+   * 6 * * *', 'Europe/Berlin'] }`.
    */
   crons?: Record<string, [times: string, zone?: string]>
-  /** Topics, and the action that the messages of each run: `{ sold: 'count' }`; see `Turn.broadcast`. */
+  /** Subscriptions, from topic to action: `{ sold: 'count' }`; see `Turn.broadcast`. */
   listens?: Record<string, string>
-  /** Actions that get kept messages one after the other, those of one node as they were published. */
+  /** Actions that get durable messages one at a time, in the order in which each node published them. */
   inOrder?: string[]
   /** Retry policies, by action: `{ charge: { attempts: 5, backoff: 1, maxBackoff: 300 } }`. */
   retries?: Record<string, Retry>
   /**
-   * What actions take and give, as JSON Schemas: `{ count: { argument: { type: 'integer' } } }`. The mesh's page makes forms
-   * of them, and its OpenAPI document has them.
+   * JSON Schemas of the actions' arguments and results: `{ count: { argument: { type: 'integer' } } }`. The web UI
+   * builds forms from them, and they appear in the OpenAPI document.
    */
   schemas?: Record<string, ActionTypes>
 }
 
-const PERIOD_MS_MAX = 2 ** 31 - 1 // what the wire has room for
+const PERIOD_MS_MAX = 2 ** 31 - 1 // the protocol's limit
 
 /**
  * Defines an actor: `actor('visits', PNCounter, { count(state, n = 1) { state.increment(n); return state.value } })`.
  *
- * Turns of one actor run one after another on each node. A handler may be async; the others of its actor wait for it. One
- * that throws leaves nothing, and its caller gets the words.
+ * On each node, the turns of one actor run one at a time, even if a handler is async. If a handler throws, its turn is
+ * rolled back, and the caller gets the error's message.
  *
- * @param State `PNCounter`, `GCounter`, `ORSet`, `LWWRegister`, `LWWMap`, `EWFlag`, `opaque(...)` or `Stateless`, with the
- *   type of what it holds: `ORSet<string>`.
+ * @param State `PNCounter`, `GCounter`, `ORSet`, `LWWRegister`, `LWWMap`, `EWFlag`, `opaque(...)` or `Stateless`, with
+ *   its element type if it has one: `ORSet<string>`.
  */
 export function actor<S extends AnyState>(
   name: string,

@@ -1,4 +1,4 @@
-/** The turns that are done and not yet told to the node. Those that are made together go out as one message. */
+/** Queues the results of finished turns, and sends those of one tick to the node as one message. */
 import { create, toBinary } from '@bufbuild/protobuf'
 import { Handles } from './handles.js'
 import type { Replicated } from './states.js'
@@ -13,7 +13,7 @@ import {
 import type { ActorState } from './wire/spawn/actors/actor_pb.js'
 import type { Workflow } from './wire/spawn/actors/protocol_pb.js'
 
-/** A node takes messages of 16 MiB, and a larger one would end the stream with all turns on it. */
+/** A node accepts messages up to 16 MiB, and a larger message would end the stream with all its turns. */
 const ANSWER_SIZE_MAX = 8 * 1024 * 1024
 const BATCH_SIZE_MAX = 1024 * 1024
 const FAILURE_CHARS_MAX = 2_000
@@ -22,7 +22,7 @@ const STEP_PERIOD_MS = 250
 const NOTHING = new Uint8Array()
 
 export class Answers {
-  /** Turns taken and not yet answered. */
+  /** The number of unanswered turns. */
   open = 0
   readonly #names = new Handles()
   #batches: HostBatch[] = []
@@ -32,7 +32,7 @@ export class Answers {
 
   constructor(readonly stream: Stream<typeof HostBatchSchema>) {}
 
-  /** Queues an answer; throws for one that no message can carry. */
+  /** Queues an answer. Throws if it is too large. */
   add(
     turn: bigint,
     [typeUrl, payload]: [string, Uint8Array],
@@ -59,7 +59,7 @@ export class Answers {
     batch.bindings.push(...this.#names.take())
   }
 
-  /** Queues the failure of a turn that left nothing. */
+  /** Queues the failure of a turn that was rolled back. */
   fail(turn: bigint, message: string, unknownAction: boolean, refusal = '', isFinal = false): void {
     const text = message.length > FAILURE_CHARS_MAX ? `${message.slice(0, FAILURE_CHARS_MAX)}…` : message
     this.#last(text.length).failures.push(
@@ -67,7 +67,7 @@ export class Answers {
     )
   }
 
-  /** Tells how far a job is, but for steps that come too soon behind another. */
+  /** Returns a function that reports a job's progress. It drops steps within `STEP_PERIOD_MS` of the last one sent. */
   progress(turn: bigint): (fraction: number, text: string) => void {
     let last = Number.NEGATIVE_INFINITY
     return (fraction, text) => {
@@ -95,7 +95,7 @@ export class Answers {
     this.#last(0).leaving = true
   }
 
-  /** No turn comes any more: our side ends behind the last answer. */
+  /** Half-closes the stream after the last answer. Call it when no more turns will arrive. */
   end(): void {
     this.#isEnding = true
     this.#schedule()

@@ -1,4 +1,4 @@
-/** Pauses between attempts: doubling from 50 ms to 2 s, each drawn between half of that and all of it. */
+/** Exponential backoff with jitter: the ceiling doubles from 50 ms to 2 s, and a pause is 50 to 100 % of it. */
 export class Backoff {
   #attempts = 0
 

@@ -1,6 +1,6 @@
 /**
- * The calls of one client: queued, or in flight on its stream. When the stream breaks, those in flight may have happened;
- * the queued ones go out on the next.
+ * A client's queued calls and its calls in flight. If the stream breaks, calls in flight fail with an unknown outcome,
+ * and queued calls are sent on the next stream.
  */
 import { setMaxListeners } from 'node:events'
 import { create } from '@bufbuild/protobuf'
@@ -10,10 +10,10 @@ import { type ActorName, Handles } from './handles.js'
 import { type CallBatch, CallBatchSchema, CallExtraSchema, type ReplyBatch } from './wire/crdtmesh/v1/actors_pb.js'
 import { ErrorCode, Outcome } from './wire/crdtmesh/v1/values_pb.js'
 
-/** How long the node's own word is awaited after a deadline, since it knows the outcome. */
+/** How long after a deadline the client still waits for the node's reply, because the node knows the outcome. */
 const GRACE_MS = 250
 
-/** A node takes messages of 16 MiB, and a larger one would end the stream with all calls on it. */
+/** A node accepts messages up to 16 MiB, and a larger message would end the stream with all its calls. */
 const CALL_SIZE_MAX = 15 * 1024 * 1024
 const BATCH_SIZE_MAX = 1024 * 1024
 const BATCH_CALLS_MAX = 4_096
@@ -32,7 +32,7 @@ interface Pending extends Call {
   id: bigint
   deadline: number
   timer: NodeJS.Timeout
-  /** What listens to the signal. */
+  /** The listener that is registered on `signal`. */
   abort?: () => void
   resolve(answer: [typeUrl: string, payload: Uint8Array]): void
   reject(error: MeshError): void
@@ -45,13 +45,13 @@ export class Calls {
   #lastId = 0n
   #names = new Handles()
   #types = new Map([[0, '']])
-  /** The first call that the node refused since it shuts down; it took none behind it. */
+  /** The id of the first call that the node rejected because it is shutting down. It accepts no higher id. */
   #refusedAt: bigint | undefined
   /** Why there is no stream. */
   #absence: string | undefined = 'not connected yet'
 
   /**
-   * @param hasOther There is another node, for what one refuses.
+   * @param hasOther Whether rejected calls can go to another node.
    * @param onWork Called when there is something to send.
    */
   constructor(
@@ -59,13 +59,13 @@ export class Calls {
     readonly onWork: () => void,
   ) {}
 
-  /** Makes a call; its type URL and payload. Rejects with a MeshError. */
+  /** Makes a call, and resolves to the type URL and payload of its reply. Rejects with a MeshError. */
   do(call: Call): Promise<[string, Uint8Array]> {
     const { system, name, parent } = call.actor
     const names = [system, name, parent, call.action, ...Object.entries(call.metadata).flat()]
     const odd = names.find((text) => typeof text !== 'string')
     if (odd !== undefined) {
-      // Programs without types get here. No message could carry it, nor the other calls beside it.
+      // Only untyped JavaScript gets here. Encoding this call would fail its whole batch.
       return Promise.reject(notApplied('invalid_request', `names and metadata must be strings, got a ${typeof odd}`))
     }
     const size = names.reduce((sum, text) => sum + Buffer.byteLength(text), call.payload.length)
@@ -87,7 +87,7 @@ export class Calls {
       }, timeoutMs)
       if (call.signal) {
         pending.abort = () => giveUp('cancelled')
-        setMaxListeners(0, call.signal) // one for each call under way is no leak
+        setMaxListeners(0, call.signal) // one listener per call in flight is not a leak
         call.signal.addEventListener('abort', pending.abort)
       }
       this.#queue.add(pending)
@@ -95,7 +95,7 @@ export class Calls {
     })
   }
 
-  /** The next message to send; from here on its calls are in flight. */
+  /** Returns the next batch to send, and marks its calls as in flight. */
   takeBatch(): CallBatch | undefined {
     if ((!this.#queue.size && !this.#cancelled.length) || (this.#refusedAt !== undefined && this.hasOther))
       return undefined
@@ -124,7 +124,7 @@ export class Calls {
     return batch
   }
 
-  /** Hands answers to their callers; whether the stream is done with: the node shuts down, and there is another one. */
+  /** Delivers replies to their callers. Returns true if the client should now fail over from a draining node. */
   receive(batch: ReplyBatch): boolean {
     for (const binding of batch.bindings) this.#types.set(binding.handle, binding.target.value as string)
     for (const [index, id] of batch.id.entries()) {
@@ -145,7 +145,7 @@ export class Calls {
     this.#absence = undefined
   }
 
-  /** Fails the calls in flight, but keeps those that the node surely didn't take for the next stream. */
+  /** Fails the calls in flight, but requeues calls that the node cannot have accepted. */
   streamLost(reason: string): void {
     for (const [id, call] of this.#sent) {
       if (this.#refusedAt !== undefined && id > this.#refusedAt) this.#requeue(call)
@@ -158,7 +158,7 @@ export class Calls {
     this.#absence = reason
   }
 
-  /** Fails everything that is left. */
+  /** Fails all remaining calls. */
   close(error: MeshError): void {
     this.streamLost(error.message)
     for (const call of this.#queue) {
@@ -169,7 +169,7 @@ export class Calls {
   }
 
   #end(id: bigint): Pending | undefined {
-    const call = this.#sent.get(id) // else its caller stopped waiting
+    const call = this.#sent.get(id) // undefined if its caller stopped waiting
     this.#sent.delete(id)
     if (call) settle(call)
     return call
@@ -193,7 +193,7 @@ export class Calls {
   }
 }
 
-/** Nobody waits for the call any more. */
+/** Removes a finished call's timer and abort listener. */
 function settle({ timer, signal, abort }: Pending): void {
   clearTimeout(timer)
   if (abort) signal?.removeEventListener('abort', abort)

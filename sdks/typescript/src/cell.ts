@@ -1,4 +1,4 @@
-/** One actor on a host's stream: the copy of its state, and what is to be done with it, in order. */
+/** One actor on a host's stream: the copy of its state, and its queue of turns and state updates. */
 import type { AnyState, Hosted } from './actors.js'
 import type { Answers } from './answers.js'
 import { Refused } from './errors.js'
@@ -40,7 +40,7 @@ export class Cell {
     if (!this.#isBusy) this.#work()
   }
 
-  /** Does what is queued, until nothing is or a turn waits for something. */
+  /** Runs queued tasks until the queue is empty or a turn returns a promise. */
   #work(): void {
     this.#isBusy = true
     for (let next = this.#queue.shift(); next; next = this.#queue.shift()) {
@@ -75,7 +75,7 @@ export class Cell {
     }
   }
 
-  /** Runs a turn; whatever a handler does ends its turn alone. */
+  /** Runs a turn. An error in the handler fails only this turn. */
   #run(task: Task): Promise<void> | undefined {
     const handler = this.hosted && Object.hasOwn(this.hosted.handlers, task.action) && this.hosted.handlers[task.action]
     if (!handler) {
@@ -105,7 +105,7 @@ export class Cell {
     return undefined
   }
 
-  /** A handler went on when its turn had ended, as the rest of a `Promise.all` does of which one has failed. */
+  /** Undoes changes made after a turn had ended, for example by the rest of a rejected `Promise.all`. */
   #undoStray(state: Replicated): void {
     state.rollBack()
     process.emitWarning(`state of ${this.actor.name} was changed outside of a turn, which has no effect`, 'crdtmesh')
@@ -135,7 +135,7 @@ export class Cell {
   }
 }
 
-/** The handler's own words; of what is no error, its text. Whatever was thrown, this doesn't. */
+/** Returns the error message for anything that a handler threw. Never throws. */
 function describe(reason: unknown): string {
   try {
     if (reason instanceof Error) return reason.name === 'Error' && reason.message ? `${reason.message}` : String(reason)
@@ -153,7 +153,7 @@ function stackOf(reason: unknown): string {
   }
 }
 
-/** Also what other libraries than the language's own make, such as a query that runs when it is awaited. */
+/** Accepts any thenable, such as a library's query object that runs when it is awaited. */
 function isAwaited(result: unknown): result is PromiseLike<unknown> {
   return typeof (result as PromiseLike<unknown> | undefined)?.then === 'function'
 }

@@ -1,4 +1,4 @@
-/** Replicated sets and maps. A turn undoes what it changed entry by entry, so it costs what it changes. */
+/** Replicated sets and maps. An undo log makes the cost of a turn depend only on its changes. */
 import { Replicated } from './states.js'
 import { identity, type Value } from './values.js'
 
@@ -11,7 +11,7 @@ abstract class Entries<T> extends Replicated {
     return this.now.size
   }
 
-  /** Takes everything out that this node has seen. */
+  /** Removes all elements or keys that this node has seen. */
   clear(): void {
     if (!this.now.size) return
     this.record('clear')
@@ -42,7 +42,7 @@ abstract class Entries<T> extends Replicated {
   }
 }
 
-/** A set; adding an element wins over every removal that had not seen it. */
+/** A set in which an add wins over concurrent removals. */
 export class ORSet<T extends Value = Value> extends Entries<T> implements Iterable<T> {
   readonly typeName = 'ORSet'
 
@@ -58,13 +58,13 @@ export class ORSet<T extends Value = Value> extends Entries<T> implements Iterab
     return this.now.has(identity(element))
   }
 
-  /** Puts an element in. Adding one that is there counts too: it then survives removals that have not seen this add. */
+  /** Adds an element. Adding an element that is already present makes it survive concurrent removals. */
   add(element: T): void {
     this.record('add', element)
     this.keep(identity(element), element)
   }
 
-  /** Takes an element out; whether it was there. */
+  /** Removes an element, and returns whether it was present. */
   remove(element: T): boolean {
     const key = identity(element)
     const isThere = this.now.has(key)
@@ -86,7 +86,7 @@ export class ORSet<T extends Value = Value> extends Entries<T> implements Iterab
   }
 }
 
-/** A map from text to values; of concurrent writes of a key the later one holds. */
+/** A map from strings to values. If a key is written concurrently, the later write wins. */
 export class LWWMap<T extends Value = Value> extends Entries<T> implements Iterable<[string, T]> {
   readonly typeName = 'LWWMap'
 
@@ -106,14 +106,14 @@ export class LWWMap<T extends Value = Value> extends Entries<T> implements Itera
     return this.now.get(key)
   }
 
-  /** Writes the value of a key over all that this node has seen. */
+  /** Sets the value of a key. */
   put(key: string, value: T): void {
     if (typeof key !== 'string') throw new TypeError(`expected text as a key, got a ${typeof key}`)
     this.record('put', key, value)
     this.keep(key, value)
   }
 
-  /** Removes a key; whether it was there. A concurrent write survives. */
+  /** Removes a key, and returns whether it was present. A concurrent write survives. */
   remove(key: string): boolean {
     const isThere = this.now.has(key)
     if (isThere) {

@@ -1,4 +1,4 @@
-/** One node: where it is, and the calls that are answered once. */
+/** The connection to one address, and unary calls over it. */
 import { connect as connectTcp, isIP } from 'node:net'
 import { connect as connectTls } from 'node:tls'
 import {
@@ -19,7 +19,7 @@ const SERVER_NAME = 'node.crdtmesh.internal' // in the certificate of every node
 
 const TIMEOUT_MS_MAX = 99_999_999 // a gRPC deadline has eight digits: 27 hours
 
-/** The largest message that a node takes. */
+/** The largest message that a node accepts. */
 export const SENT_BYTES_MAX = 16 * 1024 * 1024
 
 export interface Credentials {
@@ -32,13 +32,13 @@ export interface Credentials {
 export class Connection {
   transport!: Transport
   readonly headers: Record<string, string>
-  /** Whether its name may stand for several nodes, as that of a Service in Kubernetes does. */
+  /** Whether the host is a name, which may resolve to several nodes, as a Kubernetes Service does. */
   readonly isName: boolean
   readonly #open: () => Http2SessionManager
-  /** The present one, and the one before it, which its node is about to end. */
+  /** The current session and the previous one, which its node is about to close. */
   #sessions: Http2SessionManager[] = []
 
-  /** Throws for an address that is none of `HOST:PORT`, `tls:HOST:PORT`, `unix:PATH` or an absolute path. */
+  /** Throws if the address is not `HOST:PORT`, `tls:HOST:PORT`, `unix:PATH` or an absolute path. */
   constructor(
     readonly address: string,
     credentials: Credentials,
@@ -48,7 +48,7 @@ export class Connection {
     this.isName = 'host' in target && !isIP(target.host) && target.host !== 'localhost'
     this.headers = credentials.token ? { authorization: `Bearer ${credentials.token}` } : {}
     const baseUrl = `${isSecure ? 'https' : 'http'}://${SERVER_NAME}`
-    // Nodes allow a ping each five seconds. One that went away without a word is noticed so.
+    // Pings detect a node that vanished without closing its connection. Nodes allow one every five seconds.
     const pings = { pingIntervalMs: 10_000, pingTimeoutMs: 5_000 }
     this.#open = () =>
       new Http2SessionManager(baseUrl, pings, {
@@ -60,7 +60,7 @@ export class Connection {
     this.renew()
   }
 
-  /** Later calls are dialled anew, and may reach another node of this name. */
+  /** Makes further calls use a new connection, which may reach another node with this name. */
   renew(): void {
     const sessionManager = this.#open()
     this.#sessions = [sessionManager, ...this.#sessions.slice(0, 1)]
@@ -75,7 +75,7 @@ export class Connection {
     for (const session of this.#sessions) session.abort()
   }
 
-  /** One call. Throws a MeshError. */
+  /** Makes a unary call. Throws a MeshError. */
   async unary<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>,
     request: MessageInitShape<I>,
@@ -93,7 +93,7 @@ export class Connection {
       const answer = await this.transport.unary(method, signal, wholeMs, this.headers, message as never)
       const code = answer.trailer.get('crdtmesh-error')
       if (!code) return answer.message
-      // Spawn's messages tell a failure in an answer that is none to gRPC.
+      // Spawn's methods report errors in the trailers, with the gRPC status OK.
       const told = (answer.message as { status?: { message?: string } }).status?.message ?? ''
       throw trailerError(code, answer.trailer, told)
     } catch (reason) {
@@ -103,10 +103,10 @@ export class Connection {
     }
   }
 
-  /** Throws for a node that is older than this SDK, which may lack what is asked of it. */
+  /** Throws if the node is older than this SDK, because it may lack features. */
   async checkVersion(timeoutMs: number): Promise<void> {
     const status = await this.unary(Cluster.method.status, {}, timeoutMs) // `forbidden` for a token that isn't known
-    // What came before the first SDK has the number of the release behind it, and tells of no majority.
+    // Builds from before the first SDK have the same version number as its release, but report no majority.
     if (isOlder(status.version, VERSION) || !status.majority) {
       const advice = 'update the node, or use the SDK of its version'
       throw notApplied('old_node', `the node at ${this.address} is older than this SDK (${VERSION}); ${advice}`)
@@ -114,7 +114,7 @@ export class Connection {
   }
 }
 
-/** In bytes. Throws for what the message has no room for, such as NaN in place of a whole number. */
+/** Returns the encoded size in bytes. Throws if a field cannot be encoded, such as NaN for an integer. */
 function sizeOf<I extends DescMessage>(type: I, message: MessageShape<I>): number {
   try {
     return toBinary(type, message).length

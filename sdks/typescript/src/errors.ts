@@ -1,18 +1,21 @@
-/** What became of a call that failed. */
+/** The errors of the SDK. */
 import { Code, ConnectError } from '@connectrpc/connect'
 import { ErrorCode, Outcome as WireOutcome } from './wire/crdtmesh/v1/values_pb.js'
 
-/** `not_applied`: nothing was changed, a retry is safe. `unknown`: the call may have had its effect, or still get it. */
+/**
+ * `not_applied`: nothing was changed, so a retry is safe. `unknown`: the call may have taken effect, or may still do
+ * so.
+ */
 export type Outcome = 'not_applied' | 'unknown'
 
-/** Says why a call failed, and what became of it. */
+/** Says why a call failed, and whether it may have taken effect. */
 export class MeshError extends Error {
   override readonly name = 'MeshError'
   /**
-   * @param code The node's reason, such as `handler_error`; or one of this side: `not_connected`, `connection_lost`,
-   *   `cancelled`, `invalid_request`, `unreadable_answer`, `old_node`.
-   * @param outcome Retry what is `unknown` with an operation id.
-   * @param token What a later read in the same session waits for, to see what the call may have done.
+   * @param code The node's error code, such as `handler_error`, or one of the client's: `not_connected`,
+   *   `connection_lost`, `cancelled`, `invalid_request`, `unreadable_answer`, `old_node`.
+   * @param outcome If it is `unknown`, a retry is safe only with an operation id.
+   * @param token The session token that covers the call's possible changes.
    */
   constructor(
     readonly code: string,
@@ -31,21 +34,21 @@ export class UnknownJob extends MeshError {
   }
 }
 
-const REFUSAL_CHARS_MAX = 1_024 // what a node passes on
+const REFUSAL_CHARS_MAX = 1_024 // the longest refusal that a node forwards
 
 /**
- * An action refuses a call by intent: its caller can tell the reason from that of a bug.
+ * An action rejected a call on purpose, with a reason that the caller can tell from a bug.
  *
  *     throw new Refused('sold_out', 'only 3 left', { left: 3 })
  */
 export class Refused extends MeshError {
-  /** Reason and values as they travel. */
+  /** The reason and the values in their serialized form. */
   readonly refusal: string
   /**
-   * @param reason A word for programs.
-   * @param message For people; the reason if it is empty.
-   * @param values What else programs may want to know: anything that JSON has, 900 characters in all.
-   * @param told How the node tells it; a handler leaves this out.
+   * @param reason A short, machine-readable code.
+   * @param message The text for people; the reason by default.
+   * @param values JSON-serializable details, up to about 900 characters in total.
+   * @param told The code and outcome that the node reported. Handlers omit this.
    */
   constructor(
     readonly reason: string,
@@ -54,7 +57,7 @@ export class Refused extends MeshError {
     told: { code: string; outcome: Outcome } = { code: 'handler_error', outcome: 'not_applied' },
   ) {
     super(told.code, told.outcome, message || reason)
-    // Trailers are of ASCII.
+    // Trailers must be ASCII.
     this.refusal = JSON.stringify({ reason, values }).replace(
       /[\u007f-\uffff]/g,
       (sign) => `\\u${sign.charCodeAt(0).toString(16).padStart(4, '0')}`,
@@ -71,7 +74,7 @@ function errorOf(code: string, outcome: Outcome, message: string, refusal: strin
   return new Refused(reason, message, values, { code, outcome })
 }
 
-/** Whether the call behind an error may have had its effect. */
+/** Whether the call that threw this error may have taken effect. */
 export function mayHaveHappened(error: unknown): boolean {
   return !(error instanceof MeshError && error.outcome === 'not_applied')
 }
@@ -85,7 +88,7 @@ export function failureOf(code: ErrorCode, outcome: WireOutcome, message: string
   return errorOf(name, outcome === WireOutcome.NOT_APPLIED ? 'not_applied' : 'unknown', message, refusal)
 }
 
-/** Translates how a gRPC call ended. The node's own words are in its trailing metadata; without them gRPC gave up. */
+/** Converts the error of a gRPC call. Without the node's error code in the trailers, it came from gRPC itself. */
 export function statusError(reason: unknown): MeshError {
   if (reason instanceof MeshError) return reason
   const status = ConnectError.from(reason)

@@ -1,4 +1,4 @@
-/** Calls that are answered with a stream of messages, made again when their connection breaks. */
+/** Streaming calls that are reopened when their connection breaks. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { DescMessage, DescMethodBiDiStreaming, DescMethodServerStreaming, MessageShape } from '@bufbuild/protobuf'
 import { Backoff } from './backoff.js'
@@ -6,8 +6,9 @@ import { notApplied, statusError } from './errors.js'
 import type { Transport } from './transport.js'
 
 /**
- * Yields the messages, and goes on when the node is back, or at the next one. Change the request to go on from elsewhere; a
- * function makes the requests of each call. No further call is made once `isOver` returns true.
+ * Yields the messages of a streaming call, and reopens the call after transient errors. To resume at another position,
+ * modify `request`. If `request` is a function, it produces the requests of each call. No further call is made once
+ * `isOver` returns true.
  */
 export async function* follow<I extends DescMessage, O extends DescMessage>(
   mesh: Transport,

@@ -1,4 +1,4 @@
-/** Messages on a socket, each behind its length in four bytes, big-endian. */
+/** Messages on a socket, each prefixed with its length (four bytes, big-endian). */
 import type { OnReadOpts } from 'node:net'
 import { SENT_BYTES_MAX } from './connection.js'
 
@@ -15,7 +15,7 @@ export class Frames {
   #onFrame: (data: Uint8Array) => void = () => {}
   #onFault: (reason: unknown) => void = () => {}
 
-  /** For the socket. It reads into one buffer again and again, which costs half of what its stream would. */
+  /** The socket's `onread` option. Reusing one buffer costs half as much as reading the socket as a stream. */
   readonly onread: OnReadOpts = {
     buffer: Buffer.allocUnsafe(64 * 1024),
     callback: (size, data) => {
@@ -24,7 +24,7 @@ export class Frames {
     },
   }
 
-  /** Who gets the messages from here on, and who hears that the other end, or a receiver, broke the rules. */
+  /** Sets the callback for messages, and the callback for an oversized message or an error thrown by `onFrame`. */
   receive(onFrame: (data: Uint8Array) => void, onFault: (reason: unknown) => void): void {
     this.#onFrame = onFrame
     this.#onFault = onFault

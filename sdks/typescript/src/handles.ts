@@ -1,4 +1,4 @@
-/** Numbers for the names that repeat on one stream, in one direction. */
+/** Numeric handles for repeated names on one stream, in one direction. */
 import { create } from '@bufbuild/protobuf'
 import { type Binding, BindingSchema } from './wire/crdtmesh/v1/actors_pb.js'
 
@@ -19,7 +19,7 @@ export class Handles {
   #numbers = new Map<string, number>()
   #bindings: Binding[] = []
 
-  /** Whether so many further names have numbers; else begin with new handles. */
+  /** Whether this many further handles are available. If not, start again with a new `Handles`. */
   hasRoom(count: number): boolean {
     return this.#numbers.size + count <= HANDLES_MAX
   }
@@ -37,7 +37,7 @@ export class Handles {
     return name ? (this.#numbers.get(`/${name}`) ?? this.#bind(`/${name}`, { case: 'typeUrl', value: name })) : 0
   }
 
-  /** What the next message has to bind. */
+  /** Returns the new bindings that the next message must include. */
   take(): Binding[] {
     const bindings = this.#bindings
     this.#bindings = []

@@ -1,31 +1,31 @@
-/** Histories of actors: what they did, in order. */
+/** Reads the event histories of actors. */
 import { create } from '@bufbuild/protobuf'
 import { patiently, WAIT_MS } from './jobs.js'
 import { decodePayload } from './payloads.js'
 import type { Transport } from './transport.js'
 import { Actors, HistoryRequestSchema } from './wire/crdtmesh/v1/actors_pb.js'
 
-/** What an actor did. */
+/** One event in an actor's history. */
 export interface HistoryEvent<T = unknown> {
-  /** Its place among all events of the actor, from 1. */
+  /** The sequence number, starting at 1. */
   readonly place: number
   readonly at: Date
   /** An actor, a user as `ROLE/NAME`, `local` for the node's machine, or `node/NAME` for somebody at another node. */
   readonly caller: string
   readonly action: string
-  /** Of the event's class; empty where the call itself is the event, and `value` its argument. */
+  /** The name of the event's class. Empty if the call itself is the event; `value` is then its argument. */
   readonly name: string
   readonly value: T
 }
 
 export interface HistoryOptions {
-  /** The template, of an instance that was not spawned. */
+  /** The actor's template, for an instance that was not spawned. */
   template?: string
-  /** The place of the last event that is known; 0 if not set. */
+  /** Yield only events after this sequence number; 0 by default. */
   after?: number
-  /** Goes on with what comes. */
+  /** Keep yielding new events. */
   follow?: boolean
-  /** Ends it. */
+  /** Ends the iteration. */
   signal?: AbortSignal
 }
 
@@ -43,7 +43,7 @@ export async function* history<T>(
     const page = await patiently(mesh, request.waitMs, signal, (node, left) =>
       node.unary(Actors.method.history, request, left, signal),
     )
-    // An actor that was deleted, and did something since, has another history.
+    // If the actor was deleted and recreated, read the new generation from its start.
     const isAnother = life !== 0n && life !== page.life
     life = page.life
     if (isAnother) {

@@ -1,4 +1,4 @@
-/** Hosts: a stream to a node on which turns come, which is opened again when it breaks. */
+/** The actor host: a stream on which a node sends turns, and which is reopened if it breaks. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { create, toBinary } from '@bufbuild/protobuf'
 import { type Hosted, stateType } from './actors.js'
@@ -22,12 +22,12 @@ const SAME_SIGNAL_MS = 500
 const RETURN_MS = 1_000
 
 export interface LeaveOptions {
-  /** How long running jobs may go on, in seconds; 5 by default. */
+  /** How long running jobs may continue, in seconds; 5 by default. */
   drainTimeout?: number
 }
 
 export class Host {
-  /** Resolves when a node has taken the actors; rejects when it refuses them. */
+  /** Resolves when a node has accepted the actors, and rejects if it refuses them. */
   readonly accepted: Promise<void>
   /** Resolves when the host has ended. */
   readonly ended: Promise<void>
@@ -105,7 +105,7 @@ export class Host {
     this.#refuse(this.mesh.refusal ?? notApplied('not_connected', 'the host left before a node took it'))
   }
 
-  /** Says why there is no node, since nobody may be waiting for a promise that would. */
+  /** Warns that there is no node, because no promise would report it. Rate-limited. */
   #warn({ message }: MeshError): void {
     const now = performance.now()
     if (this.#isLeaving || this.mesh.refusal || now - this.#warnedAt < WARNING_PERIOD_MS) return
@@ -113,7 +113,7 @@ export class Host {
     process.emitWarning(`the host of ${this.system} has no node, and tries again: ${message}`, 'crdtmesh')
   }
 
-  /** Runs one stream to its end; throws when the node doesn't take the actors. */
+  /** Runs one stream to its end. Throws if the node does not accept the actors. */
   async #serve(node: Connection): Promise<void> {
     let refusal: MeshError | undefined
     let isTaken = false
@@ -121,7 +121,7 @@ export class Host {
     const stream = await openStream(node, ActorHost.method.connect, (batch) => {
       const { registered } = batch
       if (registered && registered.status?.status !== Status.OK) {
-        const code = batch.isConflict ? 'conflict' : 'refused' // the other host of a conflict may leave
+        const code = batch.isConflict ? 'conflict' : 'refused' // a conflicting host may leave
         refusal = notApplied(code, `the node refused the actors of ${this.system}: ${registered.status?.message}`)
         stream.cancel()
         return
@@ -155,9 +155,9 @@ export class Host {
         actions: Object.keys(handlers).map((action) => ({ name: action })),
         timerActions: Object.entries(timers).map(([action, period]) => ({
           action: { name: action },
-          seconds: Math.round(period * 1_000), // Spawn's name; they are milliseconds
+          seconds: Math.round(period * 1_000), // milliseconds, despite the name in Spawn's protocol
         })),
-        // With metadata an actor is active from its registration on, so that its timers run.
+        // The node activates an actor with metadata at registration, so that its timers run.
         ...((options.timers || options.crons || options.listens || options.retries) && {
           metadata: {
             channelGroup: Object.entries(listens).map(channel),

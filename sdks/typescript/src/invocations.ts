@@ -1,4 +1,4 @@
-/** Calls whose answer nobody waits for, now or later. */
+/** One-way calls, which may be delayed. */
 import { create } from '@bufbuild/protobuf'
 import { AnySchema } from '@bufbuild/protobuf/wkt'
 import type { ActorName } from './handles.js'
@@ -10,19 +10,19 @@ const DELAY_S_MAX = 366 * 24 * 3_600
 const TIME_MS_MIN = 10 ** 11
 
 export interface SendTerms {
-  /** In seconds from now. The call is then kept on disk, and made by whichever node has the actor at that time. */
+  /** In seconds from now. The call is then durable, and is made by the node that has the actor at that time. */
   delay?: number
   /** When to make the call, instead of a delay. */
   at?: Date
   /** Makes the call durable, and names it for `cancelCall`. It replaces a waiting call with this id. */
   callId?: string
-  /** Of an instance: the template. It is spawned if need be. */
+  /** The actor's template; the instance is spawned if necessary. */
   template?: string
-  /** Texts for the handler. */
+  /** Passed on to the handler. */
   metadata?: Record<string, string>
 }
 
-/** The message of such a call. Throws for an argument or a time that can't travel. */
+/** Builds the request for a one-way call. Throws if the argument can't be encoded or the time is invalid. */
 export function invocation(
   actor: ActorName,
   action: string,
@@ -40,7 +40,7 @@ export function invocation(
   })
 }
 
-/** An argument as messages of Spawn hold it. */
+/** Encodes an argument as the `payload` field of Spawn's messages. */
 export function anyOf(value: unknown) {
   const [typeUrl, payload] = encodePayload(value)
   if (!typeUrl) return { case: undefined }

@@ -1,4 +1,4 @@
-/** Calls whose answers are kept, however long they take. */
+/** Jobs: durable calls whose results are stored. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { create } from '@bufbuild/protobuf'
 import { Backoff } from './backoff.js'
@@ -15,22 +15,22 @@ export const JOB_METADATA = 'crdtmesh.job'
 /** Metadata that repeats a random id which was never sent before, so that no other node can have the job. */
 export const JOB_NEW_METADATA = 'crdtmesh.job-new'
 
-/** A node answers who waits at least so often, also when nothing happens: so a dead one is noticed. */
+/** A node responds to a waiting client at least this often, even without a change, so that a dead node is noticed. */
 export const WAIT_MS = 20_000
 const TRANSIENT = new Set(['connection_lost', 'not_connected', 'draining', 'timeout'])
 
 export interface JobOptions extends SendTerms {
-  /** Its name in the mesh: the same one again is the same job, so to submit it twice does no harm. */
+  /** Identifies the job in the mesh. Submitting the same id again refers to the same job. */
   id?: string
   /** An integer, 0 if not set. Among the waiting jobs of one action at one node, a higher priority starts first. */
   priority?: number
-  /** For how long its answer is kept, in seconds; a day if not set. */
+  /** How long the result is stored, in seconds; a day if not set. */
   resultTtl?: number
-  /** How long it may take, in seconds; as long as it does if not set. */
+  /** How long one attempt may take, in seconds; unlimited if not set. */
   timeout?: number
 }
 
-/** How far a job is, as its handler told by `turn.progress`. */
+/** The progress of a job, as its handler reported it with `turn.progress`. */
 export interface Step {
   /** From 0 to 1. */
   readonly fraction: number
@@ -55,7 +55,7 @@ function random(): string {
   return crypto.randomUUID().slice(-12)
 }
 
-/** A call whose answer is kept; any program finds it again by its `id`: `mesh.job(id)`. */
+/** A durable call whose result is stored. Any program can look it up with `mesh.job(id)`. */
 export class Job<T = unknown> {
   constructor(
     private readonly mesh: Transport,
@@ -63,10 +63,10 @@ export class Job<T = unknown> {
   ) {}
 
   /**
-   * Waits for its answer, for as long as it takes. Rejects as a call does when it failed; with a `Refused` whose reason is
-   * `cancelled` when somebody cancelled it.
+   * Waits for the job's result, without a timeout. Rejects with the job's error if it failed, and with a `Refused`
+   * whose reason is `cancelled` if it was cancelled.
    *
-   * @param options Its signal ends the wait; the job goes on.
+   * @param options `signal` ends the wait; the job continues.
    */
   async result({ signal }: { signal?: AbortSignal } = {}): Promise<T> {
     let last: JobState | undefined
@@ -81,7 +81,7 @@ export class Job<T = unknown> {
     }
   }
 
-  /** What its handler tells, the last step of each second, until it ends. */
+  /** Yields the steps that the handler reports, at most one per second, until the job ends. */
   async *progress({ signal }: { signal?: AbortSignal } = {}): AsyncGenerator<Step, void> {
     let before: Step = { fraction: 0, text: '' }
     for await (const state of this.#states(signal, false)) {
@@ -93,7 +93,7 @@ export class Job<T = unknown> {
     }
   }
 
-  /** Ends it wherever it runs; one that has ended stays as it is. */
+  /** Cancels the job. A job that has already ended keeps its outcome. */
   async cancel(): Promise<void> {
     await this.#ask(create(JobRequestSchema, { id: this.id, cancel: true }), undefined)
   }
@@ -129,8 +129,9 @@ export class Job<T = unknown> {
 }
 
 /**
- * Asks what a node may wait with its answer to. It asks the next node if one goes away, until none was there for as long as a
- * call may take. The outcome of an error is unknown if the outcome of any attempt was unknown.
+ * Makes an idempotent call, to which the node may delay its response by `waitMs`. Retries transient errors until
+ * `waitMs` plus the client's timeout has passed. The outcome of an error is unknown if the outcome of any attempt was
+ * unknown.
  */
 export async function patiently<T>(
   mesh: Transport,

@@ -1,4 +1,4 @@
-/** Calls that are kept in the mesh: those that wait or come again, and those that were given up. */
+/** Lists and schedules durable calls. */
 import { create } from '@bufbuild/protobuf'
 import { fullName } from './handles.js'
 import { invocation } from './invocations.js'
@@ -7,23 +7,23 @@ import { Actors } from './wire/crdtmesh/v1/actors_pb.js'
 import { ScheduleRequestSchema } from './wire/crdtmesh/v1/kept_calls_pb.js'
 
 export interface KeptCall {
-  /** For `retryCalls` and `dropCalls`, and the same on every node; of a job its own, for `mesh.job`. */
+  /** For `retryCalls` and `dropCalls`, and the same on every node. For a job, this is the job's id. */
   readonly id: string
   readonly kind: 'call' | 'timer' | 'schedule' | 'job' | 'message'
-  /** Waiting for its time or for a host; given up calls are kept for a week. */
+  /** `waiting` is for its due time or a host. `given up` is a dead letter, which is listed for a week. */
   readonly phase: 'waiting' | 'running' | 'given up'
   /** Such as `shop/report`. */
   readonly actor: string
   readonly action: string
-  /** When it is due next, or was given up. */
+  /** When it is due next, or when it became a dead letter. */
   readonly at: Date
-  /** When it comes again: a cron expression with its zone, or the period of a timer; empty for once. */
+  /** A cron expression with its zone, or the period of a timer; empty if the call does not repeat. */
   readonly times: string
-  /** How its last try failed. */
+  /** The error of its last attempt. */
   readonly reason: string
-  /** Who asked for it: an actor, or role and name of a client. */
+  /** Who requested it: an actor, or a client's role and name. */
   readonly by: string
-  /** Of a job that runs: how much of it is done, from 0 to 1, and what it is at. */
+  /** The progress of a running job, from 0 to 1, and its current step. */
   readonly fraction: number
   readonly text: string
 }
@@ -31,9 +31,9 @@ export interface KeptCall {
 export interface ScheduleOptions {
   /** Minute, hour, day, month and weekday, or a name such as `@daily`. */
   cron: string
-  /** Of whose clock it speaks; UTC if not set. */
+  /** The time zone of `cron`; UTC if not set. */
   zone?: string
-  /** Of an instance: the template. */
+  /** The actor's template, if it is an instance. */
   template?: string
 }
 

@@ -1,4 +1,4 @@
-/** Locks over the mesh: agreed values that name their holder, and expire when nobody renews them. */
+/** Distributed locks: linearizable registers that name their holder and expire unless they are renewed. */
 import { hostname } from 'node:os'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { milliseconds, TIMER_MS_MAX } from './durations.js'
@@ -6,19 +6,21 @@ import { MeshError, notApplied } from './errors.js'
 import type { StateEntry, Swapped } from './state.js'
 
 const TTL_S = 15
-const TTL_S_MIN = 1 // three renewals fit in, each with a round trip and the disks of a majority
-const RENEWALS = 3 // within a time to live: two tries may fail
+const TTL_S_MIN = 1 // fits three renewals, each with a round trip and a disk write on a majority
+const RENEWALS = 3 // per ttl, which leaves time to retry a failed renewal
 const RELEASE_S = 2
-const MOVE_MS = 50 // between two renewals at different addresses: none of them may be there
+const MOVE_MS = 50 // pause before retrying a renewal at the next address
 
-// Who waits looks again after an eighth of the time that it has waited, within these bounds.
+// A waiting client polls again after an eighth of the time that it has waited, within these bounds.
 const LOOK_MS_MIN = 50
 const LOOK_MS_MAX = 500
 
 export interface LockOptions {
-  /** After so many seconds others get the lock when its holder is not heard of any more; 15 if not set, 1 at least. */
+  /**
+   * The lease time in seconds, after which others can acquire a lock that is not renewed; 15 by default, at least 1.
+   */
   ttl?: number
-  /** How long to wait for the lock, in seconds; 0 tries once. Without it the wait ends with `signal` alone. */
+  /** How long to wait for the lock, in seconds; 0 tries once. By default, only `signal` ends the wait. */
   wait?: number
   /** Ends the wait for the lock. */
   signal?: AbortSignal
@@ -27,15 +29,15 @@ export interface LockOptions {
 /** A lock that is held. */
 export interface Lock {
   /**
-   * Grows with each holder. Give it along with each write, and let the resource refuse any that is lower than the highest
-   * one that it has seen, since a holder that stood still may go on too late.
+   * The fencing token, which grows with each holder. Pass it with each write, and let the resource reject tokens below
+   * the highest that it has seen, because a paused holder may continue after its lease has expired.
    */
   readonly token: number
   /** Aborted when the lock is lost. */
   readonly signal: AbortSignal
 }
 
-/** Does work while no other program has the lock, which is the value of an entry; see `Mesh.lock`. */
+/** Runs `work` while holding the lock that is stored in `entry`; see `Mesh.lock`. */
 export async function withLock<T>(
   entry: StateEntry,
   work: (lock: Lock) => T | Promise<T>,
@@ -54,7 +56,7 @@ export async function withLock<T>(
   try {
     found = await work({ token, signal: loss.signal })
   } catch (reason) {
-    // Work that ended since it lost the lock says so.
+    // If the work was aborted because the lock was lost, report the loss instead.
     throw loss.signal.aborted && (reason as Error)?.name === 'AbortError' ? loss.signal.reason : reason
   } finally {
     stop.abort()
@@ -66,17 +68,17 @@ export async function withLock<T>(
 
 class Holder {
   #me = newName()
-  #until = 0 // others may have the lock then, unless it is renewed
+  #until = 0 // when the lease expires
 
   constructor(
     private entry: StateEntry,
     readonly ttl: number,
   ) {}
 
-  /** Waits until the lock is free, and takes it; its token. */
+  /** Waits until the lock is free, acquires it, and returns the fencing token. */
   async take(waitMs: number, signal: AbortSignal | undefined): Promise<number> {
     const lateAt = performance.now() + waitMs
-    let maybeSince: number | undefined // when the first try began that may have taken it
+    let maybeSince: number | undefined // start of the first attempt that may have acquired the lock
     while (true) {
       const beganAt = performance.now()
       let written: Swapped
@@ -97,7 +99,7 @@ class Holder {
         this.#until = (maybeSince ?? beganAt) + this.ttl * 1_000
         return written.version
       }
-      if (written.applied) this.#me = newName() // by an earlier try, and it has expired since
+      if (written.applied) this.#me = newName() // an earlier attempt acquired it, and it has expired since
       maybeSince = undefined
       await this.#look(beganAt, lateAt, signal)
       if (signal?.aborted) throw notApplied('cancelled', 'the caller stopped waiting for the lock')
@@ -108,8 +110,8 @@ class Holder {
   }
 
   /**
-   * Prolongs the lock's life until it is stopped, or says why the lock is lost. A node may go without a word: a renewal
-   * without an answer is made again at the next address.
+   * Renews the lease until it is stopped. If the lock is lost, returns the error. A failed renewal is retried at the
+   * next address, because a node may vanish without closing its connections.
    */
   async renew(stop: AbortSignal): Promise<MeshError | undefined> {
     let why = 'nobody answered in time'
@@ -139,7 +141,7 @@ class Holder {
     return stop.aborted ? undefined : new MeshError('lock_lost', 'unknown', `lock ${this.#name} was lost: ${why}`)
   }
 
-  /** Removes this holder; where that fails the lock is free when its time is over. */
+  /** Releases the lock. If that fails, the lock becomes free when its ttl expires. */
   async release(): Promise<void> {
     await this.entry.compareAndSet(this.#me, null, { timeout: RELEASE_S }).catch(() => undefined)
   }
@@ -148,7 +150,7 @@ class Holder {
     return `${this.entry.system}/${this.entry.key.slice(this.entry.key.indexOf('/') + 1)}`
   }
 
-  /** Waits until the lock seems to be free, or the time is over; whoever comes first gets it. */
+  /** Polls until the lock appears free or the waiting time is over. Waiters are not served in order. */
   async #look(cameAt: number, lateAt: number, signal: AbortSignal | undefined): Promise<void> {
     while (!signal?.aborted && performance.now() < lateAt) {
       const ceiling = Math.min(LOOK_MS_MAX, Math.max(LOOK_MS_MIN, (performance.now() - cameAt) / 8))
@@ -174,7 +176,7 @@ function newName(): string {
   return `${hostname()}/${process.pid}/${random.join('')}`
 }
 
-/** Waits for some time, for weeks at most, or until the signal. */
+/** Waits for `ms`, at most `TIMER_MS_MAX`, or until the signal is aborted. */
 async function pause(ms: number, signal: AbortSignal | undefined): Promise<void> {
   await sleep(Math.min(Math.max(0, ms), TIMER_MS_MAX), undefined, signal && { signal }).catch(() => undefined)
 }

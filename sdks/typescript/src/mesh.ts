@@ -30,36 +30,38 @@ import { Actors, type CallBatchSchema, PublishRequestSchema } from './wire/crdtm
 import { Tickets } from './wire/crdtmesh/v1/tickets_pb.js'
 import type { InvocationRequest } from './wire/spawn/actors/protocol_pb.js'
 
-/** How long the stream to a node that shuts down may take to go on to the next one. */
+/** The time that the client gets to fail over from a draining node before a unary call is retried. */
 const LEAVING_MS = 20
 
 export interface ConnectOptions extends Credentials {
-  /** Nodes: `HOST:PORT`, `tls:HOST:PORT` or `unix:PATH`. The client goes on with the next one when its node is gone. */
+  /**
+   * `HOST:PORT`, `tls:HOST:PORT` or `unix:PATH` of the nodes. The client fails over to the next if it loses its node.
+   */
   addresses?: string | readonly string[]
-  /** Of each call, in seconds; 10 if not set. */
+  /** The default timeout of a call, in seconds; 10 if not set. */
   timeout?: number
 }
 
 export interface CallOptions {
   /** In seconds. */
   timeout?: number
-  /** Ends the wait for the answer. The call may have happened then. */
+  /** Ends the wait for the result. The call may still take effect. */
   signal?: AbortSignal
   /**
-   * Makes a retry safe: what was done under an id is not done again, and answers what the first try did; an answer above 256
-   * bytes is not kept, and then `undefined`. Retry at the same node, within ten minutes.
+   * An idempotency key. A retry with the same id, at the same node and within ten minutes, is not applied again. It
+   * returns the first result, or `undefined` if that exceeded 256 bytes.
    */
   operationId?: string
-  /** Of an instance: the template. It is spawned if need be. */
+  /** The actor's template; the instance is spawned if necessary. */
   template?: string
-  /** Whose host is to run the call, where several nodes have one. An opaque state lives at one place, and can't be called so. */
+  /** The node whose host must run the call. Not allowed for actors with opaque state. */
   node?: string
-  /** Texts for the handler or the node, such as `{ 'crdtmesh.write': 'majority' }`. */
+  /** Metadata for the handler or the node, such as `{ 'crdtmesh.write': 'majority' }`. */
   metadata?: Record<string, string>
 }
 
 export interface SendOptions extends SendTerms {
-  /** For getting into the queue or onto the disk, in seconds. */
+  /** How long to wait until the call is in the mailbox or on disk, in seconds. */
   timeout?: number
   signal?: AbortSignal
 }
@@ -71,11 +73,11 @@ export interface TicketTerms {
   read?: boolean
   /** Lets it write their states. */
   write?: boolean
-  /** How long it is good, in seconds; 300 if not set, an hour at most, since nobody can take it back. */
+  /** The lifetime in seconds: 300 by default, and at most an hour because a ticket cannot be revoked. */
   ttl?: number
 }
 
-/** The actions of an actor as a caller has them. */
+/** The actions of an actor as callers see them: each returns a promise. */
 export type Remote<T> = {
   [K in keyof T]: T[K] extends (...values: infer A) => infer R ? (...values: A) => Promise<Awaited<R>> : never
 }
@@ -83,7 +85,7 @@ export type Remote<T> = {
 // biome-ignore lint/suspicious/noExplicitAny: an actor of which no type is known answers with anything
 type Untyped = Record<string, (argument?: unknown) => any>
 
-/** Begins to connect, by default to the node on this machine. Throws for an address or a timeout that is none. */
+/** Starts to connect, by default to the local node. Throws if an address or the timeout is invalid. */
 export function connect(options: ConnectOptions = {}): Mesh {
   return new Mesh(options)
 }
@@ -108,7 +110,7 @@ export class Mesh implements Transport {
     void this.#keepConnected()
   }
 
-  /** An actor, such as `home/shopping`, whose actions are methods with one argument. */
+  /** Returns a proxy for an actor, such as `home/shopping`. Its actions are methods with one argument. */
   actor<T = Untyped>(path: string, options: CallOptions = {}): Remote<T> {
     const [system, name] = split(path)
     const actor = { system, name, parent: options.template ?? '' }
@@ -121,8 +123,8 @@ export class Mesh implements Transport {
   }
 
   /**
-   * Calls an action on every node that has a host of the actor: by the name of each node its answer, or the `MeshError` that
-   * says why there is none. All calls have one deadline.
+   * Calls an action on every node that has a host of the actor. Resolves to each node's result or `MeshError`, by node
+   * name. All calls share one deadline.
    */
   async everywhere<T = unknown>(
     path: string,
@@ -145,20 +147,20 @@ export class Mesh implements Transport {
   }
 
   /**
-   * Calls an action without waiting for its answer: resolves when the call is in the queue of the actor. With `delay` or `at`
-   * it resolves when the call is kept on disk. Whichever node has the actor at that time makes the call then, once, or again
-   * when that node dies over it.
+   * Makes a one-way call, and resolves when the call is in the actor's mailbox. With `delay` or `at`, the call is
+   * durable, and this resolves when it is on disk. The node that has the actor at the due time makes the call, and it
+   * is retried if that node fails.
    */
   async send(path: string, action: string, argument?: unknown, options: SendOptions = {}): Promise<void> {
     await this.ask(Actors.method.invoke, requestOf(path, action, argument, options), options)
   }
 
   /**
-   * Calls an action whose answer is kept, and resolves when the call is kept on disk:
+   * Submits a job, and resolves when it is on disk:
    * `const job = await mesh.submit('media/render', 'encode', 'film.mov')`, then `await job.result()`.
    *
-   * It runs for as long as it takes, beside the other calls of its actor, which has no state. When its host is stopped or lost
-   * it begins again, under the same id.
+   * The actor must be stateless. The job runs concurrently with its other calls, for as long as it takes. If the host
+   * is stopped or lost, the job starts again with the same id.
    */
   async submit<T = unknown>(
     path: string,
@@ -173,7 +175,7 @@ export class Mesh implements Transport {
       ...(template !== undefined && { template }),
       ...(at ? { at } : { delay: delay ?? 0 }),
     })
-    // Under its id it may be submitted twice, so it is tried again while the node is away.
+    // The id makes the submission idempotent, so it is retried after transient errors.
     const id = metadata[JOB_METADATA] ?? ''
     await patiently(this, 0, undefined, (node, left, mayHaveArrived) => {
       const isNew = !options.id && !mayHaveArrived
@@ -183,27 +185,28 @@ export class Mesh implements Transport {
     return this.job<T>(id)
   }
 
-  /** A job that any program has submitted, by its id. */
+  /** Returns a handle for a job that any program has submitted. */
   job<T = unknown>(id: string): Job<T> {
     return new Job<T>(this, id)
   }
 
   /**
-   * What an actor did that is declared with a history: `for await (const { place, value } of mesh.history('shop/ann'))`. A
-   * majority has each event.
+   * Yields the events of an actor that is declared with a history. All of them are confirmed by a majority:
+   * `for await (const { place, value } of mesh.history('shop/ann'))`.
    */
   history<T = unknown>(path: string, options: HistoryOptions = {}): AsyncGenerator<HistoryEvent<T>, void> {
     return history<T>(this, ...split(path), options)
   }
 
   /**
-   * The messages that actors broadcast on a topic from here on: `for await (const { value } of mesh.subscribe('shop/sold'))`.
-   * Each comes at most once; what is broadcast while there is no connection is missed.
+   * Yields the messages that are published on a topic after this call:
+   * `for await (const { value } of mesh.subscribe('shop/sold'))`.
+   * Delivery is at most once: messages are missed while there is no connection.
    *
-   * With a `name` nothing is missed that is kept: it waits while no program reads, and comes again until it was accepted:
-   * `for await (const message of mesh.subscribe('shop/orders', { name: 'billing' })) message.accept()`. Such a subscription
-   * outlives the program, until `unsubscribe`. All programs that read the same name share its messages. With `inOrder` one of them
-   * gets one message at a time, in the order of publishing.
+   * With a `name`, durable messages wait while no program reads, and are redelivered until they are accepted:
+   * `for await (const message of mesh.subscribe('shop/orders', { name: 'billing' })) message.accept()`.
+   * Such a subscription outlives the program, until `unsubscribe`. All programs that read the same name share its
+   * messages. With `inOrder`, one of them gets one message at a time, in the order of publishing.
    */
   subscribe<T = unknown>(
     path: string,
@@ -220,16 +223,17 @@ export class Mesh implements Transport {
     return (await this.ask(Actors.method.createSubscription, { system, topic, name })).created
   }
 
-  /** Ends a named subscription, and drops what waits for it; whether there was one. */
+  /** Deletes a named subscription and its backlog. Resolves to whether it existed. */
   async unsubscribe(path: string, name: string): Promise<boolean> {
     const [system, topic] = split(path)
     return (await this.ask(Actors.method.unsubscribe, { system, topic, name })).found
   }
 
   /**
-   * Sends a message to all that listen to a topic, such as `shop/orders`.
+   * Publishes a message to all subscribers of a topic, such as `shop/orders`.
    *
-   * @param options With `keep` it waits for actors and named subscriptions that are away, and is on disk when this resolves.
+   * @param options With `keep`, the message is durable: it is on disk when this resolves, and waits for actors and
+   *   named subscriptions that are offline.
    */
   async publish(path: string, message?: unknown, { keep = false }: { keep?: boolean } = {}): Promise<void> {
     const [system, topic] = split(path)
@@ -240,12 +244,12 @@ export class Mesh implements Transport {
     )
   }
 
-  /** What was given up in the last week, then what is due next, a thousand at most. */
+  /** Lists the dead letters of the last week, followed by the calls that are due next, up to 1,000 in total. */
   keptCalls(): Promise<KeptCall[]> {
     return keptCalls(this)
   }
 
-  /** Has calls made again that were given up, under their operation ids; for each whether there was one. For operators. */
+  /** Retries dead letters with their original operation ids. Resolves to whether each existed. For operators. */
   async retryCalls(...ids: string[]): Promise<boolean[]> {
     return (await this.ask(Actors.method.retryCalls, { ids })).found
   }
@@ -258,13 +262,13 @@ export class Mesh implements Transport {
     return (await this.ask(Actors.method.cancelCall, { system, callId })).cancelled
   }
 
-  /** Has nobody make calls any more, and ends schedules; for each whether there was one. For operators. */
+  /** Removes waiting calls, dead letters and schedules. Resolves to whether each existed. For operators. */
   async dropCalls(...ids: string[]): Promise<boolean[]> {
     return (await this.ask(Actors.method.dropCalls, { ids })).found
   }
 
   /**
-   * Has an action called at the times of a cron expression, once in the mesh, until it is dropped; resolves to when it is due first:
+   * Schedules an action by a cron expression, once in the mesh, until it is dropped. Resolves to the first due time:
    * `mesh.schedule('shop/report', 'send', undefined, { cron: '0 6 * * *', zone: 'Europe/Berlin' })`. For operators.
    */
   schedule(path: string, action: string, argument: unknown, options: ScheduleOptions): Promise<Date> {
@@ -277,11 +281,11 @@ export class Mesh implements Transport {
   }
 
   /**
-   * Does work while no other program has the lock, such as `home/stocktaking`:
+   * Runs `work` while holding a distributed lock:
    * `await mesh.lock('home/stocktaking', async ({ token, signal }) => { ... })`.
    *
-   * Rejects with the code `lock_taken` when others had the lock for as long as the caller would wait, and `lock_lost` when it
-   * was lost while the work ran.
+   * Rejects with the code `lock_taken` if the lock did not become free in time, and `lock_lost` if it was lost while
+   * `work` ran.
    */
   lock<T>(path: string, work: (lock: Lock) => T | Promise<T>, options: LockOptions = {}): Promise<T> {
     const [system, name] = split(path)
@@ -289,7 +293,8 @@ export class Mesh implements Transport {
   }
 
   /**
-   * A ticket for a web page, which every node takes as a bearer token. It allows nothing that this client may not do.
+   * Issues an access ticket for a browser client, which every node accepts as a bearer token. It cannot grant more than
+   * this client's own permissions.
    *
    * @param keys Patterns of `SYSTEM/KEY`, such as `shop/*`. The key of an actor is its name, that of an instance
    *   `TEMPLATE/NAME`.
@@ -299,8 +304,8 @@ export class Mesh implements Transport {
   }
 
   /**
-   * Hosts actors of a system, and resolves when the node has taken them. From then on the host comes back by itself when
-   * the node does; `host.leave()` ends it.
+   * Hosts actors of a system, and resolves when the node has accepted them. The host then reconnects automatically,
+   * until `host.leave()` ends it.
    */
   async serve(system: string, ...actors: Hosted[]): Promise<Host> {
     const host = new Host(this, system, actors)
@@ -308,7 +313,7 @@ export class Mesh implements Transport {
     return host
   }
 
-  /** Ends the connection. Calls under way fail. */
+  /** Closes the connection. Calls in flight fail. */
   close(): void {
     this.#end(notApplied('not_connected', 'the client was closed'))
   }
@@ -318,12 +323,12 @@ export class Mesh implements Transport {
     return timeout === undefined ? this.timeoutMs : milliseconds('timeout', timeout)
   }
 
-  /** Why there will be no connection any more. */
+  /** Set when the client has stopped connecting, with the reason. */
   get refusal(): MeshError | undefined {
     return this.#refusal
   }
 
-  /** The node that is connected; waits for one. */
+  /** Returns the connected node, and waits if there is none. */
   async node(timeoutMs = Number.POSITIVE_INFINITY, signal?: AbortSignal): Promise<Connection> {
     const until = performance.now() + timeoutMs
     while (!this.#current) {
@@ -347,7 +352,7 @@ export class Mesh implements Transport {
     return this.#current
   }
 
-  /** One call of a node that answers it once. What a node refuses since it shuts down is asked of the next one. */
+  /** Makes a unary call. If a draining node rejects the call, it is retried at the next node. */
   async ask<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>,
     request: MessageInitShape<I>,
@@ -366,7 +371,7 @@ export class Mesh implements Transport {
     }
   }
 
-  /** The node whose address follows that of another one, or of the one that is connected. */
+  /** Returns the node whose address follows that of `node`, which defaults to the connected node. */
   after(node = this.#current): Connection {
     const next = node ? this.nodes.indexOf(node) + 1 : 0
     return this.nodes[next % this.nodes.length] as Connection
@@ -399,7 +404,7 @@ export class Mesh implements Transport {
     }
   }
 
-  /** Calls that are made together go out as one message, before the event loop looks for anything else. */
+  /** Schedules a write for the next tick, so that calls that are made together share one message. */
   #schedule(): void {
     if (this.#isScheduled || !this.#stream) return
     this.#isScheduled = true
@@ -421,7 +426,7 @@ export class Mesh implements Transport {
       const hasServed = await this.#serve(this.nodes[attempt % this.nodes.length] as Connection).catch((error) => {
         this.#calls.streamLost(error.message)
         this.#absence = `: ${error.message}`
-        // Later on an update of the mesh may be under way, and the node newer soon.
+        // Only rejections in the first round are final. Later ones may be due to a rolling upgrade.
         if (['old_node', 'forbidden'].includes(error.code) && refusals === attempt) refusals++
         if (refusals === this.nodes.length) this.#end(error)
         return false
@@ -431,14 +436,17 @@ export class Mesh implements Transport {
     }
   }
 
-  /** Carries calls to a node until the stream ends; whether there was an answer. Throws when the node doesn't take them. */
+  /**
+   * Sends calls to a node until the stream ends. Returns whether the node replied and is not shutting down. Throws if
+   * the stream cannot be opened.
+   */
   async #serve(node: Connection): Promise<boolean> {
     let hasServed = false
     await node.checkVersion(this.timeoutMs)
     const stream = await openStream(node, Actors.method.invokeStream, (batch) => {
       hasServed = !this.#calls.receive(batch)
       if (hasServed) return
-      node.renew() // and not at once, since its name may still lead to the same one
+      node.renew() // reconnect after a backoff, because the name may still resolve to this node
       stream.cancel()
     })
     if (this.#refusal) stream.cancel()

@@ -1,12 +1,12 @@
-/** What a turn did, as the node is told: each operation is serialized when a handler does it. */
+/** Serializes a turn's operations for the node, each at the time when the handler makes it. */
 import { toBinary } from '@bufbuild/protobuf'
 import { BinaryWriter, WireType } from '@bufbuild/protobuf/wire'
 import { kindOf, toData, type Value } from './values.js'
 import { DataSchema } from './wire/crdtmesh/v1/values_pb.js'
 
 /**
- * An operation as a `Mutations` message with that one alone; several, one behind the other, are the message of all. The
- * general encoder takes several times as long. Throws for a value that the mesh can't hold.
+ * Encodes one operation as a `Mutations` message. Concatenating such messages gives one message with all operations.
+ * The generic encoder takes several times as long. Throws if the mesh can't hold a value.
  */
 export function mutation(name: string, values: readonly Value[]): Uint8Array {
   const writer = new BinaryWriter()

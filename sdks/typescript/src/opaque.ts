@@ -1,20 +1,20 @@
-/** States that nodes keep whole and unread, as JSON. */
+/** Opaque states, which nodes store as uninterpreted JSON. */
 import { create } from '@bufbuild/protobuf'
 import { AnySchema } from '@bufbuild/protobuf/wkt'
 import { decodePayload, encodePayload } from './payloads.js'
 import { type ActorState, ActorStateSchema } from './wire/spawn/actors/actor_pb.js'
 
 /**
- * A state of your own type. The actor runs on one node at a time. A handler changes `value` and `tags` in place or assigns
- * new ones; `value` must survive JSON.
+ * A state of your own type. The actor runs on one node at a time. A handler changes `value` and `tags` in place or
+ * assigns new values. `value` must round-trip through JSON.
  */
 export abstract class Opaque<T> {
   value!: T
-  /** Texts that are kept with the state. */
+  /** Strings that are stored with the state. */
   tags!: Record<string, string>
 
   #kept: ActorState | undefined
-  #next: ActorState | undefined // from the end of a turn until it counts
+  #next: ActorState | undefined // the turn's new state, until it is committed
   #text = ''
   #tags = ''
   #isLoaded = false
@@ -35,7 +35,7 @@ export abstract class Opaque<T> {
     this.commit()
   }
 
-  /** What the node is told of a turn's changes. */
+  /** Returns the state and tags to send to the node, or `undefined` if the turn changed neither. */
   left(): ActorState | undefined {
     const isSame = JSON.stringify(this.value) === this.#text
     if (isSame && JSON.stringify(this.tags) === this.#tags) return undefined
@@ -67,7 +67,7 @@ export abstract class Opaque<T> {
   }
 }
 
-/** Makes the state of an actor a type of yours: `actor('cart', opaque((): Cart => ({ items: {} })), ...)`. */
+/** Makes the state of an actor your own type: `actor('cart', opaque((): Cart => ({ items: {} })), ...)`. */
 export function opaque<T>(initial: () => T): new () => Opaque<T> {
   return class extends Opaque<T> {
     protected initial(): T {

@@ -6,7 +6,7 @@ const BYTES_TYPE = 'type.googleapis.com/google.protobuf.BytesValue'
 
 const NOTHING = new Uint8Array()
 
-/** The tag of field 1 with a length behind it: the only field of the messages here. */
+/** The tag of a length-delimited field 1, which is the only field of these messages. */
 const FIELD = 0x0a
 
 /** Type URL and bytes of a value; `undefined` is no payload. */
@@ -23,7 +23,10 @@ export function encodePayload(value: unknown): [string, Uint8Array] {
   return [JSON_TYPE, data]
 }
 
-/** Room for a message with content of this size, and where that begins. The general writer of protobuf takes ten times as long. */
+/**
+ * Allocates a message for content of this size, and returns it with the content's offset. The generic protobuf writer
+ * takes ten times as long.
+ */
 function field(size: number): [Buffer, number] {
   const head = [FIELD]
   let left = size
@@ -39,7 +42,7 @@ function toJSON(value: unknown): string {
   try {
     text = JSON.stringify(value)
   } catch {
-    text = JSON.stringify(value, plain) // a bigint, as a rule: this way takes twice as long
+    text = JSON.stringify(value, plain) // usually a bigint; using a replacer takes twice as long
   }
   if (text === undefined) throw new TypeError(`a ${typeof value} has no JSON form`)
   return text
@@ -51,7 +54,7 @@ function plain(_: string, item: unknown): unknown {
   throw new RangeError(`${item} has no JSON form that all languages read alike; send it as text`)
 }
 
-/** The value of a payload; `undefined` for none. Throws what it can't read. */
+/** Decodes a payload; `undefined` for none. Throws if it can't be decoded. */
 export function decodePayload(typeUrl: string, payload: Uint8Array): unknown {
   if (!typeUrl || typeUrl.endsWith('.Noop')) return undefined
   const content = unwrap(payload)
@@ -65,7 +68,7 @@ function textOf({ buffer, byteOffset, length }: Uint8Array): string {
 }
 
 function unwrap(data: Uint8Array): Uint8Array {
-  if (data[0] === FIELD && data[1] === data.length - 2 && data.length < 0x82) return data.subarray(2) // nearly all
+  if (data[0] === FIELD && data[1] === data.length - 2 && data.length < 0x82) return data.subarray(2) // fast path
   const reader = new BinaryReader(data)
   let content: Uint8Array = NOTHING
   while (reader.pos < reader.len) {

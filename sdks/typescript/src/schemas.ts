@@ -1,19 +1,19 @@
-/** JSON Schemas of actions, which a host tells with its registration: for forms, and for programs that ask. */
+/** JSON Schemas of actions, which a host sends with its registration, for forms and tools. */
 import { create, toBinary } from '@bufbuild/protobuf'
 import type { Hosted } from './actors.js'
 import { type ActionSchema, ActionSchemaSchema } from './wire/crdtmesh/v1/actors_pb.js'
 
-/** What an action takes and gives; calls are not checked against it. */
+/** The argument and result of an action. Calls are not validated against these schemas. */
 export interface ActionTypes {
-  /** JSON Schema of the argument; `null` for none. Left out, it is what the handler's source shows: a name and a default. */
+  /** JSON Schema of the argument; `null` for none. By default, it is inferred from the handler's source. */
   argument?: object | null
   /** JSON Schema of the answer; `null` for none. */
   answer?: object | null
-  /** What the action does, in a line. */
+  /** A one-line description of the action. */
   summary?: string
 }
 
-/** Of one registration; further actions come without a schema. */
+/** Limit on the schemas of one registration. Further actions get no schema. */
 const SIZE_MAX = 512 * 1024
 
 /** The schemas of all actions. */
@@ -37,10 +37,10 @@ function text(schema: object | null): string {
   return schema ? JSON.stringify(schema).toWellFormed() : ''
 }
 
-/** The parameters behind the state, up to the end of the first: `(state, count = 1, turn)` has the name `count` and the default `1`. */
+/** Matches the parameter after the state: `(state, count = 1, turn)` gives the name `count` and the default `1`. */
 const PARAMETERS = /^[^(=]*\(\s*(?:[\w$]+|\{[^{}()]*\})?\s*(?:\)|,\s*([\w$]+)\s*(?:=\s*([^,()]*?)\s*)?[,)])/
 
-/** Types are gone when a program runs; what its source still has is a schema that lets all pass but what can't be. */
+/** Infers an argument's schema from its name and default in the handler's source, because types are erased. */
 function shown(source: string): object | null {
   const found = source.includes('[native code]') ? null : PARAMETERS.exec(source)
   if (!found) return {}

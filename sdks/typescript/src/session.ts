@@ -1,18 +1,18 @@
 /**
- * What a client has seen and done, to be continued at any node: a read in it shows at least what had been answered in it
- * when the read began.
+ * Gives a client read-your-writes and monotonic reads across nodes. A read sees the results of all calls in the session
+ * that had finished when it started.
  */
 export class Session {
   readonly #known = new Map<string, string[]>()
 
-  /** What a read of this system has to wait for. */
+  /** Returns the tokens that a read of this system must wait for. */
   tokens(system: string): string[] {
     return [...(this.#known.get(system) ?? [])]
   }
 
   /**
-   * Takes the token of an answer, SHARD-DISK.REST. It replaces those of its shard and disk that were there when the call
-   * began; and those of other disks, if the call has waited for them.
+   * Records a response's token, SHARD-DISK.REST. It replaces the tokens of the same shard and disk that the session had
+   * when the call began, and also those of the shard's other disks if the call waited for them.
    */
   saw(system: string, token: string, before: readonly string[], hasAwaited: boolean): void {
     if (!token) return

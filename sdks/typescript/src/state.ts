@@ -16,10 +16,10 @@ import { watch } from './watch.js'
 import { State, StateKeySchema, type SwapResponseSchema } from './wire/crdtmesh/v1/state_pb.js'
 import { Level } from './wire/crdtmesh/v1/values_pb.js'
 
-/** An operation of a data type and its arguments, such as `['add', 'milk']`; docs/reference/types has those of each type. */
+/** An operation and its arguments, such as `['add', 'milk']`. docs/reference/types lists them for each type. */
 export type Operation = readonly [name: string, ...values: Value[]]
 
-/** A data type. Editors offer these names; those that a later node has are taken, too. */
+/** The name of a data type. Other strings are allowed too, because newer nodes may have more types. */
 export type TypeName =
   | 'BoundedCounter'
   | 'DWFlag'
@@ -60,26 +60,26 @@ export interface StateOptions {
 }
 
 export interface UpdateOptions extends StateOptions {
-  /** Makes a retry safe: what was done under an id is not done again. Retry at the same node, within ten minutes. */
+  /** An idempotency key. A retry at the same node within ten minutes is not applied again. */
   operationId?: string
-  /** The entry lives for so many seconds from now, or longer if it does already; 0: it does not expire. */
+  /** The time to live in seconds, which never shortens a later expiry. 0 removes the expiry. */
   ttl?: number
 }
 
 export interface SwapOptions extends Omit<UpdateOptions, 'type' | 'level'> {
-  /** Makes a retry safe, at any node, within ten minutes. */
+  /** An idempotency key. A retry at any node within ten minutes is not applied again. */
   operationId?: string
 }
 
-/** What became of a write of an agreed value. */
+/** The result of a write to a linearizable register. */
 export interface Swapped {
-  /** False when something else stood there than was expected. */
+  /** False if the current value was not the expected value. */
   readonly applied: boolean
-  /** What stands there now; null for nothing. */
+  /** The current value; null for none. */
   readonly value: Value
-  /** What the write took the place of; null for nothing, and in the answer to a repeat under an operation id. */
+  /** The value before the write; null if there was none, and in the result of a deduplicated retry. */
   readonly previous: Value
-  /** Of the value that stands there now. It grows with each write, also after a removal. */
+  /** The version of the current value. It grows with each write, even across deletion. */
   readonly version: number
 }
 
@@ -101,7 +101,7 @@ export class StateEntry {
     return new StateEntry(this.mesh, this.system, `${template}\u001f${this.key}`)
   }
 
-  /** What the entry reads as; `undefined` if there is none. */
+  /** Resolves to the entry's value, or `undefined` if it does not exist. */
   async get(options: StateOptions = {}): Promise<Value | undefined> {
     const after = options.session?.tokens(this.system) ?? []
     const found = await this.#ask(State.method.get, { ...this.#terms(options), after }, options)
@@ -109,7 +109,7 @@ export class StateEntry {
     return found.found ? fromData(found.value?.data) : undefined
   }
 
-  /** Does operations as one event: all take effect, or none. Resolves to what the entry reads as afterwards. */
+  /** Applies operations atomically, and resolves to the entry's new value. */
   async update(type: TypeName, operations: readonly Operation[], options: UpdateOptions = {}): Promise<Value> {
     let done: unknown[]
     try {
@@ -129,7 +129,7 @@ export class StateEntry {
     return fromData(found.value?.data)
   }
 
-  /** Removes what the node has seen of the entry; whether there was something. What others do meanwhile survives. */
+  /** Removes the entry, and resolves to whether it existed. Concurrent changes survive. */
   async delete(options: StateOptions = {}): Promise<boolean> {
     const before = options.session?.tokens(this.system) ?? []
     const found = await this.#ask(State.method.delete, this.#terms(options), options)
@@ -138,21 +138,21 @@ export class StateEntry {
   }
 
   /**
-   * Writes a value that a majority of the nodes agrees on, if what stands there is what is expected; null stands for
-   * nothing. The entry is an `LWWRegister`.
+   * Writes a linearizable register if it has the expected value; null means no value. The entry is an `LWWRegister`,
+   * and each write needs a majority.
    */
   compareAndSet(expected: Value, value: Value, options: SwapOptions = {}): Promise<Swapped> {
     return this.#swap(State.method.compareAndSet, { expected, value }, options)
   }
 
-  /** The same whatever stands there. */
+  /** Like `compareAndSet`, but replaces any current value. */
   swap(value: Value, options: SwapOptions = {}): Promise<Swapped> {
     return this.#swap(State.method.swap, { value }, options)
   }
 
   /**
-   * What the entry reads as, `undefined` for none, and again whenever it reads as something else. A watch goes on when its
-   * node is back, or at the next one. A slow reader gets the last value, not each.
+   * Yields the entry's value (`undefined` if it does not exist), and again whenever it changes. The watch reconnects
+   * automatically. A slow reader gets only the latest value.
    */
   watch(options: Pick<StateOptions, 'type' | 'signal'> = {}): AsyncGenerator<Value | undefined, void> {
     return watch(this, options)
@@ -201,7 +201,7 @@ function ttlOf({ ttl }: { ttl?: number }): { ttlMs?: bigint } {
   return { ttlMs: BigInt(Math.min(Math.max(0, ttlMs), Number.MAX_SAFE_INTEGER)) }
 }
 
-/** Messages of values. Throws a MeshError for what the mesh can't hold. */
+/** Converts values to protobuf messages. Throws a MeshError if the mesh can't hold a value. */
 function dataOf(values: Record<string, Value>): Record<string, unknown> {
   try {
     return Object.fromEntries(Object.entries(values).map(([name, value]) => [name, toData(value)]))

@@ -1,24 +1,24 @@
 /**
- * What handlers get of their actor's state. It reads as it was when the turn began, with what the turn has changed. What a
- * turn does counts when its handler returns; when it throws, nothing does.
+ * The replicated states that handlers get. Each shows the state at the start of the turn plus the turn's own changes.
+ * These are committed if the handler returns, and rolled back if it throws.
  */
 import { mutation } from './mutations.js'
 import type { Value } from './values.js'
 
 const INTEGER_MAX = 2n ** 63n - 1n
 
-/** Base of the replicated states. The methods here are the host's. */
+/** Base of the replicated states. Its methods are for the host. */
 export abstract class Replicated {
-  /** What the turn did: operations that are serialized one by one. */
+  /** The turn's operations, each serialized separately. */
   done: Uint8Array[] = []
 
   abstract readonly typeName: string
   abstract readonly value: unknown
-  /** Takes a whole state over; null for one that nobody has changed. */
+  /** Loads a full state; null is the initial state. */
   abstract load(value: Value): void
   abstract rollBack(): void
 
-  /** Takes over what others did to a set. */
+  /** Applies other writers' changes to a set. */
   change(added: Value[], removed: Value[]): void {
     throw new TypeError(`expected a whole ${this.typeName}, got ${added.length + removed.length} changed elements`)
   }
@@ -27,7 +27,7 @@ export abstract class Replicated {
     this.done = []
   }
 
-  /** So `return state` answers with what it reads as. */
+  /** Lets a handler `return state` to answer with its value. */
   toJSON(): unknown {
     return this.value
   }
@@ -67,7 +67,7 @@ abstract class Counter extends Scalar<bigint> {
     super(0n)
   }
 
-  /** The count. Throws beyond 2^53, where `exact` has it. */
+  /** The count. Throws beyond 2^53; use `exact` for such counts. */
   get value(): number {
     const count = Number(this.now)
     if (!Number.isSafeInteger(count)) throw new RangeError(`${this.now} is no exact number; read \`exact\``)
@@ -83,7 +83,7 @@ abstract class Counter extends Scalar<bigint> {
     this.add('increment', amount, 1n)
   }
 
-  /** Sets the count to zero, as far as this node has seen it. An update concurrent with it survives. */
+  /** Resets the count to zero. Concurrent updates survive. */
   reset(): void {
     this.record('reset')
     this.now = 0n
@@ -108,7 +108,7 @@ abstract class Counter extends Scalar<bigint> {
   }
 }
 
-/** A counter that goes up and down on all nodes at once; every increment and decrement counts. */
+/** A counter that any node can increment and decrement, without losing updates. */
 export class PNCounter extends Counter {
   readonly typeName = 'PNCounter'
 
@@ -123,7 +123,7 @@ export class GCounter extends Counter {
   readonly typeName = 'GCounter'
 }
 
-/** A flag; of concurrent changes `enable` wins. */
+/** A flag in which `enable` wins over a concurrent `disable`. */
 export class EWFlag extends Scalar<boolean> {
   readonly typeName = 'EWFlag'
 
@@ -146,7 +146,7 @@ export class EWFlag extends Scalar<boolean> {
   }
 }
 
-/** One value; of concurrent writes the later one holds. */
+/** A single value. If it is written concurrently, the later write wins. */
 export class LWWRegister<T extends Value = Value> extends Scalar<T | null> {
   readonly typeName = 'LWWRegister'
 
@@ -159,7 +159,7 @@ export class LWWRegister<T extends Value = Value> extends Scalar<T | null> {
     return this.now
   }
 
-  /** Writes a value over all that this node has seen. */
+  /** Writes a value. */
   set(value: T): void {
     this.record('set', value)
     this.now = value

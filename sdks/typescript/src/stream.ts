@@ -1,4 +1,4 @@
-/** Streams of messages both ways: by gRPC, or past it to a node on this machine (`proto/crdtmesh/v1/shortcuts.proto`). */
+/** Bidirectional streams, by gRPC or by a shortcut to a local node (`proto/crdtmesh/v1/shortcuts.proto`). */
 import { connect as connectSocket, type Socket } from 'node:net'
 import {
   type DescMessage,
@@ -14,16 +14,16 @@ import { Shortcuts } from './wire/crdtmesh/v1/shortcuts_pb.js'
 
 const CONNECT_TIMEOUT_MS = 2_000
 
-/** An open stream. `ended` tells how it ended; it never rejects. */
+/** An open stream. `ended` resolves to the reason why it ended, and never rejects. */
 export interface Stream<I extends DescMessage> {
-  /** Resolves when the other end has room for more. */
+  /** Sends a message. If it returns a promise, wait for it before sending more. */
   send(message: MessageShape<I>): Promise<void> | undefined
   endSending(): void
   cancel(): void
   readonly ended: Promise<MeshError>
 }
 
-/** Calls a method with streams both ways. Throws a MeshError when there is no node. */
+/** Opens a bidirectional stream. Throws a MeshError if the node is unreachable. */
 export async function openStream<I extends DescMessage, O extends DescMessage>(
   connection: Connection,
   method: DescMethodBiDiStreaming<I, O>,
@@ -72,7 +72,7 @@ export async function openStream<I extends DescMessage, O extends DescMessage>(
   }
 }
 
-/** A socket for one stream; nothing for a node that is elsewhere, or knows no shortcuts. */
+/** Opens a Unix socket for one stream. Returns `undefined` if the node is remote or offers no shortcuts. */
 async function openShortcut(
   connection: Connection,
 ): Promise<{ key: string; socket: Socket; frames: Frames } | undefined> {
@@ -90,7 +90,8 @@ async function openShortcut(
       clearTimeout(timer)
       resolve(found)
     }
-    socket.once('close', () => answer(false)).on('error', () => answer(false)) // another machine's path, or another node's
+    // the path belongs to another machine or another node
+    socket.once('close', () => answer(false)).on('error', () => answer(false))
     frames.receive(
       () => answer(true),
       () => answer(false),

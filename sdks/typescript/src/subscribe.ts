@@ -1,4 +1,4 @@
-/** Messages that actors broadcast. */
+/** Subscriptions to topics. */
 import { create, type MessageShape } from '@bufbuild/protobuf'
 import type { Any } from '@bufbuild/protobuf/wkt'
 import { MeshError } from './errors.js'
@@ -10,22 +10,22 @@ import { Outgoing } from './stream.js'
 import type { Transport } from './transport.js'
 import { Actors, ConsumeBatchSchema, SubscribeRequestSchema } from './wire/crdtmesh/v1/actors_pb.js'
 
-/** What an actor has broadcast. */
+/** A message on a topic. */
 export interface Message<T> {
   readonly value: T
-  /** The actor, such as `shop/cart`. */
+  /** The actor that published it, such as `shop/cart`. */
   readonly publisher: string
-  /** So many messages before this one were missed, since the reader was too slow. */
+  /** How many messages before this one were missed because the reader was too slow. */
   readonly lagged: number
 }
 
-/** A message of a named subscription. It comes again until it is accepted, within ten minutes each time. */
+/** A message of a named subscription. It is redelivered unless it is accepted within ten minutes. */
 export interface KeptMessage<T> extends Message<T> {
-  /** The same when the message comes again. */
+  /** Stays the same when the message is redelivered. */
   readonly operationId: string
-  /** Tells the node that the message was taken. The answer is for its publisher, if that asked for answers. */
+  /** Acknowledges the message. The answer goes to the publisher's reply action, if it named one. */
   accept(answer?: unknown): void
-  /** Has it come again, after 1, 2, 4 and so on seconds; after eight times it is given up. */
+  /** Asks for redelivery, after 1, 2, 4 and so on seconds. After eight redeliveries the message is a dead letter. */
   reject(reason?: string): void
 }
 

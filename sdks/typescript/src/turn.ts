@@ -1,4 +1,4 @@
-/** What a handler knows of its turn, and what it asks to be done behind it, in Spawn's messages. */
+/** The context of a turn, and the effects that its handler requests, as Spawn's messages. */
 import { create } from '@bufbuild/protobuf'
 import { type ActorName, fullName } from './handles.js'
 import { anyOf, invocation, type SendTerms } from './invocations.js'
@@ -6,31 +6,31 @@ import { JOB_METADATA, type JobOptions, jobMetadata } from './jobs.js'
 import type { ActorId } from './wire/spawn/actors/actor_pb.js'
 import { BroadcastSchema, SideEffectSchema, type Workflow, WorkflowSchema } from './wire/spawn/actors/protocol_pb.js'
 
-/** Each effect becomes a call of its own in a mailbox, which holds as many. */
+/** The capacity of a mailbox, because each effect becomes a call. */
 const EFFECTS_MAX = 1_024
 
 export interface BroadcastOptions {
-  /** The message is not to be lost. */
+  /** Makes the message durable. */
   keep?: boolean
-  /** An action of this actor that is told of answers. */
+  /** The reply action: an action of this actor that is called with each subscriber's result. */
   answers?: string
-  /** What `turn.messageId` is there, such as the number of an order. */
+  /** The value of `turn.messageId` in the reply action, such as an order number. */
   messageId?: string
 }
 
 /**
- * One run of a handler. What it asks for begins when the turn is on disk, and not at all when the handler throws.
+ * One run of a handler. The effects that it requests start when the turn is on disk, and never if the handler throws.
  *
- * To wait for the answer of another actor, call it as any client does: `await mesh.actor('shop/stock').sell(3)`.
+ * To wait for another actor's result, call it as any client does: `await mesh.actor('shop/stock').sell(3)`.
  */
 export class Turn {
-  /** What the caller sent along. */
+  /** The metadata that the caller sent. */
   readonly metadata: Readonly<Record<string, string>>
   /** The actor that called, such as `shop/cart`; `undefined` if none did. */
   readonly caller: string | undefined
   #workflow: Workflow | undefined
   #kept: { keepsBroadcast: boolean; answers: string } | undefined
-  #aborter: AbortController | undefined // few handlers want one
+  #aborter: AbortController | undefined // created on first use
   #isAborted = false
 
   constructor(
@@ -49,8 +49,8 @@ export class Turn {
   }
 
   /**
-   * Names what this call is to do, also when it is made again; empty for a call that is not repeated. Pass it on to whoever does a
-   * thing once under a name, such as a bank.
+   * The call's idempotency key, which is the same in every attempt; empty if the call has none. Pass it on to external
+   * services that deduplicate requests, such as a payment provider.
    */
   get operationId(): string {
     return this.metadata['crdtmesh.operation'] ?? ''
@@ -64,7 +64,7 @@ export class Turn {
     return Number(this.metadata['crdtmesh.attempt']) || 1
   }
 
-  /** In an action that is told of answers: which message was answered, by the `messageId` that it was broadcast with. */
+  /** In a reply action: the `messageId` of the message that this reply belongs to. */
   get messageId(): string {
     return this.metadata['crdtmesh.message'] ?? ''
   }
@@ -85,29 +85,29 @@ export class Turn {
   }
 
   /**
-   * Tells who waits for a job how much of it is done, from 0 to 1, and what it is at. Other calls are told nothing. Call it as often
-   * as you like.
+   * Reports a job's progress to waiting clients: a fraction from 0 to 1, and the current step. It does nothing outside
+   * a job, and may be called at any rate.
    */
   progress(fraction: number, text = ''): void {
     if (!(fraction >= 0 && fraction <= 1)) throw new RangeError(`expected a fraction from 0 to 1, got ${fraction}`)
     this.tell?.(fraction, text)
   }
 
-  /** For the host: nobody waits any more. */
+  /** For the host: aborts `signal`. */
   abort(): void {
     this.#isAborted = true
     this.#aborter?.abort()
   }
 
-  /** For the host: what the turn asked for. */
+  /** For the host: the effects that the turn requested. */
   get workflow(): Workflow | undefined {
     return this.#workflow
   }
 
   /**
-   * Calls an actor of this system when this turn has had its effect; nobody waits for the answer.
+   * Requests a one-way call to an actor of this system, which starts after this turn is committed.
    *
-   * @param options With `delay` or `at` the call is made later, and outlives nodes and restarts.
+   * @param options With `delay` or `at`, the call is durable and survives restarts and node failures.
    */
   effect(actor: string, action: string, argument?: unknown, options: SendTerms = {}): void {
     const target = this.#target(actor, action, options.template)
@@ -124,7 +124,7 @@ export class Turn {
     this.effect(this.self.name, 'crdtmesh.cancel-call', undefined, { callId })
   }
 
-  /** Calls an action whose answer is kept, when this turn has had its effect: `mesh.submit`, as an effect. Gives the id of the job. */
+  /** Submits a job after this turn is committed, and returns the job's id. See `mesh.submit`. */
   submit(actor: string, action: string, argument?: unknown, options: JobOptions = {}): string {
     const metadata = jobMetadata(options)
     const { template, at, delay = 0 } = options
@@ -136,17 +136,17 @@ export class Turn {
     return metadata[JOB_METADATA] ?? ''
   }
 
-  /** For the host: how the broadcast is kept. */
+  /** For the host: the options of a durable broadcast. */
   get kept(): { keepsBroadcast: boolean; answers: string } | undefined {
     return this.#kept
   }
 
   /**
-   * Sends a message to all that listen to a topic of this system, when this turn has had its effect; one for each turn.
+   * Publishes a message to a topic of this system after this turn is committed. A turn can publish one message.
    *
-   * @param options With `keep` it waits for actors and named subscriptions that are away, and comes again to each until that one
-   *   has taken it. `answers` names an action of this actor that is called with what each listener answers: `turn.caller` is the
-   *   listener, and the metadata `crdtmesh.failure` says why it was given up.
+   * @param options With `keep`, the message waits for actors and named subscriptions that are offline, and is
+   *   redelivered until each has accepted it. `answers` names a reply action of this actor. There, `turn.caller` is the
+   *   subscriber, and the metadata `crdtmesh.failure` says why the message became a dead letter.
    */
   broadcast(
     topic: string,
@@ -166,13 +166,13 @@ export class Turn {
     this.#asked().broadcast = create(BroadcastSchema, { channelGroup: topic, payload: anyOf(message) })
   }
 
-  /** Hands a result to another actor of this system, whose answer the caller gets: `return turn.pipe(...)`. */
+  /** Passes a result to another actor of this system, whose result goes to the caller: `return turn.pipe(...)`. */
   pipe<T>(actor: string, action: string, result: T, options: { template?: string } = {}): T {
     this.#route('pipe', actor, action, options.template)
     return result
   }
 
-  /** Hands this call, with its argument as it came, to another actor: `return turn.forward(...)`. */
+  /** Forwards this call with its original argument to another actor: `return turn.forward(...)`. */
   forward(actor: string, action: string, options: { template?: string } = {}): undefined {
     this.#route('forward', actor, action, options.template)
   }

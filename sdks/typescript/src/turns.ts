@@ -1,4 +1,4 @@
-/** The turns of one host stream: those of one actor one after the other, different actors at once. */
+/** Runs the turns of one host stream, sequentially per actor and concurrently across actors. */
 import { setMaxListeners } from 'node:events'
 import { type Hosted, Stateless } from './actors.js'
 import { Answers } from './answers.js'
@@ -21,7 +21,7 @@ export class Turns {
   readonly #shutdown = new AbortController()
   #stage: 'serving' | 'finishing' | 'leaving' = 'serving'
   #timer: NodeJS.Timeout | undefined
-  // What the node has bound, by its numbers.
+  // The names that the node has bound, by handle.
   readonly #cells = new Map<number, Cell>()
   readonly #actions = new Map<number, string>()
   readonly #types = new Map([[0, '']])
@@ -59,14 +59,14 @@ export class Turns {
     if (this.#jobs.delete(turn)) this.#leaveAfterJobs()
   }
 
-  /** The stream is gone: nobody waits for what still runs. */
+  /** Aborts all open turns, because the stream has ended. */
   close(): void {
     this.#stage = 'leaving'
     clearTimeout(this.#timer)
     for (const turn of this.#open.values()) turn.abort()
   }
 
-  /** Works a message off: bindings, releases, states, turns, cancellations. */
+  /** Processes a batch: bindings, releases, states, turns and cancellations. */
   take(batch: TurnBatch): void {
     if (batch.shuttingDown) this.#shutdown.abort()
     for (const notice of batch.notices) process.emitWarning(notice, 'crdtmesh')
@@ -76,7 +76,7 @@ export class Turns {
       else if (target.case === 'typeUrl') this.#types.set(handle, target.value)
     }
     for (const handle of batch.released) {
-      this.#bind(handle, this.#cell(handle).actor) // one that is busy goes on with a turn that the node has given up
+      this.#bind(handle, this.#cell(handle).actor) // a busy cell finishes its abandoned turn separately
     }
     for (const update of batch.states) this.#cell(update.actor).add(update)
     const extras = new Map(batch.extras.map((extra) => [extra.turn, extra]))
@@ -85,7 +85,7 @@ export class Turns {
       const extra = extras.get(turn)
       let cell = this.#cell(batch.actor[index] ?? 0)
       const isJob = JOB_METADATA in (extra?.metadata ?? {}) && cell.hosted?.State === Stateless
-      // It may take days, and the others of its actor go on.
+      // A job may run for days, so it gets its own cell and does not block the actor.
       if (isJob) cell = new Cell(cell.actor, cell.hosted, this.answers)
       if (isJob) this.#jobs.add(turn)
       const progress = isJob ? this.answers.progress(turn) : undefined

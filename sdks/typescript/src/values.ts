@@ -3,8 +3,8 @@ import { create } from '@bufbuild/protobuf'
 import { type Data, DataSchema } from './wire/crdtmesh/v1/values_pb.js'
 
 /**
- * A floating-point number that happens to be whole. The mesh tells 2 and 2.0 apart: what is read as a `Float` has to be
- * given back as one, to be removed from a set for example. It calculates as a number does.
+ * A floating-point number with a whole value. The mesh distinguishes 2 from 2.0, so a value that was read as a `Float`
+ * must be passed back as a `Float`, for example to remove it from a set. `valueOf` lets it act as a number.
  */
 export class Float {
   constructor(readonly value: number) {}
@@ -23,7 +23,7 @@ export type Value =
 const DEPTH_MAX = 28
 const INTEGER_MAX = 2n ** 63n - 1n
 
-/** The message of a value; throws a TypeError or RangeError for what the mesh can't hold. */
+/** Converts a value to its protobuf message. Throws a TypeError or RangeError if the mesh can't hold it. */
 export function toData(value: Value, depth = 0): Data {
   return create(DataSchema, { kind: kindOf(value, depth) as Data['kind'] })
 }
@@ -36,7 +36,7 @@ type Kind =
   | { case: 'binary' | 'list' | 'map'; value: unknown }
   | { case: undefined }
 
-/** The part of the message that says what the value is. */
+/** Returns the `kind` field of a value's protobuf message. */
 export function kindOf(value: Value, depth: number): Kind {
   switch (typeof value) {
     case 'string':
@@ -70,7 +70,7 @@ function objectKind(value: object, depth: number): Kind {
   return { case: 'map', value: { entries: Object.fromEntries(entries) } }
 }
 
-/** The value of a message. */
+/** Converts a protobuf message to a value. */
 export function fromData(data: Data | undefined): Value {
   const kind = data?.kind
   if (kind?.case === undefined) return null
@@ -99,7 +99,7 @@ function whole(value: bigint): number | bigint {
   return Number.isSafeInteger(number) ? number : value
 }
 
-/** Tells values apart as the mesh does: `true`, 1, 1.0 and `"1"` are four. */
+/** Returns a key that distinguishes values as the mesh does: `true`, 1, 1.0 and `"1"` all differ. */
 export function identity(value: Value): string {
   if (typeof value === 'string') return `t${value}`
   if (typeof value === 'bigint' || Number.isSafeInteger(value)) return `i${value}`

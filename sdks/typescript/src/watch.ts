@@ -10,7 +10,7 @@ interface WatchOptions {
   signal?: AbortSignal
 }
 
-/** Yields the entry as it is, and again whenever it reads as something else. A slow reader gets the last value, not each. */
+/** Yields the entry's value, and again whenever it changes. A slow reader gets only the latest value. */
 export async function* watch(
   entry: StateEntry,
   { type = '', signal }: WatchOptions,
@@ -25,7 +25,7 @@ export async function* watch(
   let failure: { reason: unknown } | undefined
   let wake = () => {}
 
-  // Takes what comes at once: a connection holds hundreds of changes before its node notices that nobody reads them.
+  // Reads changes as they arrive, because a connection buffers hundreds before the node notices a slow reader.
   async function read(): Promise<void> {
     for await (const message of follow(mesh, State.method.watch, request, stopped.signal)) {
       request.resumeToken = message.resumeToken
@@ -62,7 +62,7 @@ export async function* watch(
   }
 }
 
-/** The value after a change; of a large set or map the node tells the difference alone. */
+/** Returns the value after a change. Large sets and maps arrive as differences. */
 function after(before: Value | undefined, change: StateChange): Value | undefined {
   if (change.set) {
     const removed = new Set(change.set.removed.map((element) => identity(fromData(element))))

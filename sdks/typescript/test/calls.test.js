@@ -1,4 +1,4 @@
-// What a caller gets wrong fails its call alone.
+// A caller's mistake fails only its own call.
 import assert from 'node:assert/strict'
 import { getEventListeners } from 'node:events'
 import { test } from 'node:test'

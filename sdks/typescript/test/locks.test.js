@@ -10,7 +10,7 @@ import { toData } from '../dist/values.js'
 test('a lock for half a year is renewed after weeks, and not without a pause', async () => {
   const warned = []
   const warn = (warning) => warned.push(warning.name)
-  process.on('warning', warn) // Node.js tells of a timer that is too long, and ends it at once
+  process.on('warning', warn) // Node.js warns about a timer that is too long, and fires it immediately
   const written = []
   const entry = {
     compareAndSet: async (_, value) => {

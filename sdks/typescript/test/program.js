@@ -224,7 +224,7 @@ const commands = {
   async consume({ topic, name }) {
     for await (const message of mesh.subscribe(`${SYSTEM}/${topic}`, { name })) {
       message.accept()
-      await sleep(100) // it is on its way
+      await sleep(100) // time for the acknowledgement to arrive
       return { value: message.value, publisher: message.publisher }
     }
   },

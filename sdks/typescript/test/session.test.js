@@ -1,4 +1,4 @@
-// What a session keeps.
+// The tokens that a session keeps.
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { trailerError } from '../dist/errors.js'

@@ -1,10 +1,10 @@
-// What a reader of a watch sees that is slower than the changes.
+// What a slow reader of a watch sees.
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { watch } from '../dist/watch.js'
 
-/** An entry at a node that sends these counts, one a message, and then keeps quiet until the call ends. */
+/** An entry whose node sends these counts, one per message, and then stays silent until the call ends. */
 function counted(counts) {
   const ended = []
   const stream = async (_, signal) => ({

@@ -8,10 +8,10 @@ import (
 	"example.com/crdtmesh"
 )
 
-// workTime is long enough for a job to tell how far it is.
+// workTime is long enough for a job to report its progress.
 const workTime = 800 * time.Millisecond
 
-// job submits one, and gives what it told and answered; the answer is asked for by its ID.
+// job submits a job, and returns its progress reports and its result, which it looks up by ID.
 func (p *program) job(ctx context.Context, asked command) (any, error) {
 	job, err := crdtmesh.Submit(ctx, p.mesh.Actor(system, asked.Actor), asked.Action, asked.Argument, crdtmesh.WithResultFor(time.Hour))
 	if err != nil {

@@ -45,7 +45,7 @@ func bell() crdtmesh.Hosted {
 	return actor.Cron("* * * * * *", "", "ring")
 }
 
-// kept does what is asked with the kept calls of an action.
+// kept runs a command on the durable calls of an action.
 func (p *program) kept(ctx context.Context, asked command) (any, error) {
 	actor := p.mesh.Actor(system, asked.Actor)
 	if asked.Do == "schedule" {

@@ -21,7 +21,7 @@ const system = "conformance"
 
 type operations [][]any
 
-// on does operations on a state by its methods.
+// on applies operations to a state by calling its methods.
 func on(state any, done operations) error {
 	for _, operation := range done {
 		name := operation[0].(string)

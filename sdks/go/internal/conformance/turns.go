@@ -8,7 +8,7 @@ import (
 	"example.com/crdtmesh"
 )
 
-// wish is what the actor `asker` is to ask for.
+// wish describes the effect that the actor `asker` should request.
 type wish struct {
 	Actor, Action    string
 	Argument, Result any
