@@ -55,7 +55,7 @@ class StateEntry:
 
     @property
     def name(self) -> str:
-        """The key without the template; other calls take `name` and `parent`."""
+        """The key without its template, to pass to other calls together with `parent`."""
         return split_entry_key(self.key)[0]
 
     @property

@@ -12,7 +12,7 @@ import (
 type KeptCall struct {
 	// ID is for [Mesh.RetryCalls] and [Mesh.DropCalls], and is the same on every node. For a job, it is the job's ID.
 	ID string
-	// Kind is "call", "timer", "schedule", "job" or "message".
+	// Kind is "call", "timer", "schedule", "job", "message", or "event" for an event at which a projection is stuck.
 	Kind string
 	// Phase is "waiting" for its due time or a host, "running", or "given up" (a dead letter, listed for a week).
 	Phase  string

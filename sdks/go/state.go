@@ -36,7 +36,7 @@ type Key struct {
 // State names an entry.
 func (m *Mesh) State(system, key string) Key { return Key{mesh: m, system: system, key: key} }
 
-// Of says that the entry is the state of an instance of a template.
+// Of marks the entry as the state of an instance of a template.
 func (k Key) Of(template string) Key {
 	k.key = template + "\x1f" + k.key
 	return k

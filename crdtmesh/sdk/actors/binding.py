@@ -74,7 +74,8 @@ class Signature:
         """Reads the parameters of a method `(self, ctx, ...)`.
 
         Raises:
-            DefinitionError: it has no context parameter, takes `*args` or `**kwargs`, or an annotation has no check.
+            DefinitionError: it has no context parameter, takes `*args` or `**kwargs`, or an annotation is not
+                supported.
         """
         declared = list(inspect.signature(function).parameters.values())
         positional = (inspect.Parameter.POSITIONAL_ONLY, inspect.Parameter.POSITIONAL_OR_KEYWORD)

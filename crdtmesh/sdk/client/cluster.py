@@ -106,7 +106,7 @@ class Member:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PeerStatus:
-    """A node's view of one peer; `awaits_repair` when deltas to it were dropped and no repair has reached it since."""
+    """A node's view of one peer. `awaits_repair` means that deltas to it were dropped and not yet repaired."""
 
     name: str
     is_linked: bool

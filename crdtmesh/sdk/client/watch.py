@@ -83,7 +83,7 @@ class WatchEvent:
 
     @property
     def name(self) -> str:
-        """The key without the template; other calls take `name` and `parent`."""
+        """The key without its template, to pass to other calls together with `parent`."""
         return split_entry_key(self.key)[0]
 
     @property

@@ -15,7 +15,7 @@ import threading
 from typing import Final
 
 _CHECKS: Final = 20
-"""Checks within the limit. A call that holds the GIL counts as one check, however long it takes."""
+"""Number of checks per time limit. A call that holds the GIL counts as one missed check, however long it takes."""
 
 
 class BlockingWatch:

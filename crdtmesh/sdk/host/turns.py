@@ -604,7 +604,11 @@ def _describe(error: BaseException) -> str:
 
 
 def _is_excluded(cell: ActorRecord, context: Context[Any] | None, error: BaseException) -> bool:
-    """Whether the retry policy excludes this error. Invalid arguments are excluded because a retry cannot fix them."""
+    """Whether the action's retry policy excludes this error.
+
+    A retry cannot fix invalid arguments. They fail before the context exists, so they are excluded if any action of
+    the actor has a policy.
+    """
     if isinstance(error, BindingError):
         return any(action.retry is not None for action in cell.spec.actions.values())
     action = None if context is None else cell.spec.actions.get(context.action)

@@ -1488,7 +1488,7 @@ func (x *ChangesRequest) GetLimit() uint32 {
 type ChangesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   *StateKey              `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// Oldest first. All entries share one buffer in memory, from which the entries that change most are trimmed first.
+	// Oldest first. All entries share one memory budget, so older changes may have been dropped.
 	Changes []*EntryChange `protobuf:"bytes,2,rep,name=changes,proto3" json:"changes,omitempty"`
 	// For an actor's opaque state: the earlier states that can be restored, oldest first.
 	Revisions     []*Revision `protobuf:"bytes,3,rep,name=revisions,proto3" json:"revisions,omitempty"`

@@ -580,7 +580,7 @@ type ScheduleResponse struct {
 	NextMs int64 `protobuf:"varint,1,opt,name=next_ms,json=nextMs,proto3" json:"next_ms,omitempty"`
 	// A schedule with the same actor, action, expression and zone had another argument, and was replaced.
 	Replaced bool `protobuf:"varint,2,opt,name=replaced,proto3" json:"replaced,omitempty"`
-	// What the caller should tell its user, such as that a schedule was replaced.
+	// Warnings to show to the user, such as that a schedule was replaced.
 	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

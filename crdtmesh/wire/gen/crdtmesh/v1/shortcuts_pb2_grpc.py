@@ -45,7 +45,7 @@ class ShortcutsServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Open(self, request, context):
-        """A socket and a key for one stream.
+        """Returns a socket path and a key for one stream.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -806,7 +806,7 @@ export type ChangesResponse = Message<"crdtmesh.v1.ChangesResponse"> & {
   key?: StateKey | undefined;
 
   /**
-   * Oldest first. All entries share one buffer in memory, from which the entries that change most are trimmed first.
+   * Oldest first. All entries share one memory budget, so older changes may have been dropped.
    *
    * @generated from field: repeated crdtmesh.v1.EntryChange changes = 2;
    */

@@ -329,7 +329,7 @@ export type ScheduleResponse = Message<"crdtmesh.v1.ScheduleResponse"> & {
   replaced: boolean;
 
   /**
-   * What the caller should tell its user, such as that a schedule was replaced.
+   * Warnings to show to the user, such as that a schedule was replaced.
    *
    * @generated from field: repeated string warnings = 3;
    */

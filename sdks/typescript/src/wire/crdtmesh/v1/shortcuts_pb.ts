@@ -283,7 +283,7 @@ export const UnaryAnswerSchema: GenMessage<UnaryAnswer> = /*@__PURE__*/
  */
 export const Shortcuts: GenService<{
   /**
-   * A socket and a key for one stream.
+   * Returns a socket path and a key for one stream.
    *
    * @generated from rpc crdtmesh.v1.Shortcuts.Open
    */
