@@ -51,7 +51,7 @@ class Program:
         return cls(await cls._begin(command, address, **options), [*command, address])
 
     async def again(self) -> None:
-        """Kills it, and starts it anew."""
+        """Kills it, and starts it again."""
         await self.kill()
         self._answers.clear()
         self._process = await self._begin(self._command)

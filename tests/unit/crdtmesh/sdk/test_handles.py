@@ -156,7 +156,7 @@ async def test_a_ttl_goes_with_each_change(client: Client, node: Node) -> None:
     assert [6_000, None] == [request.ttl_ms if request.HasField("ttl_ms") else None for _, request, _ in node.asked]
 
 
-async def test_a_ttl_of_an_agreed_register_gives_way_to_that_of_a_call(client: Client) -> None:
+async def test_the_ttl_of_a_call_overrides_that_of_a_register_handle(client: Client) -> None:
     asked: list[Any] = []
 
     async def answer(method: str, request: Any, *_: Any, **__: Any) -> Any:

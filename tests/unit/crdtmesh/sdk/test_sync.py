@@ -42,7 +42,7 @@ async def test_calls_block_until_their_answer_or_failure(node: Node) -> None:
     assert [2_000_000_000_000, "mary"] == [node.unary[0].scheduled_to, node.unary[1].actors[0].name]
 
 
-def test_it_opens_with_its_first_call_and_is_closed_for_good() -> None:
+def test_client_opens_at_its_first_call_and_cannot_be_reopened() -> None:
     client = Client("127.0.0.1:1", timeout=0.1)
     with pytest.raises(NotConnected, match="no node answer"):
         client.members()

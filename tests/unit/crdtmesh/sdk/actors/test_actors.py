@@ -136,7 +136,7 @@ def test_a_file_called_as_a_module_of_python_is_told_to_be_renamed(
 
 
 @pytest.mark.parametrize("encoding", ["utf-16", "latin-1"])
-def test_a_module_in_another_encoding_is_told_to_be_saved_anew(
+def test_loading_a_module_in_another_encoding_suggests_utf8(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, encoding: str
 ) -> None:
     monkeypatch.chdir(tmp_path)

@@ -106,7 +106,7 @@ def test_a_turn_has_a_bounded_number_of_effects() -> None:
         ctx.effect("stock", "sell")
 
 
-def test_a_handler_sees_the_id_under_which_its_call_may_come_again() -> None:
+def test_a_handler_sees_the_operation_id_of_its_call() -> None:
     assert ("order-7", "") == (
         Context(None, metadata={OPERATION_METADATA: "order-7"}).operation_id,
         Context(None, metadata={"trace": "1"}).operation_id,

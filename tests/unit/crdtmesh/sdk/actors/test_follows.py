@@ -1,4 +1,4 @@
-"""Followers as their hosts declare them, and which events their actions take."""
+"""Projections as their hosts declare them, and which events their actions take."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def seen(action_name: str, event: str, value: Any) -> list[Any]:
     return sales.seen
 
 
-def test_a_follower_says_whom_it_follows_and_has_a_state_for_its_places() -> None:
+def test_a_projection_declares_its_sources_and_has_a_state_for_its_offsets() -> None:
     system = System("s")
     system.actor("sales")(Sales)
     (found,) = definitions_from(registration(system))

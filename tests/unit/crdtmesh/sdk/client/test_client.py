@@ -45,7 +45,7 @@ async def test_call_carries_names_and_argument_and_brings_the_answer(node: Node)
         assert ["milk"] == await task
 
 
-async def test_calls_of_one_loop_turn_go_out_together_and_replies_come_in_any_order(node: Node) -> None:
+async def test_calls_of_one_loop_iteration_are_batched_and_replies_come_in_any_order(node: Node) -> None:
     async with Client(node.address) as client:
         first = asyncio.create_task(client.invoke("s", "a0", "x"))
         stream = await node.stream()

@@ -179,7 +179,7 @@ async def test_node_that_answers_others_is_kept_and_told_of_the_timeout(node: No
 
 async def test_node_that_answers_unary_calls_is_kept_while_the_stream_has_nothing_to_say(node: Node) -> None:
     async with Client(node.address) as client:
-        for number in (1, 2):  # the second call would be lost with a stream that was given up after the first one
+        for number in (1, 2):  # the second call would be lost if the stream were abandoned after the first
             late = asyncio.create_task(client.invoke("s", "a", "x", timeout=0.5))
             if number == 1:
                 stream = await node.stream()
@@ -195,7 +195,7 @@ async def test_node_that_is_silent_for_a_moment_is_kept_for_those_who_have_time(
         patient = asyncio.create_task(client.invoke("s", "a", "x"))
         stream = await node.stream()
         await stream.next()
-        for _ in range(2):  # the second call would be lost with a stream that was given up after the first one
+        for _ in range(2):  # the second call would be lost if the stream were abandoned after the first
             with pytest.raises(CallTimeout):
                 await client.invoke("s", "b", "x", timeout=0.1)
         await reply(stream, (1, "ok"))

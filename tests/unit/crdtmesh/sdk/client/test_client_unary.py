@@ -1,4 +1,4 @@
-"""Unary calls of a client: state, spawning, calls for later."""
+"""Unary calls of a client: state, spawning, delayed calls."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class Cart:
     items: list[str] = field(default_factory=list)
 
 
-async def test_a_unary_call_goes_on_from_a_node_that_shuts_down_unless_it_is_the_only_one(
+async def test_a_unary_call_fails_over_from_a_draining_node_unless_it_is_the_only_one(
     node: Node, second_node: Node
 ) -> None:
     node.refusal, node.refusal_code = "shutting down", "draining"
@@ -117,7 +117,7 @@ async def test_unary_failures_carry_code_and_outcome(node: Node) -> None:
         assert ("invalid_request", "not_applied") == (caught.value.code, caught.value.outcome)
 
 
-async def test_calls_for_later_and_spawns_are_spawn_s_own_messages(node: Node) -> None:
+async def test_delayed_calls_and_spawns_use_the_messages_of_spawn(node: Node) -> None:
     async with Client(node.address) as client:
         await client.send("shops", "mary", "remind", "milk", parent="cart", delay=2.5)
         await client.send("shops", "mary", "remind", at=datetime.fromtimestamp(2_000_000_000, UTC))

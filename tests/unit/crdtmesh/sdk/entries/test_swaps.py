@@ -1,4 +1,4 @@
-"""What the SDK sends for agreed values, and what it makes of the answers."""
+"""The requests and results of writes to linearizable registers."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ async def test_options_travel_with_the_write_and_its_session_sees_it() -> None:
     assert ["3-a.1"] == session.tokens("shops")
 
 
-async def test_handle_of_a_register_writes_agreed_values_and_one_of_another_type_says_that_it_can_not() -> None:
+async def test_register_handle_makes_linearizable_writes_only_for_an_lww_register() -> None:
     node = Node()
     seat: RegisterHandle[Any, str] = RegisterHandle(StateClient(node), None, ("shops", "seat", "LWWRegister"), {})
     assert "anna" == (await seat.compare_and_set("old", "anna")).value

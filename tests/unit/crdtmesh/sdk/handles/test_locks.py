@@ -41,7 +41,7 @@ def run() -> Iterator[Callable[[Any], Any]]:
 
 
 class Register:
-    """One agreed value.
+    """One linearizable register.
 
     Attributes:
         is_cut: nobody answers.
@@ -102,7 +102,7 @@ def test_one_holds_it_at_a_time_and_tokens_grow(run: Callable[[Any], Any]) -> No
     assert register.value is None
 
 
-def test_who_waits_in_vain_is_told_who_has_it(run: Callable[[Any], Any]) -> None:
+def test_a_waiter_that_times_out_is_told_the_holder(run: Callable[[Any], Any]) -> None:
     register = Register()
 
     async def story() -> None:

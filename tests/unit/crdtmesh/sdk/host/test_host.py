@@ -60,7 +60,7 @@ async def test_host_comes_back_and_starts_from_the_node_s_state(node: Node) -> N
         assert (["bread"], []) == await host.call("list", "members")
 
 
-async def test_node_that_breaks_the_rules_is_left_and_joined_anew(node: Node) -> None:
+async def test_host_reconnects_after_the_node_violates_the_protocol(node: Node) -> None:
     async with running(node) as host:
         await host.stream.send(pb.TurnBatch(turn=[1], actor=[77], action=[1]))
         stream, _ = await node.accept_host()

@@ -37,7 +37,7 @@ async def test_host_applies_its_own_operations_and_those_of_others(node: Node) -
         assert (5, [("decrement", 1)]) == await host.call("stock", "sell", states=[whole("stock", 6)])
 
 
-async def test_failed_turn_leaves_nothing(node: Node) -> None:
+async def test_failed_turn_is_rolled_back(node: Node) -> None:
     async with running(node) as host:
         assert "ValueError: no milk today" == await host.call("list", "add_and_fail", "milk")
         assert (["bread"], []) == await host.call("list", "members")
@@ -55,7 +55,7 @@ async def test_whatever_a_handler_raises_ends_its_turn_alone(node: Node, is_late
         assert ("still here", []) == await host.call("echo", "say", "still here")
 
 
-async def test_a_released_actor_begins_anew_beside_a_turn_that_does_not_end(node: Node) -> None:
+async def test_a_released_actor_restarts_while_its_old_turn_hangs(node: Node) -> None:
     async with running(node) as host:
         gates["milk"] = asyncio.Event()
         stuck, _ = await host.send(("list", "add_slowly", "milk"), ("list", "members", ...))

@@ -171,7 +171,7 @@ async def test_a_failure_behind_answers_comes_after_them_and_has_no_effect(monke
     await streams.close()
 
 
-async def test_a_stream_can_not_be_handed_on() -> None:
+async def test_a_stream_cannot_be_piped_or_forwarded() -> None:
     with pytest.raises(BindingError, match="pipe or forward"):
         await words(Streams(), "open:a", "forward,a")
 
