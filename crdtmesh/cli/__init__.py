@@ -1,4 +1,8 @@
-"""The command line. One file per command; each imports its own needs, so `--help` stays quick."""
+"""The command line, built on click. Each command has its own module, which is imported only when the command runs.
+
+`overview` lists the commands and their modules, `main` dispatches to them and prints errors, and `support` has what
+they share. Commands import the SDK and the node inside their functions, so that `--help` stays fast.
+"""
 
 import codecs
 import errno
@@ -14,7 +18,7 @@ _ESCAPED: Final = "crdtmesh.escaped"
 
 def main() -> None:
     """Runs the command line: the `crdtmesh` script."""
-    # A terminal that can't show a value gets its JSON escapes: an error now would hide the result.
+    # Print JSON escapes for characters that the terminal can't encode, because an error would hide the result.
     codecs.register_error(_ESCAPED, _escaped)
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
@@ -26,9 +30,9 @@ def main() -> None:
         from crdtmesh.cli.main import cli
 
         cli.main(prog_name="crdtmesh")
-    except KeyboardInterrupt:  # before the command line was read; from there on it ends commands in order
+    except KeyboardInterrupt:  # during startup; once a command runs, `cli.main` handles Ctrl-C
         sys.exit(INTERRUPTED)
-    except BrokenPipeError:  # the reader of the pipe has ended
+    except BrokenPipeError:  # the reader has closed the pipe
         discard_output()
         sys.exit(1)
     except OSError as error:
@@ -41,6 +45,6 @@ def _escaped(error: UnicodeError) -> tuple[str, int]:
     """JSON escapes for characters that the encoding of a stream lacks."""
     if not isinstance(error, UnicodeEncodeError):
         raise error
-    import json  # rarely needed, and a tenth of the time of `--help`
+    import json  # imported late, because it would add a tenth to the time of `--help`
 
     return json.dumps(error.object[error.start : error.end])[1:-1], error.end

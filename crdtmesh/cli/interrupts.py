@@ -1,4 +1,4 @@
-"""Endings of interrupted commands, and of those whose output pipe is closed. Imported before click, so it is small."""
+"""Helpers for exiting on Ctrl-C or a closed output pipe. This module is imported before click, so it stays small."""
 
 import os
 import sys
@@ -9,5 +9,5 @@ INTERRUPTED: Final = 130
 
 
 def discard_output() -> None:
-    """Sends the rest of standard output to /dev/null, for a pipe whose reader has ended."""
+    """Redirects standard output to /dev/null, so that writing to a closed pipe raises no further errors."""
     os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())

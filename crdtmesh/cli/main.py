@@ -1,4 +1,4 @@
-"""The top of the command line: names of commands, loaded only when used."""
+"""The root command: loads subcommands lazily, and turns errors into messages and exit codes."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from crdtmesh.errors import ConfigError, MeshError
 from crdtmesh.version import __version__, cores
 
 OUTPUT: Final = "crdtmesh.output"
-"""Key in a command's context for the value of `--format`, by which errors are printed."""
+"""Key in click's context for the value of `--format`, which also selects the format of errors."""
 
 
 class _LazyGroup(click.Group):
@@ -41,7 +41,7 @@ class _LazyGroup(click.Group):
         return overview()
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Notes the value of `--format`, also for a command line with an error behind it; reads `help COMMAND`."""
+        """Records `--format` before parsing, so that usage errors follow it. Also accepts `help COMMAND`."""
         if args[:1] == ["help"]:
             args = [*args[1:], "--help"]
         if _asks_for_json(args):
@@ -52,7 +52,7 @@ class _LazyGroup(click.Group):
         try:
             return super().invoke(ctx)
         except KeyboardInterrupt:
-            # The usual end of a watch. The newline ends the terminal's line with ^C.
+            # This is how a watch usually ends. The newline ends the line on which the terminal has echoed ^C.
             click.echo(err=True)
             raise SystemExit(INTERRUPTED) from None
         except click.UsageError as error:
@@ -61,14 +61,14 @@ class _LazyGroup(click.Group):
             _fail(ctx, error.format_message(), error.exit_code)
         except MeshError as error:
             _fail(ctx, str(error), 2 if isinstance(error, ConfigError) else 1)
-        except PermissionError as error:  # as in the home of another user, which sudo and su may leave in HOME
+        except PermissionError as error:  # for example, sudo or su has left another user's directory in HOME
             if error.filename is None:
                 raise
             _fail(ctx, f"{error.filename}: {error.strerror}; run this as the user of the node, with its own HOME", 1)
 
 
 def _asks_for_json(args: Sequence[str]) -> bool:
-    own = list(itertools.takewhile("--".__ne__, args))  # options behind it are another program's
+    own = list(itertools.takewhile("--".__ne__, args))  # options after `--` belong to another program
     return "--format=json" in own or ("--format", "json") in itertools.pairwise(own)
 
 
@@ -89,4 +89,4 @@ def _fail(ctx: click.Context, message: str, code: int) -> NoReturn:
 )
 @click.version_option(__version__, prog_name="crdtmesh", message=f"%(prog)s, version %(version)s ({cores()})")
 def cli() -> None:
-    """Takes the options of all commands."""
+    """The root command; it only holds the global options."""

@@ -1,4 +1,4 @@
-"""Overview of all commands, for `crdtmesh --help`. It imports neither a command nor click, which would take longer."""
+"""The command list of `crdtmesh --help`. For speed, this module imports neither click nor any command."""
 
 import shutil
 import textwrap

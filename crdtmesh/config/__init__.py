@@ -1,1 +1,4 @@
-"""Settings of a node, and their sources."""
+"""Settings of a node.
+
+`settings` defines and validates them, and `sources` merges them from file, variables and flags.
+"""

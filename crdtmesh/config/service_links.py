@@ -1,9 +1,9 @@
 """Service links: environment variables that Kubernetes and Docker derive from the names of other services.
 
 For a Service named `crdtmesh` at port 9980, each pod of the namespace gets `CRDTMESH_PORT=tcp://10.43.1.2:9980`,
-`CRDTMESH_SERVICE_HOST` and more; one named `crdtmesh-grpc` gives `CRDTMESH_GRPC_PORT`, the
-very name of a setting. `docker run --link` adds `CRDTMESH_NAME=/web/crdtmesh` and `CRDTMESH_ENV_*`. None of them is a
-setting of this node.
+`CRDTMESH_SERVICE_HOST` and more. A Service named `crdtmesh-grpc` produces `CRDTMESH_GRPC_PORT`, which is also the name
+of a setting. `docker run --link` adds `CRDTMESH_NAME=/web/crdtmesh` and `CRDTMESH_ENV_*`. None of these variables is
+meant as a setting of this node.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _LINKED_NAME: Final = re.compile(r"/[^/]+/[^/]+")
 
 
 def without_service_links(environment: Mapping[str, str]) -> dict[str, str]:
-    """The variables that somebody set for this node."""
+    """Returns the environment without service links."""
     return {name: value for name, value in environment.items() if not _is_service_link(name, value)}
 
 

@@ -1,7 +1,7 @@
 """Settings of a node: one frozen dataclass.
 
-Decides: names, types, defaults and checks of every setting. Leaves out: where they come from (`sources`), and
-acting on them (the node does).
+This module defines the name, type, default and validation of every setting. `sources` reads them, and the node applies
+them.
 """
 
 from __future__ import annotations
@@ -32,30 +32,30 @@ LogLevel = Literal["debug", "info", "warning", "error"]
 
 V = TypeVar("V")
 
-# As of replication's rules for keys.
+# The same limit as for replication's key rules.
 PATTERN_CHARS_MAX: Final = 256
 
-EXPECTED_NODES_MAX: Final = 9_999  # clusters of memberlist are run up to a few thousand
+EXPECTED_NODES_MAX: Final = 9_999  # memberlist is used with up to a few thousand members
 
-COUNT_MAX: Final = 100_000_000  # beyond what a process of Python can hold
+COUNT_MAX: Final = 100_000_000  # more than a Python process can hold
 
-# Above what a node serves.
+# More than a node can serve.
 API_RATE_MAX: Final = 1_000_000
 
-# Six hops of a mesh of 15 nodes take six minutes then, and what was lost is repaired as late.
+# At this interval, six hops in a mesh of 15 nodes take six minutes, and lost updates are repaired equally late.
 PUSH_INTERVAL_MS_MAX: Final = 60_000
 
 TTL_WAIT_S_MAX: Final = 366 * 86_400
 
-# A new node gets a document in one message.
+# A new node receives a document in a single message, which limits its size.
 DOCUMENT_MB_MAX: Final = 64
 
 ENVIRONMENT_PREFIX: Final = "CRDTMESH_"
 
-# A socket path is copied into a fixed field of 108 bytes, its closing zero included.
+# `sun_path` has 108 bytes, including the terminating zero.
 SOCKET_PATH_SIZE_BYTES_MAX: Final = 107
 
-# Each name costs a lookup per round; the membership layer takes no more.
+# Each name costs one lookup per round. The membership layer has the same limit.
 DNS_NAMES_MAX: Final = 32
 
 PORTS: Final = ("gossip_port", "link_port", "grpc_port", "http_port", "join_port")
@@ -73,7 +73,8 @@ COUNTS: Final[Mapping[str, tuple[int, int]]] = {
 }
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]{0,127}")
-# A rule before another one, as `a/*=30m; b/*=2h` has it. Keys may hold bare numbers there: `colour=3;size=5`.
+# Finds a rule that is joined to the next rule by a semicolon or a newline, as in `a/*=30m; b/*=2h`. A bare number does
+# not match, because a key may look like `colour=3;size=5`.
 _VALUE_WITHIN = re.compile(r"=([^=;\n]*[^=;\n\d\s]\s*)[;\n]")
 _ORIGIN = re.compile(r"https?://(?:\[[0-9a-f:.]+\]|[a-z0-9._-]+)(?::[0-9]{1,5})?")
 
@@ -85,68 +86,75 @@ def _default_name() -> str:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeConfig:
-    """Everything a node can be told.
+    """All settings of a node.
 
     Attributes:
-        name: unique in the cluster: letters, digits, dots, hyphens; at most 128. Default: the host's name.
-        cluster: which cluster to belong to; in the discovery record and in every handshake. Others are ignored.
+        name: unique in the cluster; at most 128 letters, digits, dots and hyphens. Default: the hostname.
+        cluster: the cluster's name, which is sent in discovery records and handshakes. Other clusters are ignored.
         system: the actor system that `invoke` and `state` use when none is named.
-        data_dir: where state is kept. Default: `~/.local/share/crdtmesh/NAME`.
+        data_dir: where state is stored. Default: `~/.local/share/crdtmesh/NAME`.
         store: `sqlite` (the default: a file in `data_dir`), or a database: `postgresql://USER@HOST/NAME` or
             `mariadb://USER@HOST/NAME`. A store that `data_dir` already holds stays in use.
         store_password_file: a file with the database's password. Default: the variable `CRDTMESH_STORE_PASSWORD`.
         store_claim: for pods with random names: take over a store that no running node holds, with its node's name.
         store_pool: nodes claim only stores of the same pool. Default: `system`.
-        storage_key_file: keys that encrypt the store, one a line in base64; the first encrypts. Default: the variable
-            `CRDTMESH_STORAGE_KEY`, else no encryption.
-        bind: address of gossip and peer links. Beyond loopback it needs certificate and gossip keys, or `insecure`.
-        advertise: the address others should use; needed only when `bind` is 0.0.0.0 or ::, and then guessed if absent.
+        storage_key_file: keys that encrypt the store, one per line in base64; the first key encrypts. Default: the
+            variable `CRDTMESH_STORAGE_KEY`, else no encryption.
+        bind: address for gossip and peer links. A non-loopback address needs a certificate and gossip keys, or
+            `insecure`.
+        advertise: the address that other nodes should use if `bind` is 0.0.0.0 or ::. Default: detected.
         api_bind: address of the gRPC and HTTP endpoints. Default: `bind` if it is loopback, else 127.0.0.1.
-        api_loopback: also serve both endpoints on 127.0.0.1, without TLS or a token, when `api_bind` is beyond it.
-        api_auth: what clients show when `api_bind` is beyond loopback: a `token`, or a client `certificate`.
-        api_rate_max: requests and calls a second of one client beyond this machine; 0 for any number.
-        gossip_port: UDP and TCP; 0 takes a free one. Likewise `link_port`, `grpc_port` and `http_port` (TCP).
-        join_port: TCP, likewise; open only where the authority's key is, for machines that redeem an invitation.
+        api_loopback: also serve both endpoints on 127.0.0.1, without TLS or a token, if `api_bind` is not loopback.
+        api_auth: how clients authenticate if `api_bind` is not loopback: with a `token` or a client `certificate`.
+        api_rate_max: requests and calls per second for each remote client; 0 means no limit.
+        gossip_port: UDP and TCP; 0 picks a free port. Likewise `link_port`, `grpc_port` and `http_port` (TCP).
+        join_port: TCP port at which new machines redeem invitations; open only on the machine with the CA's key.
         socket: path of the gRPC Unix socket; at most 107 bytes. Default: `DATA_DIR/run/node.sock`.
-        http_socket: path of the HTTP Unix socket, likewise. Default: `DATA_DIR/run/http.sock`.
-        user_function_host: where actors that were registered by HTTP are called: an address or a name.
-        user_function_port: the port there.
-        protos: folder of `.proto` files, or a descriptor set: their services call actors, by gRPC and by JSON.
-        callback_allow: `NETWORK:PORT`, `NETWORK:FIRST-LAST` or `NETWORK` where actors may be called beside loopback.
-        origin_allow: origins of web pages that may call the services of `protos` with a ticket, such as
+        http_socket: path of the HTTP Unix socket, with the same limit. Default: `DATA_DIR/run/http.sock`.
+        user_function_host: address or hostname at which the node calls actors that were registered by HTTP.
+        user_function_port: the port for those calls.
+        protos: a folder of `.proto` files, or a descriptor set. Their services are served by gRPC and HTTP.
+        callback_allow: non-loopback networks in which the node may call such actors: `NETWORK:PORT`,
+            `NETWORK:FIRST-LAST` or `NETWORK`.
+        origin_allow: origins of web pages that may call the services of `protos` with an access ticket, such as
             `https://shop.example`.
-        join: `HOST:PORT` of gossip ports to contact at the start.
-        discovery: `mdns`, `dns` (`join` holds names, looked up again and again), `static` (only `join`) or `none`
-            (wait to be found).
+        join: gossip addresses (`HOST:PORT`) to contact at the start.
+        discovery: `mdns`, `dns` (the names in `join` are resolved repeatedly), `static` (only `join`) or `none` (wait
+            to be contacted).
         actors: `MODULE:SYSTEM` of a Python actor system to host in a child process.
-        reload: changed files of these actors bring a new child in the place of the old one, while you develop.
-        identity_dir: where certificates and keys are. Default: `~/.config/crdtmesh/CLUSTER`.
-        authority: certificates of who signs for this cluster, PEM. Default: `IDENTITY_DIR/authority.pem`.
+        reload: replace that child process when the actors' files change; for development.
+        identity_dir: the folder of certificates and keys. Default: `~/.config/crdtmesh/CLUSTER`.
+        authority: the cluster's CA certificates, PEM. Default: `IDENTITY_DIR/authority.pem`.
         certificate: this node's certificate, PEM. Default: `IDENTITY_DIR/nodes/NAME.pem`.
-        certificate_key: its private key, PEM; by default it stands in the same file.
-        gossip_keys: keys that seal gossip, one a line in base64. Default: `IDENTITY_DIR/gossip.keys`.
-        gossip_label: bound into each sealed packet. Default: `cluster`; empty among Serf's own agents, which know none.
-        gossip_allow: networks in which members may announce addresses, such as `10.0.0.0/8`; none: all.
-        insecure: accept unencrypted, unauthenticated peers beyond loopback; certificates and keys are not used.
-        log_level: `debug`, `info`, `warning`, `error`.
-        expected_nodes: size of the finished cluster, 0 if not known; fewer than half of it and one are no majority.
-        votes: count in majorities; false for a node that is often away, such as a laptop. It holds and serves all.
-        activations_max: actors in memory at once; beyond, idle ones give way, and when none is idle calls are refused.
-        memory_mb_max: of the node's process, above which idle actors give up theirs; 0: half of what there is.
-        types: `PATTERN=TYPE` for actors, or for `SYSTEM/ACTOR` with a slash: data types of their states.
-        ttl: `PATTERN=TIME` for keys (`*` any characters, `?` one), the first that fits: each update made at this node
-            has the entry live for so long; then every node drops it. In the file also a table.
-        ttl_wait_s: an expired entry is hidden at once, and removed when all nodes have told that nobody prolonged its
-            life; one that is away is waited for so many seconds, or less while memory is short.
-        durability: `PATTERN=MODE` for keys, likewise: `sync` (the default of every key), `interval(MS)` or `none`:
-            whether updates are acknowledged from the disk or before they are there. In the file also a table.
-        document_write: how many nodes have a change of a Yjs editor before the editor hears that it is saved: `local`
-            (this one), `to(2)`, `majority` or `all`.
-        document_mb_max: changes that would make a Yjs document larger are refused, in MiB.
-        document_gc: false: Yjs documents keep deleted text, from which editors show earlier versions. The same on all
-            nodes; they grow with all that was ever written.
-        push_interval_ms: 0: updates go to all nodes at once. Else a node sends its neighbours at most one message in so
-            many milliseconds, and they pass it on: the fewest bytes, later everywhere. The same on all nodes.
+        certificate_key: its private key, PEM. Default: in the certificate's file.
+        gossip_keys: keys that encrypt gossip, one per line in base64. Default: `IDENTITY_DIR/gossip.keys`.
+        gossip_label: authenticated with each encrypted packet. Default: `cluster`. Set it empty to join Serf agents,
+            which have no label.
+        gossip_allow: networks in which members may announce addresses, such as `10.0.0.0/8`. Default: all.
+        insecure: accept unencrypted, unauthenticated peers on any address; certificates and keys are not used.
+        log_level: `debug`, `info`, `warning` or `error`.
+        expected_nodes: planned cluster size, or 0 if unknown. A majority needs more than half of this number.
+        votes: whether the node is a voter. Set it to false for a node that is often offline, such as a laptop. A
+            non-voter still stores and serves all state.
+        activations_max: maximum number of actors in memory. Above it idle actors are evicted, and if none is idle,
+            calls are rejected.
+        memory_mb_max: memory use of the node's process above which idle actors are evicted; 0 means half of the
+            available memory.
+        types: `PATTERN=TYPE` rules for the data types of actors' states. A pattern with a slash matches `SYSTEM/ACTOR`.
+        ttl: `PATTERN=TIME` rules for keys, with the wildcards `*` and `?`; the first match applies. After each update
+            at this node the entry lives that long, and then all nodes drop it. The file also accepts a table.
+        ttl_wait_s: how long the removal of an expired entry waits for an unreachable node; less while memory is short.
+            The entry is hidden at once, and removed when all nodes have confirmed that its TTL was not extended.
+        durability: `PATTERN=MODE` rules for keys, written like `ttl`. With `sync` (the default), updates are
+            acknowledged once they are on disk; with `interval(MS)` or `none`, before that.
+        document_write: consistency level at which a Yjs edit is reported as saved: `local`, `to(2)`, `majority` or
+            `all`.
+        document_mb_max: maximum size of a Yjs document in MiB; changes that would exceed it are rejected.
+        document_gc: if false, Yjs documents keep deleted text, so that editors can show earlier versions. They then
+            grow with every edit. Must be the same on all nodes.
+        push_interval_ms: with 0, updates are pushed to all nodes at once. Otherwise a node sends each neighbour at most
+            one message per interval, and neighbours relay it, which saves bandwidth and adds latency. Must be the same
+            on all nodes.
         drain_timeout_s: how long a shutdown waits for running jobs and calls, in seconds.
     """
 
@@ -254,10 +262,10 @@ class NodeConfig:
             )
 
     def require_sockets(self) -> None:
-        """Refuses paths that no Unix socket can have; commands that open none do with any data directory.
+        """Rejects socket paths that are too long. This is a separate check, because most commands open no socket.
 
         Raises:
-            ConfigError: names the setting.
+            ConfigError: a path is too long; the message names the setting.
         """
         for key, path in (("socket", self.socket_path), ("http_socket", self.http_socket_path)):
             size = len(os.fsencode(path))
@@ -269,17 +277,17 @@ class NodeConfig:
 
     @property
     def ttl_rules(self) -> tuple[tuple[str, int], ...]:
-        """Pattern of keys, and milliseconds."""
+        """The `ttl` rules as pairs of key pattern and milliseconds."""
         return tuple(_rule("ttl", rule, duration_ms) for rule in self.ttl)
 
     @property
     def durability_rules(self) -> tuple[tuple[str, int], ...]:
-        """Pattern of keys, and how long they may wait for the disk; see `durability_ms`."""
+        """The `durability` rules as pairs of key pattern and maximum write delay; see `durability_ms`."""
         return tuple(_rule("durability", rule, durability_ms) for rule in self.durability)
 
     @property
     def document_level(self) -> Level:
-        """How many nodes have a change of an editor before it is told as saved."""
+        """The consistency level at which a Yjs edit is reported as saved."""
         try:
             return parse_level(self.document_write)
         except LevelInvalid as error:
@@ -287,7 +295,7 @@ class NodeConfig:
 
     @property
     def type_rules(self) -> tuple[tuple[str, str], ...]:
-        """Pattern of actors, and the data type of their states."""
+        """The `types` rules as pairs of actor pattern and data type."""
         return tuple(_rule("types", rule, built_in) for rule in self.types)
 
     @property
@@ -300,37 +308,37 @@ class NodeConfig:
 
     @property
     def data_path(self) -> Path:
-        """The data directory in force."""
+        """The effective data directory."""
         if self.data_dir is not None:
             return self.data_dir
         return _users_folder("XDG_DATA_HOME", ".local/share", self.name, "--data-dir")
 
     @property
     def socket_path(self) -> Path:
-        """The Unix socket in force."""
+        """The effective path of the gRPC Unix socket."""
         return self.socket if self.socket is not None else self.data_path / "run" / "node.sock"
 
     @property
     def http_socket_path(self) -> Path:
-        """The Unix socket of the HTTP endpoint in force."""
+        """The effective path of the HTTP Unix socket."""
         return self.http_socket if self.http_socket is not None else self.data_path / "run" / "http.sock"
 
     @property
     def identity(self) -> IdentityFolder:
-        """The folder of certificates and keys in force."""
+        """The effective folder of certificates and keys."""
         if self.identity_dir is not None:
             return IdentityFolder(self.identity_dir)
         return IdentityFolder(_users_folder("XDG_CONFIG_HOME", ".config", self.cluster, "--identity-dir"))
 
     @property
     def api_address(self) -> str:
-        """The address of the gRPC and HTTP endpoints in force."""
+        """The effective address of the gRPC and HTTP endpoints."""
         if self.api_bind is not None:
             return self.api_bind
         return self.bind if ipaddress.ip_address(self.bind).is_loopback else "127.0.0.1"
 
     def dump(self) -> dict[str, Any]:
-        """The settings in force as plain values, defaults resolved; holds no secret."""
+        """Returns the effective settings as plain values, with defaults resolved and without secrets."""
         values = {item.name: _plain(getattr(self, item.name)) for item in dataclasses.fields(self)}
         values.update(
             data_dir=str(self.data_path),
@@ -349,7 +357,7 @@ def how_to_set(key: str) -> str:
 
 
 def nearest(word: str, known: list[str]) -> str:
-    """A clause that names the known word of which this is a slip, or all of them: a guess may mislead."""
+    """Returns a "did you mean" clause for a misspelled word. If nothing is close, it lists all known words instead."""
     close = difflib.get_close_matches(word, known, n=1, cutoff=0.7)
     return f"did you mean {close[0]!r}?" if close else f"known: {', '.join(sorted(known))}"
 
@@ -358,7 +366,7 @@ def split_address(key: str, address: str) -> tuple[str, int]:
     """Splits `HOST:PORT` (or `[V6]:PORT`).
 
     Raises:
-        ConfigError: the text has another form.
+        ConfigError: the text has another format.
     """
     match = re.fullmatch(r"(?:\[(?P<v6>[0-9A-Fa-f:.]+)\]|(?P<host>[^:\[\]]+)):(?P<port>\d{1,5})", address)
     if match is None or not 0 < int(match["port"]) <= 65_535:
@@ -370,7 +378,7 @@ def split_address(key: str, address: str) -> tuple[str, int]:
 
 
 def _rule(setting: str, rule: str, read: Callable[[str], V]) -> tuple[str, V]:
-    """Takes `PATTERN=VALUE` apart, blanks around the sign aside; the last `=` counts, since keys may hold some."""
+    """Splits `PATTERN=VALUE` at the last `=`, because keys may contain one. Accepts `PATTERN = VALUE` too."""
     pattern, _, value = rule.rpartition("=")
     if value[:1].isspace():
         pattern, value = pattern.rstrip(), value.strip()
@@ -429,10 +437,10 @@ def _plain(value: Any) -> Any:
 
 
 def _users_folder(variable: str, usual: str, name: str, option: str) -> Path:
-    """A folder of ours where the user has such ones.
+    """Returns the folder `crdtmesh/NAME` under one of the user's XDG base directories.
 
-    By the rules of XDG a variable counts that is absolute: a node that is started elsewhere would not find its data.
-    Another one counts where something lies already.
+    As the XDG specification requires, a relative path in the variable is ignored: a node started from another directory
+    would not find its data. The exception is a relative path under which the folder already exists.
 
     Raises:
         ConfigError: this user has no home directory.
@@ -445,10 +453,10 @@ def _users_folder(variable: str, usual: str, name: str, option: str) -> Path:
 
 
 def _home(option: str) -> Path:
-    """The home directory of this user, in which a folder is when an option does not name it.
+    """Returns this user's home directory. `option` is the flag that the error message suggests instead.
 
     Raises:
-        ConfigError: there is none, as in a container whose user has no account.
+        ConfigError: there is no home directory, as in a container whose user has no account.
     """
     try:
         return Path.home()

@@ -1,8 +1,10 @@
 """Sources of a node's settings: a file, then the environment, then flags.
 
-Sources, weakest first: defaults; `crdtmesh.toml`; Spawn's own variables; `CRDTMESH_*` variables; flags. An unknown key
-in the file or an unknown `CRDTMESH_*` variable is an error that names the nearest known one, but for the variables by
-which Kubernetes tells of services (`service_links`). Flags are read by the CLI.
+From lowest to highest precedence: defaults, `crdtmesh.toml`, Spawn's variables, `CRDTMESH_*` variables, flags. The CLI
+parses the flags.
+
+An unknown key in the file or an unknown `CRDTMESH_*` variable is an error that suggests the nearest known name. The
+variables that Kubernetes and Docker generate for services are ignored (`service_links`).
 """
 
 from __future__ import annotations
@@ -43,12 +45,12 @@ CLIENT_VARIABLES: Final = frozenset(
     }
 )
 
-# Secrets are no settings: the node reads them when it opens its store.
-PASSWORD_VARIABLE: Final = "CRDTMESH_STORE_PASSWORD"  # noqa: S105 - its name
+# Secrets are not settings. The node reads them when it opens its store.
+PASSWORD_VARIABLE: Final = "CRDTMESH_STORE_PASSWORD"  # noqa: S105  # the name of a variable
 KEY_VARIABLES: Final = ("CRDTMESH_STORAGE_KEY", "SPAWN_STATESTORE_KEY")
 
-# Spawn's variables that mean the same here. `PROXY_UDS_ADDRESS` counts only with `PROXY_UDS_ENABLED`, and the folder of
-# `.proto` files only when it has some: Spawn's operator names one for every application.
+# Spawn's variables that have the same meaning here. `PROXY_UDS_ADDRESS` applies only with `PROXY_UDS_ENABLED`. The
+# protos folder applies only if it contains `.proto` files, because Spawn's operator sets it for every application.
 SPAWN_VARIABLES: Final[Mapping[str, str]] = {
     "PROXY_ACTOR_SYSTEM_NAME": "system",
     "PROXY_GRPC_INCLUDE_PROTOS_PATH": "protos",
@@ -60,10 +62,10 @@ SPAWN_VARIABLES: Final[Mapping[str, str]] = {
     "USER_FUNCTION_PORT": "user_function_port",
 }
 SPAWN_CLUSTER_STRATEGIES: Final = frozenset({"kubernetes-dns", "quic_dist"})
-"""By which Spawn's operator has pods find each other: `PROXY_HEADLESS_SERVICE` names those of the system."""
+"""Values of `PROXY_CLUSTER_STRATEGY` with which pods find each other by resolving `PROXY_HEADLESS_SERVICE`."""
 SPAWN_SOCKET: Final = "/var/run/spawn.sock"
 """Where Spawn's proxy listens when its socket is enabled and no path is given."""
-# Spawn's levels are those of Elixir's logger, and SDKs write them in capitals as well.
+# Spawn's levels are those of Elixir's logger. SDKs also write them in upper case.
 SPAWN_LOG_LEVELS: Final[Mapping[str, LogLevel]] = {
     **dict.fromkeys(("emergency", "alert", "critical", "none"), "error"),
     "warn": "warning",
@@ -88,12 +90,12 @@ def load(
 
     Args:
         file: a TOML file; its keys are the attribute names. A missing file is an error.
-        environment: variables to read; None means none.
+        environment: the variables to read; None reads no variables.
         flags: values given on the command line; None values are skipped.
-        defaults: in place of those of `NodeConfig`.
+        defaults: values that replace the defaults of `NodeConfig`.
 
     Raises:
-        ConfigError: an unknown key, a wrong type, or a value that a check refuses.
+        ConfigError: a key is unknown, or a value has the wrong type or is invalid.
     """
     merged: dict[str, Any] = dict(defaults or {})
     if file is not None:
@@ -109,14 +111,14 @@ def load(
 
 
 def settings_file() -> Path | None:
-    """The file that nobody had to name: that of `CRDTMESH_CONFIG`, else `crdtmesh.toml` in the current folder."""
+    """Returns the default settings file: `CRDTMESH_CONFIG`, else `./crdtmesh.toml` if it exists, else None."""
     named = saved_path(os.environ.get("CRDTMESH_CONFIG", ""))
     path = Path(named or "crdtmesh.toml")
     return path if named or path.is_file() else None
 
 
 def own_endpoint() -> str:
-    """Where a program on this machine reaches its node without a token: `CRDTMESH_ENDPOINT`, else as the settings say.
+    """Returns the address at which a local program reaches its node: `CRDTMESH_ENDPOINT`, else from the settings.
 
     Raises:
         ConfigError: a setting can't be used.
@@ -130,7 +132,7 @@ def own_endpoint() -> str:
 
 
 def restored(values: Mapping[str, Any]) -> NodeConfig:
-    """The settings that `NodeConfig.dump` gave, such as another process has sent them.
+    """Rebuilds a `NodeConfig` from the result of `NodeConfig.dump`, for example in another process.
 
     Raises:
         ConfigError: a value can't be used.
@@ -139,11 +141,11 @@ def restored(values: Mapping[str, Any]) -> NodeConfig:
 
 
 def settings_of(values: Mapping[str, Any], source: str) -> dict[str, Any]:
-    """Plain values in the types of `NodeConfig`; those that are None are left out.
+    """Converts plain values to the types of `NodeConfig`. Values that are None are omitted.
 
     Args:
-        values: by the names of the settings: texts, numbers, lists, paths.
-        source: of them, for messages.
+        values: strings, numbers, lists or paths, by setting name.
+        source: where the values come from, for error messages.
 
     Raises:
         ConfigError: there is no such setting, or a value can't be used.
@@ -170,7 +172,7 @@ def _from_file(file: Path) -> dict[str, Any]:
 
 
 def _invisible(text: str) -> str:
-    """A clause that names a text's first invisible character, such as a web page's no-break space; else empty."""
+    """Returns a clause that names the first invisible character, such as a no-break space, or an empty string."""
     for number, line in enumerate(text.split("\n"), 1):
         for each in line:
             if not each.isprintable() and each != "\t":
@@ -179,9 +181,9 @@ def _invisible(text: str) -> str:
 
 
 def _meant(variable: str, value: str) -> str:
-    """The value of a variable, without the quotes of a saved file where nobody can mean them."""
+    """Returns a variable's value without stray quotes, such as those left over from an environment file."""
     key = SPAWN_VARIABLES.get(variable, variable.removeprefix(ENVIRONMENT_PREFIX).lower())
-    # Both may be any text. The label is the same on all nodes, those of earlier versions included.
+    # These two may be any text. The label must also stay equal on all nodes, including those of earlier versions.
     if key == "gossip_label" or variable == "PROXY_DATABASE_SECRET":
         return value
     return saved_path(value) if key in _PATHS else saved_value(value)
@@ -204,7 +206,7 @@ def _from_environment(environment: Mapping[str, str]) -> dict[str, Any]:
 
 
 def _from_spawn(environment: Mapping[str, str]) -> dict[str, Any]:
-    """Spawn's variables, read as Spawn's proxy reads them: an empty one is none."""
+    """Reads Spawn's variables as Spawn's proxy does: an empty variable counts as unset."""
     given = {variable: environment[variable] for variable in SPAWN_VARIABLES if environment.get(variable)}
     if environment.get("PROXY_UDS_ENABLED", "").lower() == "true":
         given.setdefault("PROXY_UDS_ADDRESS", SPAWN_SOCKET)
@@ -228,10 +230,10 @@ def _from_spawn(environment: Mapping[str, str]) -> dict[str, Any]:
 
 
 def _convert(key: str, value: Any, source: str) -> Any:
-    """Brings a value from a file or a variable to the setting's type."""
+    """Converts a value from a file or a variable to the setting's type."""
     try:
         return _CONVERTERS[key](value)
-    except RuntimeError as error:  # of a path that begins with ~
+    except RuntimeError as error:  # a leading ~ in a path could not be expanded
         raise ConfigError(f"{source}: {key} {value!r:.64}: {error}") from None
     except (ValueError, TypeError):
         if key == "store":  # the value may contain a password
@@ -271,13 +273,13 @@ def _addresses(value: Any) -> tuple[str, ...]:
 
 def _rules(value: Any) -> tuple[str, ...]:
     if isinstance(value, Mapping):
-        # A length of time may be a bare number of seconds.
+        # A duration may be a bare number of seconds.
         return tuple(f"{pattern}={rule if type(rule) is int else _text(rule)}" for pattern, rule in value.items())
     return _addresses(value)
 
 
 def _choice(*choices: str, **others: str) -> Any:
-    """Reads one of these words, or another one for them, in upper or lower case."""
+    """Returns a case-insensitive converter that accepts the `choices`, and the aliases in `others`."""
 
     def convert(value: Any) -> str:
         word = others.get(_text(value).lower(), _text(value).lower())

@@ -22,7 +22,7 @@ def store_settings(environment: Mapping[str, str]) -> dict[str, Any]:
     port, type_name = given.get("PORT", ""), given.get("TYPE", "").lower()
     if type_name == "native" or not (type_name or "HOST" in given):
         return {}
-    # Without a type Spawn goes by its build, of which only the port tells.
+    # Without a type, Spawn's database depends on how it was built. Here it can only be inferred from the port.
     kind = SCHEMES.get(type_name) or next((kind for kind, usual in DEFAULT_PORTS.items() if str(usual) == port), None)
     if kind is None or (type_name and type_name not in SCHEMES):
         raise ConfigError(f"{_PREFIX}TYPE: expected postgres, mariadb or native, got {type_name!r:.64}")

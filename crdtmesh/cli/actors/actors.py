@@ -1,4 +1,4 @@
-"""`crdtmesh actors`: lists the actors that can be called, and makes instances of templates."""
+"""`crdtmesh actors`: lists and manages actors, and spawns instances of templates."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def command() -> None:
 @client_command
 async def list_actors(client: Client, *, output: str, system: str, instances: bool) -> None:
     """List the actors of a system, or of all systems."""
-    system = system.removesuffix("/")  # as `state list` names one
+    system = system.removesuffix("/")  # accept `SYSTEM/`, as `state list` does
     if instances:
         found = await client.instances(system)
         if output == "json":
@@ -53,7 +53,7 @@ async def list_actors(client: Client, *, output: str, system: str, instances: bo
 
 
 def _bare(context: click.Context, parameter: click.Parameter, names: tuple[str, ...]) -> tuple[str, ...]:
-    """Refuses `SYSTEM/NAME`: an instance of that whole name would come into being, and no call reach it."""
+    """Rejects `SYSTEM/NAME`, which would create an instance with a slash in its name that no call would reach."""
     for name in names:
         if "/" in name:
             raise click.BadParameter(

@@ -1,4 +1,4 @@
-"""`crdtmesh calls`: the calls that wait, come again or were given up."""
+"""`crdtmesh calls`: durable calls that are waiting or being retried, and dead letters."""
 
 from __future__ import annotations
 

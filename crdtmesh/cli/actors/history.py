@@ -1,4 +1,4 @@
-"""`crdtmesh history`: the events of an actor, one on a line."""
+"""`crdtmesh history`: prints the events of an actor, one per line."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`crdtmesh invoke`: calls an action of an actor, and prints the answer."""
+"""`crdtmesh invoke`: calls an action of an actor, and prints the result."""
 
 from __future__ import annotations
 
@@ -113,7 +113,7 @@ async def command(  # noqa: PLR0913 - one for each option
 
 
 async def _everywhere(client: Client, actor: tuple[str, str, str], action: str, value: Any, *, output: str) -> None:
-    """Calls an action on every node with a host of the actor, and prints a line for each; exit code 1 if one failed."""
+    """Calls an action on every node that hosts the actor, and prints each result. Exits with 1 if any call failed."""
     from crdtmesh.sdk.errors import CallError
 
     system, name, parent = actor

@@ -22,11 +22,11 @@ if TYPE_CHECKING:
 
 _POLL_S: Final = 0.2
 
-# Seconds between two lines of progress: on a terminal, and in a log.
+# Seconds between progress lines, on a terminal and in a log.
 _TERMINAL_S: Final = 0.5
 _LOG_S: Final = 5.0
 
-# A projection that makes no progress for so long, and reports a failing event, has failed to rebuild.
+# A rebuild has failed if the projection makes no progress for this long and reports a failing event.
 _STUCK_S: Final = 3.0
 
 # The timeout of the first request for a projection, which tries the upcasters on all events.
@@ -128,7 +128,7 @@ async def _rebuild_projection(client: Client, ref: ActorRef, *, force: bool, out
             elif time.monotonic() > progressed_s + _STUCK_S and (reason := await _stuck(client, ref)):
                 progress.end()
                 fail(f"the rebuild of {ref} has stopped with {pending} of {total} events left: {reason}", output=output)
-            # Each request examines all sources, so it may take only a part of the node's time.
+            # Each request examines all sources, so polling is limited to a quarter of the node's time.
             await asyncio.sleep(max(_POLL_S, 3 * (time.monotonic() - asked_s)) if found.pending else 0)
     finally:
         progress.end()

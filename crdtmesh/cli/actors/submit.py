@@ -1,4 +1,4 @@
-"""`crdtmesh submit`: a job."""
+"""`crdtmesh submit`: submits a job."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`crdtmesh config show`: the settings in force."""
+"""`crdtmesh config show`: prints the effective settings."""
 
 from __future__ import annotations
 

@@ -38,7 +38,7 @@ def run(node_image: str, log_level: str, output: str) -> None:
     import asyncio
     import logging
 
-    os.environ.setdefault("GRPC_VERBOSITY", "none")  # a starting node refuses connections, which is no news
+    os.environ.setdefault("GRPC_VERBOSITY", "none")  # gRPC would log each connection that a starting node refuses
     from crdtmesh.controller import service
     from crdtmesh.observability import logs
 

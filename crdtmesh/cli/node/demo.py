@@ -1,4 +1,4 @@
-"""`crdtmesh demo`: three nodes on this machine, one killed and restarted, and proof that all agree."""
+"""`crdtmesh demo`: runs three local nodes through a partition and a crash, and checks that they converge."""
 
 from __future__ import annotations
 

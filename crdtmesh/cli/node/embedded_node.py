@@ -1,4 +1,4 @@
-"""Wait of `crdtmesh up` for a node that programs have started on the same data directory: only one can have it."""
+"""Makes `crdtmesh up` wait while an embedded node uses the same data directory, which only one node can hold."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from crdtmesh.common.operating_system import wait_for_exit
 from crdtmesh.common.terminal_text import visible
 from crdtmesh.node.data.users_socket import Hello, read_hello, start_lock_of, users_socket_of
 
-# Between two looks: for kernels without file descriptors of processes, and for nodes that start or end.
+# Polling interval while an embedded node starts or stops, and on kernels without pidfd.
 _PERIOD_S: Final = 0.2
 
 
 def await_programs(data_dir: Path, *, as_json: bool) -> None:
-    """Returns when no program has a node on a data directory; prints which program it waits for."""
+    """Waits until no embedded node uses the data directory, and prints which process it is waiting for."""
     told = 0
     while (found := _node_of_programs(data_dir)) is not None:
         if found.pid != told:
@@ -36,17 +36,17 @@ def _node_of_programs(data_dir: Path) -> Hello | None:
             try:
                 connection.connect(os.fspath(path))
                 found = read_hello(connection)
-            except (OSError, ValueError):  # no socket, or not a node's: our node's start reports what is wrong
+            except (OSError, ValueError):  # no embedded node is listening; our own start reports any problem
                 if not _is_starting(path):
                     return None
                 found = None
         if found is not None:
             return found
-        time.sleep(_PERIOD_S)  # it starts, or ends
+        time.sleep(_PERIOD_S)  # the embedded node is starting or stopping
 
 
 def _is_starting(users_socket: Path) -> bool:
-    """Whether a process has the lock under which programs start their node."""
+    """Returns whether a process holds the start lock of an embedded node."""
     try:
         with start_lock_of(users_socket).open("rb") as lock:
             fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)

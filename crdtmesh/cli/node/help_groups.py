@@ -1,4 +1,4 @@
-"""Help in groups of options, for commands with the settings of a node: the most used ones come first."""
+"""Grouped `--help` output for commands that take a node's settings. The most used options come first."""
 
 from __future__ import annotations
 
@@ -29,15 +29,17 @@ GROUPS: Final[Mapping[str, tuple[str, ...]]] = {
         *("protos", "origin_allow", "user_function_host", "user_function_port", "callback_allow"),
     ),
 }
-"""Title to names of parameters, in the order in which they are shown. The first title is click's own, behind which
-programs that read help look for options."""
+"""Parameter names under each heading, in display order.
+
+The first heading is click's own, because programs that parse help texts look for options after it.
+"""
 
 
 class GroupedCommand(click.Command):
     """A command whose help shows its options under the titles of `GROUPS`."""
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Writes one section for each group that the command has options of."""
+        """Writes one section for each group in which the command has options."""
         # Versions of click name the parameter of --help differently.
         help_option = self.get_help_option(ctx)
         records = {

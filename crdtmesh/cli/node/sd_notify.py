@@ -17,7 +17,7 @@ _LOG: Final = logging.getLogger(__name__)
 
 
 class SystemdNotifier:
-    """The supervisor of this process, if it has one."""
+    """Sends notifications to this process's supervisor, if it has one."""
 
     def __init__(self) -> None:
         # Removed from the environment: the actors' process must not report for the node.
@@ -27,13 +27,13 @@ class SystemdNotifier:
         self._timer: asyncio.TimerHandle | None = None
 
     def ready(self, status: str) -> None:
-        """Reports that the node serves; from here on the event loop feeds the watchdog, if there is one."""
+        """Reports that the node is ready, and starts feeding the watchdog from the event loop if one is configured."""
         self._tell(f"READY=1\nSTATUS={status}")
         if self._address and self._beat_s:
             self._beat()
 
     def stopping(self) -> None:
-        """Reports that the node drains; the watchdog is still fed."""
+        """Reports that the node is draining. The watchdog is still fed."""
         self._tell("STOPPING=1\nSTATUS=draining")
 
     def stopped(self) -> None:

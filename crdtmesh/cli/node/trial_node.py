@@ -1,8 +1,8 @@
-"""A trial node: `crdtmesh up` with cables that its supervisor can pull.
+"""A trial node: `crdtmesh up` with network partitions that its supervisor can inject.
 
     python -m crdtmesh.cli.node.trial_node DESCRIPTOR [OPTION]...
 
-The descriptor is that of an inherited socket, over which the table of pulled cables comes
+DESCRIPTOR is an inherited socket on which the table of unreachable peers arrives
 (`crdtmesh.node.members.injected_partitions`).
 """
 

@@ -1,4 +1,4 @@
-"""`crdtmesh ui`: the page of a local or a remote node, in a browser of this machine."""
+"""`crdtmesh ui`: opens the web UI of a local or remote node in a browser on this machine."""
 
 from __future__ import annotations
 

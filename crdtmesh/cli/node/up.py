@@ -27,18 +27,17 @@ if TYPE_CHECKING:
     from crdtmesh.node.members.injected_partitions import InjectedPartitions
     from crdtmesh.node.node import Node
 
-# New objects between two looks of the collector at the youngest ones, then how many of these looks there are between
-# two at those that outlived one, and likewise for all objects. The node answers nobody meanwhile: while a long entry is
-# built, 10,000 objects are looked at in 5 ms and 50,000 in 40 ms. All objects are looked at when there are 100 million
-# more.
+# Thresholds for `gc.set_threshold`. The node is unresponsive during a collection: while a large entry is being built,
+# 10,000 young objects take 5 ms and 50,000 take 40 ms. A full collection runs once per 100 million new objects.
 GC_THRESHOLDS: Final = (10_000, 5, 2_000)
 
-# A commit needs the interpreter three times, for some 20 µs each; by default it waits up to 5 ms every time.
+# A commit needs the GIL three times, for about 20 µs each. With the default interval it would wait up to 5 ms each
+# time.
 SWITCH_INTERVAL_S: Final = 0.0001
 
 _STOPS: Final = (signal.SIGINT, signal.SIGTERM)
 
-# A program that runs a node for somebody, such as `uv run`, passes Ctrl-C on, and the terminal has sent it already.
+# Signals within this time count as one. Launchers such as `uv run` forward a Ctrl-C that the terminal has already sent.
 _SAME_PRESS_S: Final = 0.5
 
 
@@ -55,7 +54,7 @@ def command(output: str, **options: object) -> None:
     """
     from crdtmesh.observability import logs, tracing
 
-    # Until the node handles signals itself, nothing has to end in order.
+    # Until the node installs its own handlers, there is nothing to shut down gracefully.
     for number in _STOPS:
         signal.signal(number, _end)
     config = load_config(options)
@@ -79,7 +78,7 @@ def _end(*_: object) -> NoReturn:
 
 
 def loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
-    """The faster event loop of uvloop, when that is installed; None for asyncio's own."""
+    """Returns the factory of uvloop's faster event loop if it is installed, and otherwise None for asyncio's loop."""
     try:
         import uvloop
     except ImportError:
@@ -89,14 +88,14 @@ def loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
 
 
 def load_node() -> None:
-    """Imports all modules of a node, for a process that runs nothing else.
+    """Imports all modules of a node. Only for a process that runs nothing else.
 
-    That is most of a start's processor time, and would take half as much again if the collector looked for cycles
-    meanwhile, and if aiohttp read all certificates that this machine trusts, twice: they are for clients.
+    Imports take most of a start's CPU time. They would take 50% longer if the garbage collector ran at its default
+    rate, and if aiohttp loaded the system's CA certificates, which it does twice and which only clients need.
     """
-    # The actor host is started by exec, never by a bare fork: gRPC need not prepare for one, nor warn that it can't.
+    # The actor host is started by exec, never by a bare fork, so gRPC needs neither fork support nor its warning.
     os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "false")
-    # gRPC writes past the log, whatever its format: a line for each stranger without TLS. To see them, set `info`.
+    # gRPC bypasses our log and its format, with a line for each client without TLS. Set `info` to see those lines.
     os.environ.setdefault("GRPC_VERBOSITY", "none")
     gc.set_threshold(*GC_THRESHOLDS)
     with _no_certificates():
@@ -119,13 +118,13 @@ def _no_certificates() -> Iterator[None]:
 
 
 def tune_interpreter() -> None:
-    """Tunes the interpreter for a process that makes millions of small objects, and waits for a disk.
+    """Tunes the interpreter for a process that creates millions of small objects and waits for a disk.
 
-    The garbage collector skips all loaded modules, and runs less often: a call makes a few tuples
-    and no cycles, and with the default thresholds a busy node spends a quarter of its time in it. The event
-    loop gives way sooner to the thread that writes to disk, since replies wait for that.
+    The garbage collector skips all objects that exist by now, and runs less often. A call creates a few tuples and no
+    cycles, and with the default thresholds a busy node spends a quarter of its time collecting. The event loop also
+    releases the GIL sooner to the thread that writes to disk, because replies wait for that thread.
 
-    It collects nothing: the node serves by now, and would stand still while the collector walks its first state.
+    No collection is run here, because the node is already serving and would stall while its loaded state is traversed.
     """
     gc.freeze()
     gc.set_threshold(*GC_THRESHOLDS)
@@ -133,7 +132,7 @@ def tune_interpreter() -> None:
 
 
 async def _run(config: NodeConfig, *, as_json: bool, cuts: InjectedPartitions | None) -> None:
-    # Only `crdtmesh.cli.node.trial_node` gives cuts: no option and no setting can.
+    # Only `crdtmesh.cli.node.trial_node` passes `cuts`. No option or setting can inject partitions.
     from crdtmesh.node.node import Node
 
     supervisor = SystemdNotifier()
@@ -156,10 +155,10 @@ async def _run(config: NodeConfig, *, as_json: bool, cuts: InjectedPartitions | 
             if time.monotonic() > signalled_s + _SAME_PRESS_S:
                 loop.call_soon_threadsafe(node.hurry)
 
-    # Not by the loop's handlers: once the loop is closed, the next signal would kill the process.
+    # The loop's own signal handlers are removed when it closes, and the next signal would then kill the process.
     for number in _STOPS:
         signal.signal(number, stop)
-    # By default SIGHUP would end a node that reads a large state. Files that change meanwhile are noticed anyway.
+    # By default SIGHUP would kill a node that is still loading its state. Changed files are noticed anyway.
     loop.add_signal_handler(signal.SIGHUP, lambda: None)
     await node.start()
     loop.add_signal_handler(signal.SIGHUP, node.reload)
@@ -168,8 +167,8 @@ async def _run(config: NodeConfig, *, as_json: bool, cuts: InjectedPartitions | 
         try:
             _announce(node, as_json=as_json)
         except OSError:
-            # A script that waited for the node, such as `grep -m1 ready`, has ended; or the disk of the log is
-            # full, or the terminal is gone. None of them is a reason not to serve.
+            # A script that waited for the node, such as `grep -m1 ready`, has exited, or the log's disk is full, or the
+            # terminal is gone. The node keeps serving in all these cases.
             discard_output()
         supervisor.ready(f"node {node.name} of cluster {config.cluster}")
         await node.stopped()
@@ -182,7 +181,7 @@ async def _run(config: NodeConfig, *, as_json: bool, cuts: InjectedPartitions | 
 
 
 def _end_now(config: NodeConfig) -> NoReturn:
-    """Ends the process as a kill does, from which a node comes back with all that it has acknowledged."""
+    """Exits immediately, like a kill. On a persistent disk, the node restarts with all acknowledged writes."""
     from crdtmesh.node.data.location import goes_with_node
     from crdtmesh.node.data.store_access import database_in_force
 
@@ -193,7 +192,7 @@ def _end_now(config: NodeConfig) -> NoReturn:
 
 
 def _say(text: str) -> None:
-    """Writes a line to standard error within a signal handler, where its buffer may be in use."""
+    """Writes a line to standard error without buffering, because a signal handler may have interrupted a write."""
     with contextlib.suppress(OSError):
         os.write(2, f"{text}\n".encode())
 

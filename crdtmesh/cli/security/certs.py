@@ -42,7 +42,7 @@ def init(output: str, **options: object) -> None:
     folder = config.identity
     if folder.authority.exists():
         raise IdentityError(f"{folder.authority} exists and is never overwritten; move it away, or name another folder")
-    # A run that was cut short leaves a key without a certificate: this run goes on with that key.
+    # An interrupted run leaves a key without a certificate. This run reuses that key.
     key = read_secret(folder.authority_key) if folder.authority_key.exists() else None
     authority = Authority.new(config.cluster, now=_now(), key=key)
     new = {
@@ -132,10 +132,10 @@ def issue(
 
 
 def load_authority(config: NodeConfig) -> Authority:
-    """The authority of the configured cluster, from the files of this machine.
+    """Loads the CA of the configured cluster from this machine's files.
 
     Raises:
-        IdentityError: its key is not here, or the authority is another cluster's.
+        IdentityError: the CA's key is not on this machine, or the CA belongs to another cluster.
     """
     from crdtmesh.identity.authority import Authority
 
@@ -161,10 +161,10 @@ def load_authority(config: NodeConfig) -> Authority:
 
 
 def name_of(authority: Authority, role: Role, name: str) -> Name:
-    """The name to certify.
+    """Returns the name to put into a certificate.
 
     Raises:
-        ConfigError: no such name is possible.
+        ConfigError: the name is invalid.
     """
     holder = Name(authority.cluster, role, name)
     if parse(holder.uri) != holder:

@@ -1,4 +1,4 @@
-"""Options of the commands about identity: the folder of its files, and the form of a printed result."""
+"""Shared by the certificate, key and token commands: the options that select the identity folder, and the output."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`crdtmesh invite`: makes a token by which a new machine joins the cluster."""
+"""`crdtmesh invite`: creates a token with which a new machine can join the cluster."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`crdtmesh join`: gets a certificate and keys for this machine by a token."""
+"""`crdtmesh join`: redeems an invitation token for this machine's certificate and keys."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def command(
     if time.time() >= found.expires_s:
         raise IdentityError("the token has expired; create another with crdtmesh invite")
     folder = config.identity
-    # The lock is a file in the folder: where none can be written, the token is not used up for nothing.
+    # The lock is a file in the folder, so an unwritable folder fails before the token is used up.
     with locked(folder.certificate(config.name)):
         _check_room(config, found.fingerprint, renew=renew)
         request = new_request(config.name)
@@ -73,7 +73,7 @@ def _check_room(config: NodeConfig, fingerprint: str, *, renew: bool) -> None:
     """Checks that the new identity can be stored, before the token is used.
 
     Raises:
-        IdentityError: files of another authority are there, or this node has a certificate already.
+        IdentityError: the folder belongs to another CA, or this node already has a certificate.
     """
     from crdtmesh.identity import authority
 
@@ -87,7 +87,7 @@ def _check_room(config: NodeConfig, fingerprint: str, *, renew: bool) -> None:
 
 
 def _write(path: Path, data: bytes, *, renew: bool) -> None:
-    """Writes a file of the cluster. Another node on this machine may have written it already."""
+    """Writes a file that the whole cluster shares. Another node on this machine may have written it already."""
     if path.exists() and read_secret(path) == data:
         return
     write_secret(path, data, replaces=renew)

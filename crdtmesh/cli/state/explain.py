@@ -77,7 +77,7 @@ def _plain(found: Explanation) -> dict[str, Any]:
 
 
 def _show_difference(here: Explanation, there: Explanation) -> None:
-    """The difference between two nodes: dots of the entry and applied events of the shard that only one has."""
+    """Prints the entry's dots and the shard's applied events that only one of the two nodes has."""
     is_equal = (here.found, here.fingerprint) == (there.found, there.fingerprint)
     click.echo(f"\n{there.node} holds {'the same' if is_equal else 'something else'}", nl=False)
     click.echo("" if is_equal else f": {shown(there.value) if there.found else 'no state'}")
@@ -103,7 +103,7 @@ def _show_difference(here: Explanation, there: Explanation) -> None:
 
 
 def minus(one: Intervals, other: Intervals) -> Intervals:
-    """The first list of closed intervals without the second. Both are in order."""
+    """Subtracts one sorted list of closed intervals from another."""
     rest: list[tuple[int, int]] = []
     for first, last in one:
         at = first

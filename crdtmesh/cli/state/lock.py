@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 TOKEN_VARIABLE: Final = "CRDTMESH_LOCK_TOKEN"  # noqa: S105 - the name of a variable
 
-# A process may start others while it is killed.
+# SIGKILL is repeated at this interval, because a process may start children while it is being killed.
 _KILL_AGAIN_S: Final = 0.1
 _PR_SET_CHILD_SUBREAPER: Final = 36
 
@@ -64,11 +64,12 @@ async def command(
 
 
 async def _run(command_line: tuple[str, ...], token: int) -> int:
-    """Runs a command to its end; ends it when this task is cancelled, or this process is asked to end."""
+    """Runs a command and returns its exit code. Terminates it on cancellation, SIGTERM or SIGHUP."""
     environment = {**os.environ, TOKEN_VARIABLE: str(token)}
     _adopt_orphans()
     guard = await _start_guard(token)
-    others = frozenset(children(os.getpid()))  # the guard, and those of a program that runs this command within itself
+    # Not part of the command: the guard, and children of a program that runs this CLI in-process.
+    others = frozenset(children(os.getpid()))
     is_ending = False
 
     def end() -> None:
@@ -77,7 +78,7 @@ async def _run(command_line: tuple[str, ...], token: int) -> int:
         tell(signal.SIGTERM, _started(others))
 
     loop = asyncio.get_running_loop()
-    # `nohup` has SIGHUP ignored.
+    # Keep ignoring a signal that was ignored at the start, as SIGHUP is under `nohup`.
     heard = [each for each in (signal.SIGHUP, signal.SIGTERM) if signal.getsignal(each) is not signal.SIG_IGN]
     for each in heard:
         loop.add_signal_handler(each, end)
@@ -87,7 +88,7 @@ async def _run(command_line: tuple[str, ...], token: int) -> int:
         except OSError as error:
             raise ConfigError(f"COMMAND: {command_line[0]!r:.64} can't be run: {error.strerror}") from None
         try:
-            if is_ending:  # a signal came before the process was there
+            if is_ending:  # a signal arrived before the process existed
                 end()
             code = await process.wait()
         finally:
@@ -101,12 +102,12 @@ async def _run(command_line: tuple[str, ...], token: int) -> int:
 
 
 def _adopt_orphans() -> None:
-    """Has children of the command whose parent ends become children of this process, so that none is missed."""
+    """Makes this process a subreaper, so that it adopts the command's orphaned descendants and can end them."""
     ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 
 
 async def _start_guard(token: int) -> asyncio.StreamWriter:
-    """Starts the process that ends the command if this one is killed; gives its input. It has a session of its own."""
+    """Starts the guard in its own session, and returns its input. The guard ends the command if this process dies."""
     process = await asyncio.create_subprocess_exec(
         *(sys.executable, "-I", "-S", process_tree.__file__), stdin=asyncio.subprocess.PIPE, start_new_session=True
     )
@@ -116,12 +117,12 @@ async def _start_guard(token: int) -> asyncio.StreamWriter:
 
 
 def _started(others: Collection[int]) -> list[int]:
-    """The command, and the processes that it has left to this process."""
+    """Returns the process ids of the command and of its adopted orphans."""
     return [pid for pid in children(os.getpid()) if pid not in others]
 
 
 async def _end(process: asyncio.subprocess.Process, others: Collection[int]) -> None:
-    """Ends all processes that the command has left."""
+    """Ends all remaining processes of the command: SIGTERM first, and SIGKILL after `ENDING_S`."""
     tell(signal.SIGTERM, _started(others))
     ended = asyncio.ensure_future(_ended(process, others))
     try:
@@ -137,7 +138,8 @@ async def _ended(process: asyncio.subprocess.Process, others: Collection[int]) -
     await process.wait()
 
     def wait() -> None:
-        while ours := _started(others) or _started(others):  # a list may lack a child while another one ends
+        # Read twice: /proc may omit a child while another child exits.
+        while ours := _started(others) or _started(others):
             with contextlib.suppress(ChildProcessError):
                 os.waitpid(ours[0], 0)
 

@@ -75,10 +75,10 @@ def _tell(found: Mirror, output: str, file: Path) -> None:
 
 
 def mirror_of(client: Client, prefix: str, database: sqlite3.Connection, journals: Collection[str]) -> Mirror:
-    """The mirror of `[SYSTEM/][PREFIX]` in a database, not yet begun; with those of `tables.JOURNALS` that are wanted.
+    """Returns an unstarted mirror of `[SYSTEM/][PREFIX]`. `journals` selects tables from `tables.JOURNALS`.
 
     Raises:
-        NoMirror: the database is another program's.
+        NoMirror: the database belongs to another program.
     """
     from crdtmesh.mirror.mirror import Mirror
     from crdtmesh.mirror.tables import Tables
@@ -86,7 +86,7 @@ def mirror_of(client: Client, prefix: str, database: sqlite3.Connection, journal
     classes: dict[str, Any] = {}
 
     async def decoded(type_url: str, data: bytes) -> Any | None:
-        """A protobuf message of a type that the node knows; None for others."""
+        """Decodes a protobuf message whose type the node knows. Returns None if that fails."""
         from google.protobuf.message import DecodeError
         from google.protobuf.message_factory import GetMessageClass
 

@@ -1,10 +1,11 @@
 """`crdtmesh once`: runs a command at most once in the whole mesh.
 
-The claim is an agreed value, and its write is acknowledged before the command begins. So a machine that dies over the
-command leaves a claim behind, and nobody runs it again by mistake. Its exit code is written into the same value.
+The claim is a linearizable register, and its write is acknowledged before the command starts. If the machine dies
+during the command, the claim remains, so nobody runs the command again by mistake. The exit code is later written into
+the same register.
 
-A process that is killed just before the command begins leaves a claim, too. A claim that expires until then, as a lock
-does, would not help: it takes a second write to make it last, and a kill behind that one leaves the same.
+A process that is killed just before the command starts also leaves a claim. A provisional claim that expires like a
+lock would not help: making it permanent takes a second write, and a kill right after that write has the same effect.
 """
 
 from __future__ import annotations
@@ -34,14 +35,14 @@ if TYPE_CHECKING:
     from crdtmesh.sdk.entries.swaps import Swapped
 
 KEY_PREFIX: Final = "once/"
-"""Begins the keys of claims, so that an actor of the same name is another entry."""
+"""Prefix of the keys of claims, which keeps them apart from an actor of the same name."""
 
-# Tries to write a claim, all within the command's timeout: one with an unknown outcome is repeated under its id.
+# Attempts to write a claim, all within `--timeout`. They share an operation id, so retrying an unknown outcome is safe.
 _ATTEMPTS: Final = 3
 
 _GIVING_BACK_S: Final = 2.0
 
-# The node may restart while the command ends, as in an upgrade. Without its exit code --retry has nothing to go by.
+# How long to keep trying to record the exit code, which --retry depends on. The node may be restarting for an upgrade.
 _RECORD_TIMEOUT_S: Final = 60.0
 _RECORD_RETRY_S: Final = 0.25
 
@@ -83,7 +84,7 @@ async def command(
         if retry and not written.applied and _has_failed(written.value):
             before = written.value
             written = await claims.write(before, claim)
-    except asyncio.CancelledError:  # by Ctrl-C, while a majority was waited for
+    except asyncio.CancelledError:  # Ctrl-C while waiting for a majority
         await claims.give_back(claim, before)
         raise
     if not written.applied:
@@ -99,14 +100,14 @@ async def command(
 
 
 class _Claims:
-    """The claim of a job: an agreed value that names its runner, and later its exit code."""
+    """The claim for one name: a linearizable register that records who runs the command, and later its exit code."""
 
     def __init__(self, client: Client, system: str, job: str, ttl: float | None) -> None:
         self._client, self._ttl = client, ttl
         self._key = system, KEY_PREFIX + job
 
     async def write(self, expected: PlainValue, value: PlainValue) -> Swapped[Any]:
-        """Replaces the expected value, and only that.
+        """Writes the value if the register holds `expected` (compare-and-set).
 
         Raises:
             CallError: no majority answered. The value may have been written nevertheless.
@@ -131,7 +132,7 @@ class _Claims:
         raise AssertionError("the last try returns or raises")
 
     async def give_back(self, claim: PlainValue, before: PlainValue) -> None:
-        """Puts back the value that a claim replaced, if the claim was written and the mesh can be reached."""
+        """Restores the value that a claim replaced, if the claim was written and the mesh is reachable."""
         from crdtmesh.sdk.errors import CallError
 
         with contextlib.suppress(CallError, TimeoutError):
@@ -140,7 +141,7 @@ class _Claims:
 
 
 async def _run(command_line: tuple[str, ...]) -> int:
-    """Runs a command to its end, and passes SIGTERM and SIGHUP on to it."""
+    """Runs a command and returns its exit code. Forwards SIGTERM and SIGHUP to it."""
     process: asyncio.subprocess.Process | None = None
     told: list[signal.Signals] = []
 
@@ -151,12 +152,12 @@ async def _run(command_line: tuple[str, ...]) -> int:
 
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGHUP):
-        if signal.getsignal(number) is not signal.SIG_IGN:  # `nohup` has the latter ignored
+        if signal.getsignal(number) is not signal.SIG_IGN:  # `nohup` ignores SIGHUP
             loop.add_signal_handler(number, tell, number)
-    # The terminal sends Ctrl-C to the command, too; this process has yet to write its exit code into the claim.
+    # The terminal sends Ctrl-C to the command too. This process ignores it, because it must still record the exit code.
     loop.add_signal_handler(signal.SIGINT, lambda: None)
     process = await asyncio.create_subprocess_exec(*command_line)
-    for number in told:  # came before the process was there
+    for number in told:  # signals that arrived before the process existed
         process.send_signal(number)
     code = await process.wait()
     for number in (signal.SIGTERM, signal.SIGHUP, signal.SIGINT):

@@ -1,9 +1,11 @@
-"""The processes that a command has started: its children, and theirs, as /proc has them.
+"""Finds and signals the descendants of a process, using /proc.
 
-Run as a program it is the guard of `crdtmesh lock`: it ends the command when the lock's own process was killed, which
-can't do it any more, while the lock is another one's soon. The first line of its input is a variable that the command
-has in its environment, and so have the processes that it started, such as `CRDTMESH_LOCK_TOKEN=7`. Text behind it says
-that all has ended in order; an input that is closed without any, that the lock was killed.
+Run as a program, this module is the guard of `crdtmesh lock`. If the process that holds the lock is killed, the lock
+soon passes to another holder, so the guard ends the command.
+
+The first line of the guard's input is an environment variable that identifies the command and its descendants, such as
+`CRDTMESH_LOCK_TOKEN=7`. Any further text means that the command ended normally. If the input closes without further
+text, the lock's process was killed.
 """
 
 from __future__ import annotations
@@ -16,20 +18,20 @@ import time
 from collections.abc import Iterable
 from pathlib import Path
 
-# After SIGTERM a command may end in order for so long, though another holder may have its lock already.
+# Time from SIGTERM to SIGKILL. Another holder may already have the lock during this time.
 ENDING_S = 5.0
 _POLL_S = 0.05
 
 
 def children(pid: int) -> list[int]:
-    """The processes that one has started, and those that it has adopted."""
-    with contextlib.suppress(OSError):  # it has ended
+    """Returns the children of a process, including adopted orphans."""
+    with contextlib.suppress(OSError):  # the process has exited
         return [int(each) for path in Path(f"/proc/{pid}/task").glob("*/children") for each in path.read_text().split()]
     return []
 
 
 def tell(number: int, pids: Iterable[int]) -> None:
-    """Sends a signal to processes, and to all that they have started."""
+    """Sends a signal to these processes and all their descendants."""
     found = [*pids]
     for pid in found:
         found += children(pid)
@@ -39,7 +41,7 @@ def tell(number: int, pids: Iterable[int]) -> None:
 
 
 def _having(variable: bytes) -> list[int]:
-    """The processes with a variable in their environment, as far as they are this user's."""
+    """Returns the processes whose environment is readable by this user and contains `variable`."""
     found = []
     for path in Path("/proc").glob("[0-9]*/environ"):
         with contextlib.suppress(OSError):

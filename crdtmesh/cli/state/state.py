@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 # Comparing a key costs about 5 µs, and a page of entries is one message.
 KEYS_COMPARED_MAX: Final = 100
 
-# Longer names of files are an error of the system.
+# Checking a longer file name would raise an OSError.
 _FILE_NAME_CHARS_MAX: Final = 255
 
 _token_option = click.option(
@@ -253,7 +253,7 @@ async def batch(
 
 
 def batch_text(updates: str) -> str:
-    """The JSON of a batch; `-` stands for standard input.
+    """Returns the JSON text of a batch; `-` reads it from standard input.
 
     Raises:
         ConfigError: the text is the name of a file.
@@ -266,10 +266,10 @@ def batch_text(updates: str) -> str:
 
 
 def _batch(rows: Any, parent: str) -> list[EntryUpdate]:
-    """The updates of a batch, those of one key joined; with a `parent`, all keys are instances of it.
+    """Parses the updates of a batch, and groups them by entry. With a `parent`, all keys are its instances.
 
     Raises:
-        ConfigError: the JSON is no list of updates.
+        ConfigError: the JSON is not a list of updates.
     """
     from crdtmesh.crdts.core.operations import Operation
     from crdtmesh.sdk.state import EntryUpdate
@@ -298,10 +298,10 @@ def _session(system: str, tokens: tuple[str, ...]) -> Session:
 
 
 def check_level(option: str, text: str | None) -> None:
-    """Refuses a text that names no level, before anything is sent.
+    """Validates a consistency level before anything is sent.
 
     Raises:
-        ConfigError: names the expected form.
+        ConfigError: the level is invalid; the message names the expected format.
     """
     from crdtmesh.common.levels import LevelInvalid
     from crdtmesh.replication.levels import parse_level
@@ -313,7 +313,7 @@ def check_level(option: str, text: str | None) -> None:
 
 
 async def _filled_systems(client: Client, system: str) -> str:
-    """A hint that names other systems with entries, since a name without a system means the configured one."""
+    """Returns a hint that names other systems with entries, because the user may have omitted the system."""
     from crdtmesh.sdk.errors import CallError
 
     try:
@@ -325,7 +325,7 @@ async def _filled_systems(client: Client, system: str) -> str:
 
 
 async def _nearest_key(client: Client, system: str, name: str, type_name: str) -> str:
-    """A hint with the most similar of the first keys of the system; empty if none is similar."""
+    """Returns a hint with the most similar of the system's first keys, or an empty string if none is similar."""
     types: dict[str, list[str]] = {}
     async for entry in client.state.list(system, page_size=KEYS_COMPARED_MAX):
         types.setdefault(entry.key, []).append(entry.type_name)
@@ -343,7 +343,7 @@ async def _nearest_key(client: Client, system: str, name: str, type_name: str) -
     close = difflib.get_close_matches(name, types, n=1)
     if not close:
         return ""
-    # As bash reads it.
+    # Bash expands escapes of unprintable characters only in $'...'.
     mark = "" if close[0].isprintable() else "$"
     return f"; did you mean {mark}'{system}/{visible(close[0])}'?"
 

@@ -1,4 +1,4 @@
-"""`crdtmesh state compare-and-set` and `crdtmesh state swap`: agreed values."""
+"""`crdtmesh state compare-and-set` and `crdtmesh state swap`: writes to linearizable registers."""
 
 from __future__ import annotations
 

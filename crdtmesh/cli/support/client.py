@@ -1,4 +1,4 @@
-"""Connections of commands to a running node: its address, a deadline, and errors that end a command in order."""
+"""Support for commands that call a node: connecting with a timeout, parsing arguments, and reporting errors."""
 
 from __future__ import annotations
 
@@ -26,13 +26,13 @@ F = TypeVar("F", bound=Callable[..., Any])
 TIMEOUT_DEFAULT_S: Final = 10.0
 
 ATTEMPT_S_MIN: Final = 0.5
-"""The last attempt to connect has time to be answered, too."""
+"""Minimum timeout of a connection attempt, so that the last attempt also has time to succeed."""
 SILENT_S_MIN: Final = 2.0
-"""After a refusal a shorter silence is no sign of a node that stands still: a busy machine holds this process up."""
+"""After a refused connection, a shorter timeout is not reported as a hung node, because this machine may be busy."""
 TOLD_AFTER_S: Final = 1.0
-"""After this time the command says that it waits for a node. One may be starting, as in a script, so it goes on."""
+"""After this time the command prints that it is waiting. It keeps trying, because the node may still be starting."""
 
-# Longer JSON is shown around the place of its error.
+# Invalid JSON up to this length is quoted whole. Of longer JSON, only the part around the error is quoted.
 _SHOWN_WHOLE: Final = 64
 
 # Quotes that word processors and web pages put in place of those of JSON and of the shell.
@@ -56,29 +56,29 @@ operation_id_option: Final = click.option(
 
 
 class JsonCommand(click.Command):
-    """A command with JSON among its arguments: `-5` is a number there, not an option."""
+    """A command with JSON arguments, for which `-5` is a number and not an option."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Lets negative numbers pass: no option begins with a digit, and JSON may begin with a space."""
+        """Prefixes negative numbers with a space, which JSON ignores. No option begins with a digit."""
         return super().parse_args(ctx, [f" {arg}" if _NEGATIVE.fullmatch(arg) else arg for arg in args])
 
 
 class DefaultGroup(click.Group):
-    """A group that is a command of its own too: without the name of a subcommand the default one runs."""
+    """A group that runs its default subcommand if no subcommand is named."""
 
     def __init__(self, *arguments: Any, default: str, **settings: Any) -> None:
         super().__init__(*arguments, **settings)
         self._default = default
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Puts the default's name first, unless help for the group is asked for or another one is named."""
+        """Inserts the default subcommand, unless a subcommand is named or the group's help is requested."""
         if not args or (args[0].startswith("-") and args[0] not in ctx.help_option_names):
             args = [self._default, *args]
         return super().parse_args(ctx, args)
 
 
 def client_command(function: Callable[..., Awaitable[None]]) -> Callable[..., None]:
-    """Makes a command of an async function whose first argument is a connected client.
+    """Turns an async function whose first argument is a connected client into a command.
 
     Adds `--endpoint`, `--timeout` and `--format`; the function gets the last one as `output`.
     """
@@ -130,15 +130,15 @@ def is_system(text: str) -> bool:
 
 
 def other_system(name: str) -> str:
-    """A hint for a name without a system, which may lack one; empty for other names."""
+    """Returns a hint on how to name a system if the name has none, and otherwise an empty string."""
     return "" if "/" in name else f"; in another system it is SYSTEM/{visible(name)}"
 
 
 def parse_json(text: str) -> Any:
-    """The value of an argument in JSON.
+    """Parses an argument as JSON.
 
     Raises:
-        ConfigError: the text is no JSON; with the place of the error.
+        ConfigError: the text is not valid JSON; the message shows where.
     """
     bare = text.removeprefix(MARK)
     try:
@@ -155,10 +155,10 @@ def parse_json(text: str) -> Any:
 
 
 def seconds(option: str, text: str) -> float:
-    """The length of time that an option names.
+    """Parses the duration of an option into seconds.
 
     Raises:
-        ConfigError: names the expected form.
+        ConfigError: the duration is invalid; the message names the expected format.
     """
     try:
         return duration_ms(text) / 1000
@@ -167,10 +167,10 @@ def seconds(option: str, text: str) -> float:
 
 
 def ttl_s(text: str | None) -> float | None:
-    """Seconds of `--ttl`; None without it, 0 for never.
+    """Parses `--ttl` into seconds. Returns None if it is absent, and 0 for `never`.
 
     Raises:
-        ConfigError: names the expected form.
+        ConfigError: the duration is invalid; the message names the expected format.
     """
     return None if text is None else 0 if text == "never" else seconds("--ttl", text)
 
@@ -187,7 +187,7 @@ async def _call(
 
     if address.startswith("tls:"):
         config = load_config({})
-        # Where the SDK looks; this process serves one command.
+        # The SDK reads this variable. Setting it is safe, because this process runs only one command.
         os.environ.setdefault("CRDTMESH_AUTHORITY", str(config.authority or config.identity.authority))
     try:
         client = Client(address, timeout=timeout_s)
@@ -233,7 +233,7 @@ async def _wait_for_node(address: str, timeout_s: float, *, is_told: bool) -> No
             raise
         except NotConnected as error:
             now = loop.time()
-            if now - tried_at < left_s - 0.005:  # timers may be that early
+            if now - tried_at < left_s - 0.005:  # timers may fire up to 5 ms early
                 refusal = error
             elif refusal is None or left_s > SILENT_S_MIN:
                 raise NotConnected(f"{error}; {_WHERE_SILENT}", outcome="not_applied") from None
@@ -250,14 +250,14 @@ async def _wait_for_node(address: str, timeout_s: float, *, is_told: bool) -> No
 
 
 def read_input(*, first_line: bool = False) -> str:
-    """Standard input as text, in any encoding that editors save.
+    """Reads standard input as text, in any encoding that editors commonly use.
 
     Args:
-        first_line: returns after the first line and the bytes that came with it, since a sender may keep the input
-            open.
+        first_line: stop reading once the first line has arrived, because the sender may keep the input open. The result
+            may include more than that line.
 
     Raises:
-        ConfigError: standard input is closed, or no text.
+        ConfigError: standard input is closed, or is not text.
     """
     if sys.stdin is None:
         raise ConfigError("standard input: it is closed")

@@ -1,4 +1,4 @@
-"""Message types that a node knows from its users' `.proto` files, asked for by gRPC reflection."""
+"""Fetches the message types of users' `.proto` files from a node, by gRPC reflection."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ if TYPE_CHECKING:
 
 
 async def types_for(client: Client, type_url: str) -> DescriptorPool | None:
-    """A pool with a message type, such as `type.googleapis.com/shop.Order`, and the types of its fields.
+    """Returns a pool with a message type, such as `type.googleapis.com/shop.Order`, and the types of its fields.
 
-    None if the node doesn't know the type, or can't be asked.
+    Returns None if the node doesn't know the type, or the request fails.
     """
     import grpc
     from google.protobuf.descriptor_pb2 import FileDescriptorProto

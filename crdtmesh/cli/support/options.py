@@ -18,7 +18,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 
 class _DataFolder(click.Path):
-    """Refuses an empty text: `--data-dir "$DATA"` without that variable would put the state into the current folder."""
+    """Rejects an empty path: `--data-dir "$DATA"` with an unset variable would store state in the current directory."""
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         if value == "":
@@ -94,7 +94,7 @@ _SETTINGS: Final[Mapping[str, str]] = {
     "drain_timeout_s": "How long a shutdown waits for running jobs and calls, in seconds.",
     "log_level": "Minimum level of log messages.",
 }
-"""Help texts of the settings. A default that is a plain value stands in `NodeConfig` alone."""
+"""Help texts of the settings. Defaults that are plain values are taken from `NodeConfig`."""
 
 _METAVARS: Final[Mapping[str, str]] = {
     **dict.fromkeys(("bind", "advertise", "api_bind"), "IP"),
@@ -121,7 +121,7 @@ _METAVARS: Final[Mapping[str, str]] = {
 
 
 def _option(setting: str) -> Callable[[F], F]:
-    """The option of a setting, made from its field in `NodeConfig`."""
+    """Builds the option for a setting from its field in `NodeConfig`."""
     field, hint = NodeConfig.__dataclass_fields__[setting], _HINTS[setting]
     kinds = [kind for kind in get_args(hint) or (hint,) if kind is not NoneType]
     settings: dict[str, Any] = {"help": _SETTINGS[setting], "metavar": _METAVARS.get(setting)}

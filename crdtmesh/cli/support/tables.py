@@ -15,17 +15,17 @@ _SKIN_TONES: Final = "\U0001f3fb\U0001f3fc\U0001f3fd\U0001f3fe\U0001f3ff"
 
 
 def echo(text: str, *, err: bool = False) -> None:
-    """Prints lines with text of users, whose control characters are made visible: they can't command the terminal."""
+    """Prints text that may come from users. Control characters are escaped, so they can't affect the terminal."""
     click.echo(visible_lines(text), err=err)
 
 
 def echo_table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
-    """Prints rows under a head."""
+    """Prints a table with a header row."""
     click.echo("\n".join(table_lines(head, rows)))
 
 
 def table_lines(head: Sequence[str], rows: Sequence[Sequence[str]]) -> list[str]:
-    """Rows under a head, in columns."""
+    """Returns the lines of a table with a header row and aligned columns."""
     head, *rows = [[visible(cell) for cell in row] for row in (head, *rows)]
     widths = [max(map(_width, column)) for column in zip(head, *rows, strict=True)]
     return [
@@ -35,7 +35,7 @@ def table_lines(head: Sequence[str], rows: Sequence[Sequence[str]]) -> list[str]
 
 
 def _width(text: str) -> int:
-    """How many columns of a terminal a text takes: letters of Chinese and emoji two, marks on letters none."""
+    """Returns the width of a text in terminal columns: 2 for CJK characters and emoji, 0 for combining marks."""
     if text.isascii():
         return len(text)
     own = [

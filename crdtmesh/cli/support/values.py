@@ -16,17 +16,17 @@ from crdtmesh.sdk.entries.json_values import shown
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client
 
-# A text that begins so is meant as JSON: an error in it is reported.
+# An argument that begins with one of these characters must be valid JSON.
 _JSON_BEGINS: Final = ("{", "[", '"')
 
-# Quotes around a word that the shell did not remove, and those that word processors make of them.
+# Quotes that the shell did not remove, including the typographic quotes of word processors.
 _QUOTES: Final = "'\u2018\u2019\u201a\u201b\u201c\u201d\u201e\u201f\u00ab\u00bb"
 _QUOTED: Final = re.compile(f"[{_QUOTES}].*[{_QUOTES}]", re.DOTALL)
 
-# `JsonCommand` puts a blank before it.
+# A negative number, after `JsonCommand` has prefixed it with a space.
 _NEGATIVE: Final = re.compile(r" -[\d.]")
 
-# What comes along when JSON is copied from an editor, a chat or a manual.
+# Code fences and comments that surround JSON copied from an editor, a chat or a manual.
 _FENCED: Final = re.compile(r"(`{1,4}|~{3,4})(?:[A-Za-z][\w-]*(?=[\s{\[]))?(.*?)\1", re.DOTALL)
 _COMMENT: Final = re.compile(r"\s*(?:(?://|#)[^\n]*\n|/\*.*?\*/)", re.DOTALL)
 
@@ -35,10 +35,10 @@ _MIXED_MAPS: Final = frozenset({"ORMap", "RWMap", "UWMap"})
 
 
 def typed(text: str) -> Any:
-    """An argument as people type it: JSON, or else a text, so that `milk` needs no quotes.
+    """Parses an argument as JSON, or else as plain text, so that `milk` needs no quotes.
 
     Raises:
-        ConfigError: the text is invalid JSON, empty, or in quotes that are no JSON.
+        ConfigError: the text looks like JSON but is invalid, is empty, or is in quotes that JSON does not use.
     """
     bare = text.removeprefix(MARK)
     try:
@@ -48,7 +48,7 @@ def typed(text: str) -> Any:
             if wrapper := _wrapper_of_json(bare.strip()):
                 click.echo(f"warning: the argument was sent as text; to send its JSON, remove {wrapper}", err=True)
             return bare[1:] if _NEGATIVE.match(bare) else bare
-    except (ValueError, RecursionError):  # JSON of too many digits, or nested too deep
+    except (ValueError, RecursionError):  # a number with too many digits, or JSON that is nested too deeply
         pass
     return parse_json(text)  # raises, and says what is wrong
 
@@ -76,12 +76,12 @@ def _wrapper_of_json(text: str) -> str:
 
 
 def readable(type_name: str, value: Any) -> str:
-    """The value of a state as text for people: a set in order, a `BoundedCounter` without the rights of replicas."""
+    """Formats a value for people: sets are sorted, and a `BoundedCounter` is shown without its rights."""
     return shown(_in_order(type_name, value))
 
 
 async def type_of(client: Client, key: tuple[str, str], parent: str, value: Any) -> str:
-    """The type of an entry that was updated without `--type`; empty for values that print the same in every type."""
+    """Looks up an entry's type for formatting. Returns an empty string for scalars, which need no type to print."""
     if isinstance(value, str) or not isinstance(value, Sequence | Mapping):
         return ""
     found = await client.state.get(*key, parent=parent)
@@ -101,7 +101,7 @@ def _in_order(type_name: str, value: Any) -> Any:
 
 
 def _place(element: Any) -> tuple[int, float, str]:
-    """Numbers by size, then texts by their letters, then all else by its JSON."""
+    """Sort key: numbers first, then strings, then all other values by their JSON."""
     if isinstance(element, int | float) and not isinstance(element, bool):
         return 0, element, ""
     return (1, 0, element) if isinstance(element, str) else (2, 0, shown(element))
