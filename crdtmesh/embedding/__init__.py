@@ -1,4 +1,5 @@
-"""A node beside a process of yours: found or started at the first use, shared by all workers, ended after the last.
+"""An embedded node: a child process that is started on first use, shared by all workers, and stopped after the last.
 
-`mesh` has the users' handle, `attachment` finds or starts the node, and `node_process` is the child that runs it.
+There is at most one node per data directory. Read `mesh` first, which has the user's handle. `attachment` finds or
+starts the node, and `node_process` is the child process that runs it.
 """

@@ -1,8 +1,8 @@
-"""Finds the node of a data directory, or starts it, and keeps it there for as long as this process uses it.
+"""Finds or starts the node of a data directory, and keeps it running for as long as this process uses it.
 
-All workers of a machine that name one data directory share its node. The first worker takes the lock of the start and
-hands it to the child process; the others wait for it, and find the node ready then. When the node dies, each of its
-users notices by the end of its connection, and the first of them starts the next one on the same data.
+All workers on a machine that name the same data directory share its node. The first worker takes the start lock and
+passes it to the child process. The other workers wait for the lock, and then find the node ready. If the node dies, its
+users see their connections close, and the first of them starts a new node on the same data.
 """
 
 from __future__ import annotations
@@ -31,25 +31,25 @@ START_TIMEOUT_S: Final = 60.0
 """A loaded machine imports everything in a few seconds; a large state takes more to load."""
 
 _PERIOD_S: Final = 0.05
-# How soon the end of a node is noticed that `crdtmesh up` runs: it has no socket for users.
+# Polling interval for a node of `crdtmesh up`, which has no users' socket whose closing would signal its exit.
 _POLL_S: Final = 0.5
-# After a start that failed; the next user's request waits that long at most.
+# Pause after a failed restart, before the next attempt.
 _RETRY_S: Final = 1.0
 _LOG_TAIL_CHARS: Final = 2_000
 
-# Settings that a node resolves or draws by itself: a difference in these is no mismatch.
+# Settings that may differ from those of the running node without causing an error.
 _OWN: Final = frozenset({"gossip_port", "link_port", "grpc_port", "http_port", "join_port", "log_level"})
 
 
 class Attachment:
-    """This process as a user of a node.
+    """This process's use of an embedded node.
 
     Args:
-        config: of the node, if it has to be started.
-        brings_actors: this process is going to serve some: calls that reach the node before them wait.
+        config: the node's settings, in case it has to be started.
+        brings_actors: this process is going to host actors, so calls that reach the node earlier wait for them.
 
     Raises:
-        ConfigError: the path of its socket is too long.
+        ConfigError: the path of the node's socket is too long.
     """
 
     def __init__(self, config: NodeConfig, *, brings_actors: bool) -> None:
@@ -61,11 +61,11 @@ class Attachment:
         self._is_closed = threading.Event()
 
     def open(self) -> None:
-        """Waits until the node is ready; from then on it is started again whenever it ends.
+        """Waits until the node is ready. From then on, the node is restarted whenever it exits.
 
         Raises:
-            StartError: it could not be found nor started.
-            ConfigError: it runs already, with other settings.
+            StartError: the node could be neither found nor started.
+            ConfigError: the node is already running with different settings.
         """
         try:
             self._attach()
@@ -75,7 +75,7 @@ class Attachment:
         threading.Thread(target=self._keep, name="crdtmesh-embedded", daemon=True).start()
 
     def close(self) -> None:
-        """Ends the use; the node ends when nobody else uses it."""
+        """Stops using the node. It exits once it has no other users."""
         self._is_closed.set()
         if self._connection is not None:
             with contextlib.suppress(OSError):
@@ -117,7 +117,8 @@ class Attachment:
         """Finds or starts the node.
 
         Raises:
-            StartError: neither can be done now; ConfigError: it runs with other settings.
+            StartError: the node could be neither found nor started.
+            ConfigError: the node is already running with different settings.
         """
         deadline = time.monotonic() + START_TIMEOUT_S
         try:
@@ -125,23 +126,23 @@ class Attachment:
                 unlock(self._lock(deadline))
                 if not self._is_found(deadline):
                     raise StartError(f"the node of {self._config.data_path} did not start: {self._log_tail()}")
-        except OSError as error:  # no descriptor, process or memory is free
+        except OSError as error:  # out of file descriptors, processes or memory
             raise StartError(f"the node of {self._config.data_path} can't be started now: {error}") from error
 
     def _has_started(self, deadline: float) -> bool:
-        """Starts a node unless there is one; whether it has."""
+        """Starts a node unless one is running. Returns True if it started one."""
         lock, is_begun = self._lock(deadline), False
         try:
             if not self._is_found(deadline):
                 self._start(lock)
                 is_begun = True
         finally:
-            # The child has it as well, until its node is ready, or it is gone.
+            # A started child has inherited the lock, and holds it until its node is ready or it exits.
             (os.close if is_begun else unlock)(lock)
         return is_begun
 
     def _lock(self, deadline: float) -> int:
-        """The lock of the start, as an open file."""
+        """Acquires the start lock, and returns its file descriptor."""
         folder = self._users_socket.parent
         try:
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -171,7 +172,7 @@ class Attachment:
         return True
 
     def _connect(self, deadline: float) -> Hello | None:
-        """Becomes a user of the node that runs; None when there is none that has a socket for users."""
+        """Connects to the running node as a user. Returns None if no node listens on the users' socket."""
         while time.monotonic() < deadline:
             connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
             try:
@@ -231,11 +232,11 @@ class Attachment:
                 stdout=output,
                 stderr=output,
                 pass_fds=(lock,),
-                start_new_session=True,  # Ctrl-C is for its users
+                start_new_session=True,  # Ctrl-C must reach only the node's users
             )
         assert child.stdin is not None
         with contextlib.suppress(BrokenPipeError), child.stdin as pipe:
-            # A line: a process that was forked here meanwhile has this pipe too, so that its end may never come.
+            # The child reads one line instead of waiting for EOF, because a concurrent fork may keep the pipe open.
             pipe.write(json.dumps(order).encode() + b"\n")
         threading.Thread(target=child.wait, name="crdtmesh-embedded-node", daemon=True).start()
 
@@ -249,13 +250,13 @@ class Attachment:
 
 
 def unlock(lock: int) -> None:
-    """Gives the lock of the start back, also where a fork of this process has the same file open: closing it won't."""
+    """Releases the start lock explicitly. Closing alone would not release it while a fork has the same file open."""
     fcntl.flock(lock, fcntl.LOCK_UN)
     os.close(lock)
 
 
 def _current_folder() -> str:
-    """Empty when it was removed, as the folder of a release is when the next one has replaced it."""
+    """Returns the working directory, or an empty string if it was deleted, for example by a new deployment."""
     try:
         return os.getcwd()
     except FileNotFoundError:

@@ -1,4 +1,4 @@
-"""`crdtmesh.embedded`: a node beside your process, and a client of it.
+"""`crdtmesh.embedded`: runs a node alongside your process, and returns a client for it.
 
     async with crdtmesh.embedded("home") as mesh:
         await mesh.invoke("home", "shopping", "add", "milk")
@@ -6,8 +6,8 @@
     with crdtmesh.embedded("home") as mesh:
         mesh.invoke("home", "shopping", "add", "milk")
 
-The node is a child process: nothing that your code does, blocking and forking included, can get it suspected by other
-nodes. It is shared by all processes of this machine that name it, and ends ten seconds after the last of them.
+The node is a child process, so your code can block or fork without making other nodes suspect it. It is shared by all
+processes on this machine that use its name, and exits ten seconds after the last of them.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from crdtmesh.sdk.sync import Client as BlockingClient
 
 log = logging.getLogger("crdtmesh.embedded")
 
-# Beside other nodes of this machine, and found by nobody unless the settings say so.
+# Free ports avoid conflicts with other nodes on this machine. Discovery is off unless the settings enable it.
 _DEFAULTS: Final = {
     **dict.fromkeys(("gossip_port", "link_port", "grpc_port", "http_port", "join_port"), 0),
     "discovery": "none",
@@ -64,7 +64,7 @@ def embedded(
 
 
 class Embedded:
-    """A node that is there while a `with` or `async with` lasts, or from `open` on; gives a client of it."""
+    """A handle that keeps a node running during `with` or `async with`, or after `open`, and provides its client."""
 
     def __init__(self, config: NodeConfig, system: System | None, timeout: float) -> None:
         self._attachment = Attachment(config, brings_actors=system is not None)
@@ -80,7 +80,7 @@ class Embedded:
         try:
             await asyncio.to_thread(self._attachment.open)
             await self._serve()
-        except BaseException:  # a cancellation, too: the thread goes on, and its node would stay with this process
+        except BaseException:  # also on cancellation: the thread continues, and would keep the node running
             await self.__aexit__(None, None, None)
             raise
         self._client = Client(self._address, timeout=self._timeout)
@@ -115,11 +115,11 @@ class Embedded:
         self._attachment.close()
 
     def open(self) -> BlockingClient:
-        """The client of `with`, for as long as this process lives, or until `close`: in notebooks and web workers."""
+        """Returns a blocking client that works until `close` or process exit; for notebooks and web workers."""
         return self.__enter__()
 
     def close(self) -> None:
-        """Ends the use of the node that `open` began."""
+        """Closes the client that `open` returned, and stops using the node."""
         self.__exit__(None, None, None)
 
     @staticmethod
@@ -130,17 +130,17 @@ class Embedded:
     # --- actors in this process
 
     async def _serve(self) -> None:
-        """Begins to serve the actors; returns when the node has taken them.
+        """Starts hosting the actors, and waits until the node has accepted them or the timeout has passed.
 
         Raises:
-            DefinitionError, RegistrationRefused: it will not.
+            DefinitionError, RegistrationRefused: the actors are invalid, or the node rejected them.
         """
         if self._system is None:
             return
         self._host = Host(self._system, self._address)
         self._hosting = asyncio.create_task(self._host.run(), name="crdtmesh-host")
         registered = asyncio.create_task(self._host.registered.wait())
-        # Another host may declare the same actors as something else: then this one waits until that has left.
+        # If another host has conflicting definitions, the registration waits until that host has left.
         await asyncio.wait([registered, self._hosting], timeout=self._timeout, return_when=asyncio.FIRST_COMPLETED)
         registered.cancel()
         if self._hosting.done():
@@ -154,6 +154,6 @@ class Embedded:
 
 
 def _told(hosting: asyncio.Task[None]) -> None:
-    """Actors that a later node refuses end no process of a user's; calls to them say that nobody serves them."""
+    """Logs that a restarted node rejected the actors. The user's process continues, and calls to them find no host."""
     if not hosting.cancelled() and (error := hosting.exception()) is not None:
         log.error("host.refused reason=%s", error)

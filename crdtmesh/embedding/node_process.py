@@ -1,8 +1,7 @@
-"""The child process that runs an embedded node: it ends ten seconds after its last user.
+"""The child process that runs an embedded node. It exits ten seconds after its last user.
 
-Started by `attachment` with the settings as JSON on standard input, and with the lock of the start as an open file. It
-holds that lock until the node is ready, even if the process that started it ends, so no second node is started
-meanwhile.
+`attachment` starts it with the settings as JSON on standard input, and passes it the start lock as an open file. It
+holds that lock until the node is ready, even if its parent exits, so that no second node is started meanwhile.
 """
 
 from __future__ import annotations
@@ -31,13 +30,13 @@ if TYPE_CHECKING:
 IDLE_S: Final = 10.0
 """How long a node without users waits for the next one."""
 
-# The node before this one may still write its last commits.
+# How long to wait for the store, because the previous node may still be writing its last commits.
 _WAIT_FOR_STORE_S: Final = 20.0
 _WAIT_PERIOD_S: Final = 0.1
 
 
 class Users:
-    """The users of a node; asks it to stop when there were none for `IDLE_S`."""
+    """Counts the users of a node, and asks the node to stop when it has had none for `IDLE_S`."""
 
     def __init__(self, node: Node, folder: str) -> None:
         self._node = node
@@ -47,14 +46,14 @@ class Users:
         self._timer: asyncio.TimerHandle | None = None
 
     async def start(self, path: Path) -> asyncio.Server:
-        """Listens for users; the first one has `IDLE_S` to come."""
+        """Listens for users. The first user must connect within `IDLE_S`."""
         path.unlink(missing_ok=True)
         server = await asyncio.start_unix_server(self._serve, path)
         self._wait()
         return server
 
     def leave(self) -> None:
-        """Lets nobody in from here on."""
+        """Rejects new users from now on."""
         self._is_leaving = True
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -86,7 +85,7 @@ class Users:
 
 
 async def _started(config: NodeConfig, *, awaits_host: bool) -> Node:
-    """A node on the data directory, as soon as nobody else has it."""
+    """Starts a node as soon as no other process holds the data directory."""
     from crdtmesh.node.node import Node
 
     loop = asyncio.get_running_loop()
@@ -124,7 +123,7 @@ async def _run(config: NodeConfig, order: dict[str, Any]) -> None:
 
 
 def main() -> int:
-    """Runs a node as standard input tells; returns the exit code."""
+    """Runs a node with the settings from standard input, and returns the exit code."""
     load_node()
     order: dict[str, Any] = json.loads(sys.stdin.readline())
     stop_logs = logs.configure(order["settings"].get("log_level", "warning"), as_json=False)

@@ -1,7 +1,7 @@
-"""Journals of a mirror: the events of actors and the calls that wait, in tables beside those of the states.
+"""Journals of a mirror: the tables of actors' history events and of durable calls.
 
-An event comes to a history by a change of its actor's state. So each change that the mirror sees has it ask for the
-events behind the last one that it has. Calls have no such sign; the node lists them all, and is asked now and then.
+An event is always added to a history by a change of its actor's state. So whenever the mirror sees such a change, it
+requests the events after the last event that it has. Calls have no such trigger, so the full list is polled.
 """
 
 from __future__ import annotations
@@ -25,29 +25,29 @@ from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
 READERS: Final = 16
-"""Histories that are read at once: one waits for a majority, and a node has done others meanwhile."""
+"""Histories that are read concurrently. Each read waits for a majority, and the node serves other reads meanwhile."""
 
 PAUSE_S: Final = 0.5
-"""After a node was away."""
+"""Pause before a read is retried after the node was unavailable."""
 
 AWAY: Final = (CallTimeout, ConnectionLost, NodeDraining, NotConnected, PeerLost)
 
 _YEAR_9999_MS: Final = 253_402_300_799_000
 
 CALLS_MAX: Final = 10_000
-"""As many as a node lists."""
+"""The most calls that a node lists in one response."""
 
 
 class Journals:
-    """Keeps the tables of events and calls.
+    """Keeps the tables of events and calls up to date.
 
     Args:
-        tables: that have those of events and calls where they are wanted.
-        start: runs work of the mirror.
+        tables: the mirror's tables; `tables.journals` selects which journals are maintained.
+        start: runs a coroutine as a task of the mirror.
         lock: waits for the write lock.
 
     Attributes:
-        is_patient: waits for nodes that are away.
+        is_patient: if True, an unavailable node causes a retry instead of an error.
     """
 
     def __init__(
@@ -65,17 +65,17 @@ class Journals:
         self._tables = tables
         self._start = start
         self._lock = lock
-        # States that have changed since their history was read; a dict for its order.
+        # Keys of states that have changed since their history was read. The dict serves as an ordered set.
         self._changed: dict[str, None] = {}
         self._reading: set[str] = set()
         self._read = asyncio.Event()
         self._read.set()
-        # By key of a state: which history is in the table, and up to which place.
+        # By the key of a state: the generation of the history in the table, and its last sequence number.
         self._places: dict[str, tuple[int, int]] = {}
         self._calls: list[tuple[Any, ...]] = []
 
     def changed(self, key: str) -> None:
-        """The state of an actor has changed."""
+        """Schedules a read of the new events of an actor whose state has changed."""
         if EVENTS not in self._tables.journals:
             return
         self._changed[key] = None
@@ -92,13 +92,13 @@ class Journals:
                 self.changed(key)
 
     async def are_read(self) -> None:
-        """Returns when the tables have all that is known of."""
+        """Reads the calls, and waits until the histories of all changed states have been read."""
         if CALLS in self._tables.journals:
             await self.look_for_calls()
         await self._read.wait()
 
     async def look_for_calls(self) -> None:
-        """Puts the calls that wait in the place of those that did."""
+        """Replaces the table of calls with the node's current list."""
         if CALLS not in self._tables.journals:
             return
         try:
@@ -144,7 +144,7 @@ class Journals:
             if page.life != life:
                 self._tables.forget_events(name, template)
                 self._places.pop(key, None)
-                if after:  # another history, which begins anew
+                if after:  # a new generation, which must be read from its start
                     return await self._read_history(key)
             life = page.life
             if page.beginning.place:
@@ -170,6 +170,6 @@ def _event_row(name: str, template: str, event: actors_pb2.HistoryEvent) -> tupl
 
 
 def _at(unix_ms: int) -> str:
-    """A time as SQLite's functions read it, in UTC."""
+    """Formats a time in UTC for SQLite's date functions."""
     unix_ms = min(max(unix_ms, 0), _YEAR_9999_MS)
     return datetime.fromtimestamp(unix_ms / 1_000, UTC).replace(tzinfo=None).isoformat(" ", "milliseconds")

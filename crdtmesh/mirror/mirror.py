@@ -1,7 +1,8 @@
-"""The mirror: watches a system, and keeps its tables as the node shows it.
+"""The mirror: watches a system, and keeps SQLite tables equal to the node's state.
 
-A node watches so many entries at once. Where there are more, the prefix is split by the next letter of the keys, and
-each part has a watch of its own, split again if need be. Keys with another letter may come later: they are looked for.
+A node limits the number of entries in one watch. Above that limit, the prefix is split by the next character of the
+keys, and each part gets its own watch, which is split again if necessary. The mirror polls for keys with a new next
+character, because no watch covers them yet.
 """
 
 from __future__ import annotations
@@ -24,15 +25,15 @@ from crdtmesh.sdk.errors import LimitReached
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
 COMMIT_INTERVAL_S: Final = 0.1
-"""The rows that others read of the mirror are so old at most, and thousands of changes a second share ten commits."""
+"""Commit interval. It bounds how stale readers' rows are, and lets thousands of changes a second share ten commits."""
 
 LOOK_INTERVAL_S: Final = 5.0
-"""So often new letters behind a split prefix, and actors that are new, are looked for."""
+"""Polling interval for new characters after a split prefix, for new actors, and for the list of calls."""
 
-# A prefix with fewer entries is refused for another reason than their number.
+# If a watch on fewer entries than this is rejected, it has hit another limit, so splitting would not help.
 _SPLIT_MIN: Final = 1_000
 
-# Of states that nodes don't read. Only actors with such a state have a history.
+# The data type of opaque states. Only actors with an opaque state have a history.
 _OPAQUE_TYPE: Final = "LWWRegister"
 
 # The pause between two attempts to get the write lock from a reader.
@@ -43,7 +44,7 @@ _REPLICATED: Final = "crdtmesh.v1."
 _SURROGATES: Final = range(0xD800, 0xE000)
 
 _Part = tuple[str, bool]
-"""A prefix; or a whole key, when the second is true."""
+"""The scope of one watch: a prefix, or an exact key if the flag is True."""
 
 T = TypeVar("T")
 
@@ -64,16 +65,16 @@ async def when_unlocked(write: Callable[[], T], waiting: Callable[[], None] = la
 
 
 class Mirror:
-    """Keeps tables as the entries of a system are.
+    """Keeps tables equal to the entries of a system.
 
     Args:
-        tables: empty.
-        decoded: makes a message of a state whose type this process doesn't know; None where nobody knows it.
+        tables: the empty tables to fill.
+        decoded: decodes a protobuf state whose type this process doesn't know; returns None if the node doesn't either.
 
     Attributes:
-        whole: set when the tables show all that there was.
-        entries: how many there are.
-        waiting: is called when a reader has held the write lock for a second.
+        whole: set once the initial snapshot of all entries is in the tables.
+        entries: the number of mirrored entries.
+        waiting: called when a reader has held the write lock for a second.
     """
 
     def __init__(
@@ -92,7 +93,7 @@ class Mirror:
         self._prefix = prefix
         self.tables = tables
         self._decoded = decoded
-        # The entries that each part has shown, and whether each stands in the table of a named actor.
+        # The entries that each part has reported, and whether each is stored in the table of a named actor.
         self._shown: dict[_Part, dict[Entry, bool]] = {}
         self._awaited: set[_Part] = set()
         self._actors: set[str] = set()
@@ -108,20 +109,20 @@ class Mirror:
         await when_unlocked(self.tables.begin, self.waiting)
 
     async def fill(self) -> None:
-        """Returns when the tables are whole, and shows them to others.
+        """Fills the tables once, and commits them.
 
         Raises:
-            CallError: as of `Client.watch`.
+            CallError: as for `Client.watch`.
             sqlite3.Error: the tables can't be written.
         """
         await self._watching(self._fill())
         self.tables.commit()
 
     async def follow(self, is_whole: Callable[[], None]) -> None:
-        """Keeps the tables so until it is cancelled, and waits for nodes that are away; tells when they are whole.
+        """Fills the tables, calls `is_whole`, and keeps them up to date until cancelled. Outlasts node outages.
 
         Raises:
-            CallError, sqlite3.Error: as `fill`.
+            CallError, sqlite3.Error: as for `fill`.
         """
         self._patience, self._journals.is_patient = math.inf, True
         try:
@@ -152,7 +153,7 @@ class Mirror:
                 await self._read_actors()
 
     async def _watching(self, end: Coroutine[Any, Any, object]) -> None:
-        """Watches until something else has ended, or a watch has failed."""
+        """Runs the watches until `end` has finished or a task has failed."""
         self._failed = asyncio.get_running_loop().create_future()
         ending = self._start(end)
         self._begin((self._prefix, False), {})
@@ -179,9 +180,9 @@ class Mirror:
     # --- parts
 
     def _begin(self, part: _Part, shown: dict[Entry, bool], *, is_all: bool = False) -> None:
-        """Watches one more part, of which some entries may be in the tables already.
+        """Starts watching a part. `shown` holds its entries that are already in the tables.
 
-        A part that has all the entries that were too many for a watch is split without another try.
+        With `is_all`, the part has all entries of a prefix that was too large, so it is split without trying a watch.
         """
         self._shown[part] = shown
         self._awaited.add(part)
@@ -216,7 +217,7 @@ class Mirror:
             self.whole.set()
 
     async def _split(self, part: _Part) -> None:
-        """Watches the keys with a prefix by the letters behind it, and looks for new letters from then on."""
+        """Watches a prefix in parts, one for each next character, and keeps polling for new characters."""
         prefix, shown = part[0], self._shown.pop(part)
         begun: set[_Part] = set()
         while True:
@@ -232,7 +233,7 @@ class Mirror:
             await asyncio.sleep(LOOK_INTERVAL_S)
 
     async def _parts(self, prefix: str) -> set[_Part]:
-        """A prefix for each letter that stands behind this one in some key, and this one if it is a key itself."""
+        """Returns a part for each character that follows the prefix in some key, and for the prefix if it is a key."""
         found: set[_Part] = set()
         token = ""
         while True:
@@ -280,7 +281,7 @@ class Mirror:
             self._journals.deleted(entry[0])
 
     async def _is_actor(self, key: str) -> bool:
-        """Whether an entry is the state of a named actor. One that is declared later is asked for now and then."""
+        """Returns whether an entry is the state of a named actor. Unknown keys trigger a rate-limited refresh."""
         if (
             key not in self._actors
             and not split_entry_key(key)[1]
@@ -313,7 +314,7 @@ class Mirror:
         return [] if message is None else [field.name for field in message.DESCRIPTOR.fields]
 
     async def _readable(self, value: Any) -> Any:
-        """A state as its fields, though only the node may know the class of its message."""
+        """Decodes an opaque protobuf state with the node's types. Other values are returned unchanged."""
         match value:
             case [str(type_url), bytes(data), Mapping()] if "/" in type_url:
                 found = await self._decoded(type_url, data)

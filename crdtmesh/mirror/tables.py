@@ -23,7 +23,7 @@ from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.sdk.entries.json_values import payload_json, shown
 
 APPLICATION_ID: Final = 0x6D657368
-"""Marks a file as a mirror, so that none is made of another program's database."""
+"""Marks a file as a mirror, so that another program's database is never overwritten."""
 
 ENTRIES: Final = "entries"
 """The table of the entries that belong to no actor: `name`, `type` and the state."""
@@ -32,7 +32,7 @@ EVENTS: Final = "events"
 """The table of the events of actors with a history."""
 
 CALLS: Final = "calls"
-"""The table of calls that wait, come again or were given up."""
+"""The table of durable calls that are waiting or being retried, and of dead letters."""
 
 JOURNALS: Final = {
     EVENTS: """
@@ -46,7 +46,7 @@ JOURNALS: Final = {
 }
 """The columns of the tables that hold no states."""
 
-# A state may be a map with a key for each user. SQLite takes 2,000 columns, and reads a row the slower the more it has.
+# A state may be a map with a key for each user. SQLite allows 2,000 columns, but wide rows are slower to read.
 COLUMNS_MAX: Final = 200
 
 MORE: Final = "more"
@@ -65,7 +65,7 @@ _OWN_BEFORE: Final = re.compile(
 )
 
 Entry = tuple[str, str]
-"""Key and name of the data type."""
+"""An entry's key and the name of its data type."""
 
 
 class NoMirror(Exception):
@@ -268,7 +268,7 @@ class _Table:
         return self.columns.get(field, "")
 
     def _add(self, column: str) -> bool:
-        """Adds a column. Returns False if the columns that earlier runs have left take too much room."""
+        """Adds a column. Returns False if the table already has too many columns from earlier runs."""
         if column.casefold() not in self._existing:
             if len(self._existing) >= 5 * COLUMNS_MAX and column != MORE:
                 return False
@@ -295,7 +295,7 @@ def _fields(value: Any) -> Mapping[str, Any]:
     document = payload_json(value, value.DESCRIPTOR.file.pool)
     del document["@type"]
     if document and document.keys().isdisjoint(field.json_name for field in value.DESCRIPTOR.fields):
-        # A well-known type such as a timestamp has a JSON form of its own. A message of an unknown type has its bytes.
+        # A well-known type such as a timestamp has its own JSON format, and an unknown type is shown as its bytes.
         return {"value": next(iter(document.values()))}
     return {field.name: _field(value, field, document) for field in value.DESCRIPTOR.fields}
 
@@ -312,7 +312,7 @@ def _cell(value: Any) -> Any:
     try:
         with contextlib.suppress(TypeError, ValueError):
             return json_text(value)
-        with contextlib.suppress(TypeError, ValueError, CrdtError):  # it holds more than JSON has
+        with contextlib.suppress(TypeError, ValueError, CrdtError):  # the value contains types that JSON lacks
             return shown(value)
         return json_text(json.loads(json.dumps(value, default=str), parse_constant=str))  # NaN becomes text
     except RecursionError:

@@ -9,17 +9,17 @@ import resource
 
 
 def raise_limit() -> None:
-    """Raises this process's limit to the system's: the usual 1,024 are for programs that use `select`."""
+    """Raises the soft limit to the hard limit. The usual 1,024 only exists for programs that use `select`."""
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    with contextlib.suppress(OSError, ValueError):  # the system has a lower bound of its own
+    with contextlib.suppress(OSError, ValueError):  # the system may enforce a lower limit
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
 
 def descriptors() -> tuple[int, float]:
-    """How many file descriptors this process has, and how many it may have."""
+    """Returns the number of open file descriptors, and the limit."""
     most, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     try:
         used = len(os.listdir("/proc/self/fd"))
-    except OSError:  # listing them takes one, too
+    except OSError:  # listing them needs a descriptor too
         used = most
     return used, math.inf if most == resource.RLIM_INFINITY else most

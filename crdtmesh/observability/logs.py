@@ -1,7 +1,7 @@
-"""Log events: a constant name and key-values, written by a thread so that a slow terminal never stalls the loop.
+"""Structured logging: an event has a constant name and key-value fields.
 
-Decides the two line formats (text for people, JSON for machines) and the bound on lines that a peer can cause.
-Callers decide which events there are: the CLI calls `configure`, every driver calls `event`.
+A thread writes the lines, so that a slow terminal never stalls the event loop. This module defines the two formats
+(text and JSON), and limits for lines that a peer can cause. The CLI calls `configure`, and drivers call `event`.
 """
 
 from __future__ import annotations
@@ -24,11 +24,13 @@ from typing import Any, Final, TextIO
 
 from crdtmesh.common.terminal_text import visible, visible_lines
 
-# A burst of 10,000 records of about 300 bytes is 3 MB; beyond that records are dropped and counted rather than kept.
+# 10,000 records of about 300 bytes take 3 MB. Further records are dropped and counted.
 RECORDS_QUEUED_MAX: Final = 10_000
 STANDSTILL_S: Final = 1.0
-"""When a process ends, and nothing of its log was read for so long, it drops the rest: its parent may have forgotten
-the pipe."""
+"""An exiting process drops the rest of its log if nothing is read for this long.
+
+Its parent may be ignoring the pipe.
+"""
 
 FIELD_CHARACTERS_MAX: Final = 200
 TRACEBACK_CHARACTERS_MAX: Final = 20_000
@@ -52,7 +54,7 @@ class _BoundedQueueHandler(logging.handlers.QueueHandler):
         self._pid = os.getpid()
 
     def prepare(self, record: logging.LogRecord) -> logging.LogRecord:
-        """Keeps the exception apart from the message, so that users' text in it can't pass for the node's."""
+        """Keeps the traceback separate from the message, so that users' text in it can't pose as a log line."""
         record = copy.copy(record)
         if record.exc_info:
             record.exc_text = "".join(traceback.format_exception(*record.exc_info)).rstrip()
@@ -60,7 +62,7 @@ class _BoundedQueueHandler(logging.handlers.QueueHandler):
         return record
 
     def enqueue(self, record: logging.LogRecord) -> None:
-        if os.getpid() != self._pid:  # an actor has forked, and the thread that writes stayed behind
+        if os.getpid() != self._pid:  # an actor has forked, and the child has no writer thread
             self._target.handle(record)
             return
         try:
@@ -83,7 +85,7 @@ class _Writer(threading.Thread):
             self._target.handle(record)
 
     def stop(self) -> None:
-        """Returns when all records are written or given up. To be called by the main thread."""
+        """Waits until all records are written or dropped. Must be called from the main thread."""
         is_told = False
         while self.is_alive():
             with contextlib.suppress(queue.Full):
@@ -96,7 +98,7 @@ class _Writer(threading.Thread):
                 self._give_up()
 
     def _give_up(self) -> None:
-        """Sends the rest to /dev/null: a signal interrupts the write that waits, which is then tried again."""
+        """Redirects the log to /dev/null, and interrupts the blocked write with a signal so that it is retried."""
         nowhere = os.open(os.devnull, os.O_WRONLY)
         os.dup2(nowhere, self._target.stream.fileno())
         os.close(nowhere)
@@ -113,7 +115,7 @@ class _TextFormatter(logging.Formatter):
         line = f"{stamp}.{int(record.msecs):03d} {record.levelname:<7} {message} {fields}".rstrip()
         if not record.exc_text:
             return line
-        # Indented, since an exception's own words may look like a line of this log.
+        # Indented, because an exception's message may look like a line of this log.
         return f"{line}\n{textwrap.indent(visible_lines(_end_of(record.exc_text)), _INDENT)}"
 
 
@@ -164,7 +166,7 @@ def configure(level: str, *, as_json: bool = False, stream: TextIO | None = None
 
 
 def current_format() -> str:
-    """The format of this process's log, "text" or "json", for a process that shares its stream."""
+    """Returns this process's log format, "text" or "json", so that a child on the same stream can match it."""
     return _formats["current"]
 
 
@@ -174,22 +176,22 @@ def event(
     """Logs one event.
 
     Args:
-        logger: whose event it is.
+        logger: the logger of the calling module.
         level: a level of `logging`.
         name: constant, dotted, lowercase, such as `member.suspected`.
-        exc_info: also write this exception; True for the one being handled.
-        fields: key-values; long ones are cut. No secrets, payloads or whole states.
+        exc_info: an exception to log with the event; True for the exception being handled.
+        fields: key-value pairs; long values are truncated. Never pass secrets, payloads or whole states.
     """
     if logger.isEnabledFor(level):
         logger.log(level, name, exc_info=exc_info, extra={"fields": fields})
 
 
 class RateLimit:
-    """Bounds how often something that a peer can trigger is logged.
+    """A token bucket that limits log lines which a peer can trigger.
 
     Args:
-        per_s: events let through in a second on average; also the burst, which is at least one.
-        clock: seconds that never go backwards.
+        per_s: average events per second; also the burst size, which is at least one.
+        clock: returns monotonic seconds.
     """
 
     __slots__ = ("_allowance", "_burst", "_clock", "_last", "_per_s", "suppressed")
@@ -223,7 +225,7 @@ class RepeatFilter:
         self._said: dict[tuple[str, ...], float] = {}
 
     def __call__(self, *what: str) -> bool:
-        """Whether a message was not logged within the last minute; it counts as logged from now on."""
+        """Returns True, and records the message, if it has not been logged within the last minute."""
         now = self._clock()
         if now - self._said.get(what, -SAID_AGAIN_S) < SAID_AGAIN_S:
             return False
@@ -234,9 +236,9 @@ class RepeatFilter:
 
 
 def _is_no_lost_caller(record: logging.LogRecord) -> bool:
-    """Whether a record is not grpcio's traceback of a caller that went away just when its answer was sent."""
+    """Log filter that drops grpcio's traceback for a caller that disconnected while its reply was being sent."""
     error = record.exc_info[1] if record.exc_info else None
-    return type(error).__name__ != "ExecuteBatchError"  # by name: not everybody who logs has grpcio loaded
+    return type(error).__name__ != "ExecuteBatchError"  # compared by name, because grpcio may not be imported
 
 
 def _fields(record: logging.LogRecord) -> dict[str, Any]:
@@ -250,7 +252,7 @@ def _end_of(text: str) -> str:
 
 
 def _short(value: Any) -> str:
-    """Text that can't forge a line: escapes are escaped, long values are cut."""
+    """Formats a field so that it can't forge a log line: control characters are escaped, long values truncated."""
     text = value if isinstance(value, str) else str(value)
     if not text.isprintable() or " " in text or not text:
         text = repr(text)

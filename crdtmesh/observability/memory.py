@@ -1,4 +1,4 @@
-"""Memory limit of the node's process, and the watch that has idle actors put out of memory above it."""
+"""The memory limit of the node's process, and the monitor that evicts idle actors above it."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ _LOG: Final = logging.getLogger(__name__)
 
 CHECK_INTERVAL_S: Final = 1.0
 
-# The rest is for the page cache, for the actor host beside the node and for what else runs there.
+# The rest is left for the page cache, the actor host and other processes.
 DEFAULT_SHARE: Final = 0.5
 
 _STATM: Final = Path("/proc/self/statm")
 
 
 def resident_bytes() -> int:
-    """Memory of this process that is in use now; 0 where the system does not tell."""
+    """Returns the resident memory of this process in bytes, or 0 if that is unknown."""
     try:
         return int(_STATM.read_text(encoding="ascii").split()[1]) * os.sysconf("SC_PAGE_SIZE")
     except (OSError, ValueError, IndexError):
@@ -31,20 +31,20 @@ def resident_bytes() -> int:
 
 
 def default_bytes_max() -> int:
-    """`DEFAULT_SHARE` of the memory of the unit, the container or the machine; 0 where the system does not tell."""
+    """Returns `DEFAULT_SHARE` of the memory of the cgroup or the machine, or 0 if that is unknown."""
     return int(memory_bytes() * DEFAULT_SHARE)
 
 
 class MemoryWatch:
-    """Calls `relieve` once a second while the process holds more than its limit.
+    """Calls `relieve` once a second while the process uses more memory than its limit.
 
     Args:
         bytes_max: the limit; 0 for none.
-        relieve: puts some idle actors out of memory, and returns how many.
-        used: gives the memory in use, in bytes.
+        relieve: evicts some idle actors, and returns their number.
+        used: returns the memory in use, in bytes.
 
     Attributes:
-        count: calls of `relieve`.
+        count: the number of calls to `relieve`.
     """
 
     def __init__(self, bytes_max: int, relieve: Callable[[], int], *, used: Callable[[], int] = resident_bytes) -> None:

@@ -1,7 +1,8 @@
-"""Memory limits of the system: the memory that the control groups of this process, or the machine, allow it.
+"""Finds how much memory this process may use, from its control groups (cgroups) and the size of the machine.
 
-A systemd unit with `MemoryMax=512M` and a container are control groups. A limit binds all groups below it, so the least
-one on the way up counts. Both versions are read: 2 (`memory.max`, `memory.high`) and 1 (`memory.limit_in_bytes`).
+Containers and systemd units with `MemoryMax=` are cgroups. A limit also applies to all groups below it, so the smallest
+limit among the ancestors is used. Both cgroup v2 (`memory.max`, `memory.high`) and v1 (`memory.limit_in_bytes`) are
+read.
 """
 
 from __future__ import annotations
@@ -13,18 +14,18 @@ from collections.abc import Iterator
 from pathlib import Path, PurePosixPath
 from typing import Final, NamedTuple
 
-# A group above `memory.high` is slowed down until it has given memory back.
+# `memory.high` counts as a limit, because a group above it is throttled until it frees memory.
 _FILES: Final = {"cgroup2": ("memory.max", "memory.high"), "cgroup": ("memory.limit_in_bytes",)}
 
 _ESCAPE: Final = re.compile(r"\\([0-7]{3})")
 
 
 class _Mount(NamedTuple):
-    """A mounted hierarchy of control groups.
+    """A mounted cgroup hierarchy.
 
     Attributes:
-        kind: of the file system: `cgroup2` or `cgroup`.
-        root: the group that is shown at `path`; in a container often the container's own.
+        kind: the file system type, `cgroup2` or `cgroup`.
+        root: the group that is mounted at `path`; in a container, often the container's own group.
     """
 
     kind: str
@@ -33,10 +34,10 @@ class _Mount(NamedTuple):
 
 
 def memory_bytes(root: Path = Path("/")) -> int:
-    """The memory that this process may use, in bytes; 0 where the system does not tell.
+    """Returns the memory that this process may use in bytes, or 0 if that is unknown.
 
     Args:
-        root: under which `proc` and the control groups are looked for.
+        root: the directory that contains `proc` and the cgroup mounts.
     """
     found = [*_group_limits(root)]
     with contextlib.suppress(OSError, ValueError):
@@ -49,11 +50,12 @@ def _group_limits(root: Path) -> Iterator[int]:
         group = _group_of(root, mount.kind)
         if group is None:
             continue
-        # A group outside of what is mounted here is that of a container that sees itself as the top.
+        # If the group is outside the mounted subtree, this is a container that sees its own group as the root.
         below = group.relative_to(mount.root) if group.is_relative_to(mount.root) else PurePosixPath()
         for folder in (below, *below.parents):
             for name in _FILES[mount.kind]:
-                with contextlib.suppress(OSError, ValueError):  # no such limit ("max"), or none at the top
+                # No limit: the value is "max", or the root has no such file.
+                with contextlib.suppress(OSError, ValueError):
                     yield int((mount.path / folder / name).read_text(encoding="ascii"))
 
 

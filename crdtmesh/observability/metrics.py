@@ -1,8 +1,9 @@
-"""Metrics in Prometheus' text format, under OpenTelemetry's names with dots and units written the way of Prometheus.
+"""Metrics in the Prometheus text format. Names follow OpenTelemetry's conventions, in Prometheus spelling.
 
-Decides names, labels and buckets. Labels come from closed sets: never a key, an address or a text that
-somebody sent. Only the gauges of `work` name actors, and a bounded number of them.
- Counters of the node are read at each scrape; only durations are recorded as they happen.
+This module defines names, labels and buckets. Label values come from closed sets, and never contain a key, an address
+or text from a request. Only the gauges of `work` name actors, and only a bounded number of them.
+
+The node's counters are read at each scrape. Only durations are recorded as they happen.
 """
 
 from __future__ import annotations
@@ -24,19 +25,19 @@ from crdtmesh.observability.work import Work, work_families
 if TYPE_CHECKING:
     from prometheus_client.metrics_core import Metric
 
-# Bounds of OpenTelemetry's advice for durations of requests, in seconds, and two below it: a local call takes less.
+# OpenTelemetry's recommended buckets for request durations in seconds, plus two smaller buckets for local calls.
 _SECONDS: Final = (0.0005, 0.002, 0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1, 2.5, 5, 7.5, 10)
 _METHODS: Final = frozenset({"GET", "HEAD", "POST", "PUT", "DELETE", "OPTIONS", "PATCH", "CONNECT", "TRACE"})
 
 
 class VoterGauges(NamedTuple):
-    """The nodes that count in majorities.
+    """Gauges about the voters.
 
     Attributes:
-        all: how many there are.
-        missing: how many of them are out of reach.
-        spare: how many more may go away before majorities wait; negative while they do.
-        label: of the voter list.
+        all: the number of voters.
+        missing: the number of unreachable voters.
+        spare: how many more voters may fail without losing the majority; negative if it is already lost.
+        label: the configuration id of the voter list.
     """
 
     all: int = 0
@@ -49,19 +50,19 @@ class Gauges(NamedTuple):
     """Current values of a node.
 
     Attributes:
-        members: rows of the membership table, by state.
-        links: nodes to which a link is up.
-        hosts: connected hosts of actors.
-        actors: actors in memory.
-        entries: states on this node.
-        watches: readers that follow state on this node.
-        is_ready: whether calls are welcome.
-        stall_worst_s: the longest standstill of the event loop, in seconds.
-        certificate_ends_s: when this node's certificate ends, in seconds since 1970; None without one.
-        lags: events that each other node lacks, and for how many seconds, as it last said.
-        voters: the nodes that count in majorities.
-        room_bytes: free space on the disk of the state; None where that is not known.
-        nodes: those of this mesh, by state; agents of Serf are members, and no nodes.
+        members: number of gossip members, by state.
+        links: number of nodes to which a link is up.
+        hosts: number of connected actor hosts.
+        actors: number of actors in memory.
+        entries: number of entries on this node.
+        watches: number of readers that watch state on this node.
+        is_ready: whether the node is ready for calls.
+        stall_worst_s: the longest stall of the event loop, in seconds.
+        certificate_ends_s: when this node's certificate expires, in seconds since 1970; None without a certificate.
+        lags: for each peer, the number of replication events that it lacks and the age of the oldest in seconds.
+        voters: gauges about the voters.
+        room_bytes: free space on the store's disk; None if that is unknown.
+        nodes: number of this mesh's nodes, by state. Unlike `members`, it excludes Serf agents.
         work: the durable work of the whole mesh.
     """
 
@@ -85,8 +86,8 @@ class Counts(NamedTuple):
     """Totals since the start of a node.
 
     Attributes:
-        calls_ok: calls that went well.
-        totals: under the dotted names that `status` shows.
+        calls_ok: the number of successful calls.
+        totals: all other counters, under the dotted names that `status` shows.
     """
 
     calls_ok: int
@@ -99,7 +100,7 @@ class _Family(NamedTuple):
     label: str = ""
 
 
-# Dotted names that end in a member of a closed set, which becomes a label.
+# Prefixes of dotted counter names. The rest of such a name comes from a closed set and becomes a label value.
 LABELLED: Final[Mapping[str, _Family]] = {
     "call.failed.": _Family("crdtmesh_actor_invocations", "Calls that ended.", "error_type"),
     "replication.rejected.": _Family(
@@ -153,7 +154,7 @@ TOTALS: Final[Mapping[str, str]] = {
 
 # Not a total: shown as a gauge.
 _SKIPPED: Final = frozenset({"loop.stall_worst_ms"})
-# Numbers that go up and down, shown as gauges: `rate` of a counter would take each fall for a restart.
+# Values that can decrease are exported as gauges, because `rate` would treat each decrease as a counter reset.
 _GOING_DOWN: Final[Mapping[str, _Family]] = {
     "replication.expiry.waiting": _Family(
         "crdtmesh_replication_expiry_waiting", "Expired entries whose removal waits for others."
@@ -180,11 +181,11 @@ class Metrics:
         self._registry.register(self._callbacks)
 
     def observe_request(self, method: str, route: str, status: int, seconds: float) -> None:
-        """Records how long the answer to a request took.
+        """Records the duration of an HTTP request.
 
         Args:
-            method: as in the request; unknown ones share a label.
-            route: from the server's closed set.
+            method: the request's method; unknown methods share one label value.
+            route: one of the server's fixed route names.
         """
         self._requests.observe((method if method in _METHODS else "_OTHER", route, status), seconds)
 
@@ -193,17 +194,17 @@ class Metrics:
         self._callbacks.observe(("" if outcome == "ok" else outcome,), seconds)
 
     def exposition(self, accepted: str = "") -> tuple[str, bytes]:
-        """Content type and text, in the format that an `Accept` header asks for; without one in Prometheus' first."""
+        """Returns the content type and body for an `Accept` header. The default is the classic Prometheus format."""
         encode, content_type = choose_encoder(accepted)
         return content_type, encode(self._registry)
 
 
 class _Durations(Collector):
-    """A histogram of seconds. The library's own, which is for many threads, takes a thirtieth of an HTTP call."""
+    """A histogram of seconds. The library's thread-safe histogram would take a thirtieth of an HTTP call's time."""
 
     def __init__(self, name: str, documentation: str, labels: tuple[str, ...]) -> None:
         self._family = name, documentation, labels
-        # By labels: how many there were up to each of _SECONDS and above, and the sum.
+        # By label values: the count in each bucket (not cumulative; the last is +Inf), and the sum.
         self._seen: dict[tuple[object, ...], tuple[list[int], list[float]]] = {}
 
     def observe(self, labels: tuple[object, ...], seconds: float) -> None:

@@ -1,4 +1,4 @@
-"""Notices when the event loop stood still: something blocked it, or the machine gave the process no time."""
+"""Detects stalls of the event loop, caused by blocking code or by a machine that gives the process no CPU time."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ from crdtmesh.observability import logs
 _LOG: Final = logging.getLogger(__name__)
 
 PROBE_INTERVAL_S: Final = 0.25
-# Membership suspects a node that is silent for about a second: half of that deserves a line.
+# Peers suspect a node that is silent for about a second, so a stall of half that time is worth logging.
 STALL_LOGGED_S: Final = 0.5
 
 
 class StallWatch:
-    """Measures how late a timer of this loop comes.
+    """Measures how late a periodic timer on this loop fires.
 
     Attributes:
-        worst_s: the longest standstill so far, in seconds.
-        count: standstills that were logged.
+        worst_s: the longest stall so far, in seconds.
+        count: the number of stalls of at least `STALL_LOGGED_S`.
     """
 
     def __init__(self) -> None:
@@ -48,7 +48,7 @@ class StallWatch:
         if late_s >= STALL_LOGGED_S:
             self.count += 1
             if self._limit():
-                # Little processor time of our own says that the machine, not the node, is to blame.
+                # If the process used little CPU time, the machine caused the stall and not the node.
                 used_s = time.process_time() - self._cpu_s
                 logs.event(_LOG, logging.WARNING, "loop.stalled", stall_s=round(late_s, 2), cpu_s=round(used_s, 2))
         self.start()

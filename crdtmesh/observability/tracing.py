@@ -1,9 +1,10 @@
-"""Traces of calls by OpenTelemetry, from the client through the nodes to the handler: `pip install crdtmesh[otel]`.
+"""OpenTelemetry traces of calls, from the client through the nodes to the handler: `pip install crdtmesh[otel]`.
 
-Off until OpenTelemetry is set up; until then a call pays one look into a dictionary. A program that uses the client
-sets it up in its own way; nodes and their actors' processes follow the standard variables. The context travels as
-W3C's `traceparent` in the metadata of a call, which every node passes on, older ones too. A trace begins at a
-client, so calls without that entry have no spans here.
+Until OpenTelemetry is set up, tracing costs one dictionary lookup per call. A client program sets it up itself. Nodes
+and their actor hosts follow the standard environment variables.
+
+The context travels as a W3C `traceparent` in a call's metadata, which every node forwards, including older versions. A
+trace begins at a client, so a call without `traceparent` gets no spans.
 """
 
 from __future__ import annotations
@@ -28,30 +29,31 @@ _LOG: Final = logging.getLogger(__name__)
 T = TypeVar("T")
 
 TRACEPARENT: Final = "traceparent"
-"""Key in the metadata of a call: the span that is the parent of the next one."""
+"""The key in a call's metadata that identifies the parent span."""
 
 _SDK: Final = "opentelemetry.sdk.trace"
 _ENDPOINTS: Final = ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT")
 _EXPORTERS: Final = ("OTEL_TRACES_EXPORTER",)
 _PROTOCOLS: Final = ("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL")
 
-# OpenTelemetry tries for up to half a minute. A node waits five seconds for its host, and supervisors ten for a node.
+# Timeout for exporting the last spans at exit. OpenTelemetry would try for up to 30 s, but a node waits only 5 s for
+# its host, and supervisors wait 10 s for a node.
 _LAST_SPANS_S: Final = 2.0
 
 
 def is_on() -> bool:
-    """Whether this process has set OpenTelemetry up: nobody loads its SDK for anything else."""
+    """Returns whether this process has set up OpenTelemetry, judged by whether its SDK has been imported."""
     return _SDK in sys.modules
 
 
 def set_up(instance: str) -> Callable[[], None]:
-    """Exports the spans of a node or an actors' process as OpenTelemetry's variables say; nothing without them.
+    """Sets up span export for a node or an actor host if OpenTelemetry's environment variables request it.
 
     Args:
         instance: the `service.instance.id` of this process.
 
     Returns:
-        A function that sends the last spans, and waits two seconds for the collector at most.
+        A function that exports the last spans, waiting at most two seconds for the collector.
     """
     is_wanted = any(map(os.environ.get, _ENDPOINTS)) and _chosen(_EXPORTERS, {"otlp": True, "none": False})
     if not is_wanted:
@@ -84,7 +86,7 @@ def set_up(instance: str) -> Callable[[], None]:
 
 
 def _chosen(variables: Iterable[str], values: Mapping[str, T]) -> T:
-    """The value that the first of these variables with a text selects; an unknown text, logged, selects the first."""
+    """Looks up the first non-empty variable in `values`. The first entry is the default; unknown text is logged."""
     first, *_ = values
     name = next(filter(os.environ.get, variables), "")
     value = os.environ.get(name, first).strip().lower()
@@ -96,7 +98,7 @@ def _chosen(variables: Iterable[str], values: Mapping[str, T]) -> T:
 
 @contextlib.contextmanager
 def calling(actor: str, action: str, metadata: Mapping[str, str] | None) -> Iterator[Mapping[str, str]]:
-    """Runs a client's call in a new span; gives the metadata to send, which name this span as the parent."""
+    """Runs a client's call in a new span. Yields the metadata to send, which names this span as the parent."""
     from opentelemetry import trace
 
     with _tracer().start_as_current_span(f"{actor}/{action}", kind=trace.SpanKind.CLIENT) as span:
@@ -104,7 +106,7 @@ def calling(actor: str, action: str, metadata: Mapping[str, str] | None) -> Iter
 
 
 def traced(handler: Callable[..., Any], actor: str, action: str, metadata: Mapping[str, str]) -> Callable[..., Any]:
-    """A handler that runs in a new span, the parent of its own calls; the same handler for a call without a trace."""
+    """Wraps a handler in a new span, which is the parent of its own calls. Untraced calls are not wrapped."""
     if TRACEPARENT not in metadata:
         return handler
     from opentelemetry import trace
@@ -132,7 +134,7 @@ async def _awaited(handler: Coroutine[Any, Any, Any], span: Span) -> Any:
 
 @contextlib.contextmanager
 def passing(actor: str, action: str, metadata: dict[str, str]) -> Iterator[dict[str, str]]:
-    """The span of a node that passes one call on; gives the metadata to send."""
+    """Runs the block in the span of a node that forwards one call. Yields the metadata to send."""
     spans = Spans()
     carried = spans.begin(0, actor, action, metadata)
     try:
@@ -142,13 +144,13 @@ def passing(actor: str, action: str, metadata: dict[str, str]) -> Iterator[dict[
 
 
 class Spans:
-    """The spans of the calls of one stream, by their numbers."""
+    """The open spans of one stream's calls, by call number."""
 
     def __init__(self) -> None:
         self._open: dict[int, Span] = {}
 
     def begin(self, number: int, actor: str, action: str, metadata: dict[str, str]) -> dict[str, str]:
-        """Begins the span of a call; gives the metadata to pass on, which stay as they are without a trace."""
+        """Starts the span of a call, and returns the metadata to forward. An untraced call's metadata is unchanged."""
         if TRACEPARENT not in metadata:
             return metadata
         span = _tracer().start_span(f"{actor}/{action}", context=_context(metadata))

@@ -58,11 +58,11 @@ class LagRow(NamedTuple):
 
 
 class Work(NamedTuple):
-    """The durable work of the mesh. A row without an actor is the sum of the rows that had no room.
+    """The durable work of the mesh. A row without an actor is the sum of the rows beyond the row limit.
 
     Attributes:
         rows: jobs, calls and messages by action.
-        consumers, projections: how far they are behind.
+        consumers, projections: the lag of each consumer group and projection.
         gaps: events that projections have missed permanently, as `pending`, and the latest gap as `problem`.
     """
 

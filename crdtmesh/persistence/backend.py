@@ -21,7 +21,10 @@ Checksums = tuple[int, int]
 """The lowest and the highest checksum of rows that one key has encrypted."""
 
 Rewritten = Mapping[bytes, Callable[[bytes, str], bytes]]
-"""By the key of a state row: returns the row's data in a copy for the named node. Empty data drops the row."""
+"""For each key of a state row, a function of its data and a node name that returns the row's data for that node's copy.
+
+Empty data drops the row.
+"""
 
 MetaCheck = Callable[[StoreMeta, str], None]
 """Called with a store's metadata and its location before anything is changed; raises to refuse the store."""
@@ -109,7 +112,7 @@ class Backend(Protocol):
         ...
 
     def erase_free_space(self) -> str:
-        """Removes what is left of overwritten rows, if the backend can. Returns why that failed, or an empty text."""
+        """Erases the remains of overwritten rows, if the backend can. Returns an error message, or an empty string."""
         ...
 
     def close(self) -> None:

@@ -1,9 +1,11 @@
-"""Storage protocol: the record types that a core writes, and the `Store` that takes them.
+"""Storage protocol: the record types that a core writes, and the `Store` that accepts them.
 
 A store has two parts: a *log*, to which messages are appended and whose oldest rows are deleted, and a table of *state
-rows*, key to bytes. A group of records is written in one transaction: after a crash all of it is there or none.
-`crdtmesh.replication` decides what the bytes mean. The node drives a store on a real disk. The simulator's disk keeps a
-`StoreImage` and forgets the groups that were not synced.
+rows*, which map keys to bytes. A commit group is written in one transaction, so after a crash either all of its records
+are stored or none is.
+
+`crdtmesh.replication` defines what the bytes mean. A node uses a store on a real disk. The simulator's disk keeps a
+`StoreImage`, and loses the groups that were not synced.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -11,30 +13,30 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple, Protocol
 
 FORMAT_VERSION: Final = 6
-"""The newest layout on disk that is read: a store with a later one is refused, never guessed at."""
+"""The newest storage format that this version reads. A store with a later format is rejected."""
 
 FORMAT_FIRST: Final = 2
-"""Of a new store, and the oldest that is read."""
+"""The format of a new store, which is also the oldest format that this version reads."""
 
 _ADDED: Final = {b"b": 3, b"p": 4, b"c": 5}
-"""First bytes of the keys of state rows that format 2 lacks, and the first format that has them."""
+"""Key prefixes of the state rows that were added after format 2, and the format that introduced each."""
 
 
 class LogRecord(NamedTuple):
-    """One row at the end of the log."""
+    """Appends one row to the log."""
 
     data: bytes
 
 
 class StateRecord(NamedTuple):
-    """One state row, which replaces an earlier one of the same key; `data=None` deletes it."""
+    """Inserts or replaces one state row; `data=None` deletes it."""
 
     key: bytes
     data: bytes | None
 
 
 class TrimLog(NamedTuple):
-    """Deletes the `rows` oldest rows of the log, as it was before the group that holds this record."""
+    """Deletes the `rows` oldest log rows. It never deletes rows that its own group appends."""
 
     rows: int
 
@@ -49,26 +51,26 @@ Record = LogRecord | StateRecord | TrimLog | RequireFormat
 
 
 class StateRows(NamedTuple):
-    """Some state rows as they are read, many at once: an object for each would take longer than reading it.
+    """A batch of loaded state rows. Creating an object for each row would take longer than reading it.
 
     Attributes:
-        keys: at least one; ascending.
-        contents: the data of each.
+        keys: at least one key, in ascending order.
+        contents: the data for each key.
     """
 
     keys: Sequence[bytes]
     contents: Sequence[bytes]
 
     def records(self) -> Iterator[StateRecord]:
-        """One by one."""
+        """Returns the rows as individual records."""
         return map(StateRecord, self.keys, self.contents)
 
 
-# Few, so that simulated restarts meet the seams between them often.
+# Batch size of `StoreImage.load`. It is small, so that simulated restarts often cross batch boundaries.
 _ROWS_AT_ONCE: Final = 4
 
 Loaded = StateRows | LogRecord
-"""What a store gives at a start."""
+"""The items that `Store.load` yields."""
 
 
 def format_with(records: Iterable[Record], present: int) -> int:
@@ -86,7 +88,7 @@ def format_with(records: Iterable[Record], present: int) -> int:
 
 
 def records_of(loaded: Iterable[Loaded]) -> Iterator[Record]:
-    """What a store holds, record by record."""
+    """Flattens the result of `Store.load` into individual records."""
     for each in loaded:
         if isinstance(each, StateRows):
             yield from each.records()
@@ -96,15 +98,15 @@ def records_of(loaded: Iterable[Loaded]) -> Iterator[Record]:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoreMeta:
-    """Whose store it is.
+    """A store's owner, format and identity.
 
     Attributes:
-        node: name of the node that owns the directory.
+        node: name of the node that owns the store.
         cluster: name of its cluster.
-        format_version: layout on disk.
-        is_fresh: the store was made by this `open` and holds nothing.
-        disk_id: random name of this store; a copy gets another one. Empty for stores that have none.
-        encryption: the list of keys that its rows may have, see `row_codec`; empty if it is not encrypted.
+        format_version: the storage format.
+        is_fresh: this `open` created the store, so it is empty.
+        disk_id: random id of this store; a copy gets a new id. Empty for stores that have none.
+        encryption: the list of keys that its rows may use, see `row_codec`; empty if it is not encrypted.
         is_set_back: the database has lost commits of this store, as after a restore or a failover.
     """
 
@@ -122,33 +124,33 @@ Completion = Callable[[int, str | None], None]
 
 
 class Store(Protocol):
-    """A disk that takes groups of records in order.
+    """Durable storage that writes commit groups in order.
 
-    `open`, then `load` to its end, then `write` as often as needed, then `close`.
+    Call `open`, consume `load` completely, call `write` as often as needed, and then `close`.
     """
 
     def open(self) -> StoreMeta:
-        """Locks the directory and checks whose it is.
+        """Locks the store, and checks that it belongs to this node.
 
         Raises:
-            StoreInUse, StoreForeign, StoreTooNew: refused, nothing was touched.
-            CorruptRecord: it is no store, or a broken one; nothing was touched.
+            StoreInUse, StoreForeign, StoreTooNew: the store was rejected and is unchanged.
+            CorruptRecord: it is not a store, or is damaged; nothing was changed.
         """
         ...
 
     def load(self) -> Iterator[Loaded]:
-        """Every state row in order of its key, then every log row in order of its writing.
+        """Yields all state rows in key order, then all log rows in the order in which they were written.
 
         Raises:
-            CorruptRecord: a row is not what was written.
+            CorruptRecord: a row is damaged.
         """
         ...
 
     def write(self, seq: int, records: Sequence[Record]) -> None:
-        """Queues a group and returns at once; `seq` grows by one with every group.
+        """Queues a group and returns at once. `seq` increases by one with every group.
 
-        The completion given at construction is told, in order, on a thread of the store's choice. After a failure every
-        group is answered with the error and none is written.
+        The store calls its `Completion` in order, on a thread of its choice. After a failure no further group is
+        written, and each is completed with the error.
         """
         ...
 
@@ -159,7 +161,7 @@ class Store(Protocol):
 
 @dataclass(slots=True)
 class StoreImage:
-    """What a disk holds after the groups applied so far: the reference for what records mean.
+    """The contents of a disk after the groups applied so far. It is the reference for the semantics of records.
 
     Attributes:
         log: the log rows, oldest first.

@@ -1,7 +1,7 @@
 """Copies of stores, row by row and with every row verified: backups, and the stores that are restored from them.
 
-A copy is read within one transaction, so it holds the state after one commit while the node goes on writing. Rows are
-decoded and encoded again, so a copy is encrypted with the current key alone, whatever its source has.
+A copy is read within one transaction, so it holds the state after one commit even while the node keeps writing. Rows
+are decoded and encoded again, so a copy is encrypted only with the current key, whichever keys its source uses.
 """
 
 import contextlib
@@ -21,12 +21,12 @@ from crdtmesh.persistence.store_files import COPY, FILES_SCHEMA, drafted, log_of
 
 
 class Copied(NamedTuple):
-    """What a copy holds.
+    """Summary of a finished copy.
 
     Attributes:
-        meta: whose it is, and its format.
-        state_rows: entries, parts of indexes, and a few more.
-        log_rows: what came since the last checkpoint.
+        meta: the copy's owner and format.
+        state_rows: number of state rows: entries, parts of indexes, and a few others.
+        log_rows: number of log rows, which hold the changes since the last checkpoint.
     """
 
     meta: StoreMeta
@@ -48,16 +48,16 @@ class Source(NamedTuple):
 
 
 class Copy:
-    """The rows of a copy, which are read as they are asked for.
+    """The rows of a copy, read lazily from its source.
 
     Args:
-        rewritten: state rows that belong to one disk alone.
-        node: who the copy is for; None for the node of the source.
+        rewritten: rewrites the state rows that are specific to one disk.
+        node: the node that will own the copy; None for the node of the source.
         keys: decrypt the source; the first key encrypts the copy.
         files: the node's small files, to replace those of the source; None copies those of the source.
 
     Attributes:
-        meta: of the copy.
+        meta: the copy's metadata.
 
     Raises:
         StoreTooNew, StoreTooOld, StoreKeyMissing: the source can't be read.
@@ -112,7 +112,7 @@ class Copy:
 
 
 class _FileSnapshot(SqliteSnapshot):
-    """Reads a store without locking it, and notices if a node opens a store that was at rest."""
+    """Reads a store without locking it. Fails if a node opens the store that was closed when the read began."""
 
     def __init__(self, connection: sqlite3.Connection, path: Path, *, was_at_rest: bool) -> None:
         super().__init__(connection, path)
@@ -129,12 +129,12 @@ def file_source(path: Path) -> Iterator[Source]:
     """Opens a SQLite store, in use or not, or a backup.
 
     Raises:
-        CorruptRecord: the file is no store, or a damaged one.
-        StoreTooNew, StoreTooOld: it has another format.
+        CorruptRecord: the file is not a store, or is damaged.
+        StoreTooNew, StoreTooOld: it has an unsupported format.
     """
     meta = read_meta(path)
     check_format(meta, where=str(path))
-    # Without a log nobody has the store open, and it is read without the files that SQLite would put beside it.
+    # Without a write-ahead log, no process has the store open. Opening it as immutable creates no files next to it.
     is_at_rest = not log_of(path).exists()
     mode = "mode=ro&immutable=1" if is_at_rest else "mode=ro"
     reader = sqlite3.connect(f"{path.absolute().as_uri()}?{mode}", uri=True, isolation_level=None)
@@ -151,15 +151,15 @@ def file_source(path: Path) -> Iterator[Source]:
 
 
 def write_file_copy(copy: Copy, target: Path, *, suffix: str = COPY) -> Copied:
-    """Writes a copy into a file that does not exist yet. The file appears whole or not at all.
+    """Writes a copy into a file that does not exist yet. The file appears complete or not at all.
 
     Args:
-        suffix: of the target's name until the copy is whole. Nobody else may use that name meanwhile.
+        suffix: appended to the target's name until the copy is complete. No other process may use that name meanwhile.
 
     Raises:
-        StoreExists: there is a file of the target's name.
+        StoreExists: the target exists.
         StoreInUse: a node began to use the source meanwhile.
-        CorruptRecord: a row of the source is not what was written.
+        CorruptRecord: a row of the source is damaged.
         OSError: the target can't be written.
     """
     if target.exists():

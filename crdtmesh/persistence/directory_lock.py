@@ -1,7 +1,7 @@
-"""The lock of a data directory: one process at a time, also when a cleaner has removed the lock file.
+"""Exclusive lock on a data directory, which holds even if a cleanup job deletes the lock file.
 
-Two locks are held: on the file `lock`, as every version does, and on the directory itself. Example: a cleaner removes
-`lock` while a node runs; a second node makes a new file and locks that, and still can't have the directory.
+Two locks are taken: on the file `lock`, as in every version, and on the directory itself. If `lock` is deleted while a
+node runs, a second node can create and lock a new file, but it still can't lock the directory.
 """
 
 from __future__ import annotations
@@ -19,16 +19,18 @@ from crdtmesh.persistence.errors import StoreInUse
 LOCK_NAME: Final = "lock"
 
 PATIENCE_S: Final = 1.0
-"""For who starts a node. A backup that begins, and a new node beside it that looks for its earlier self, have the lock
-for some milliseconds."""
+"""How long a starting node waits for the lock.
 
-# systemd-tmpfiles locks a directory while it looks through it for old files.
+A backup, or another new node that searches for its earlier data, holds the lock for a few milliseconds.
+"""
+
+# How long to wait for the lock on the directory itself, which systemd-tmpfiles holds while it scans for old files.
 _CLEANER_S: Final = 1.0
 _RETRY_S: Final = 0.05
 
 
 class DirectoryLock:
-    """A data directory that this process has, until `release` or its end."""
+    """This process's lock on a data directory, held until `release` or until the process exits."""
 
     def __init__(self, directory: Path, *, patience_s: float = 0.0) -> None:
         self._held = contextlib.ExitStack()
@@ -40,18 +42,18 @@ class DirectoryLock:
             self._held = opened.pop_all()
 
     def release(self) -> None:
-        """Lets others have it; releasing twice is harmless."""
+        """Releases the lock. Releasing twice is harmless."""
         self._held.close()
 
 
 def lock(directory: Path, *, patience_s: float = 0.0) -> DirectoryLock:
-    """Takes a data directory for this process.
+    """Locks a data directory for this process.
 
     Args:
-        patience_s: how long another process may still have it, in seconds.
+        patience_s: how long to wait for another process to release it, in seconds.
 
     Raises:
-        StoreInUse: another one has it.
+        StoreInUse: another process holds the lock.
         OSError: the directory can't be written.
     """
     try:
@@ -63,10 +65,10 @@ def lock(directory: Path, *, patience_s: float = 0.0) -> DirectoryLock:
 
 
 def _take(descriptor: int, *, patience_s: float) -> None:
-    """Locks what is open.
+    """Locks an open file or directory, waiting for up to `patience_s`.
 
     Raises:
-        BlockingIOError: another process has it.
+        BlockingIOError: another process holds the lock.
     """
     until_s = time.monotonic() + patience_s
     while True:
@@ -77,7 +79,7 @@ def _take(descriptor: int, *, patience_s: float) -> None:
                 raise
             time.sleep(_RETRY_S)
         except OSError as error:
-            # NFS locks only what is open for writing, which a directory never is.
+            # NFS can only lock descriptors that are open for writing, which a directory never is.
             if error.errno not in (errno.EBADF, errno.EINVAL, errno.ENOLCK, errno.EOPNOTSUPP):
                 raise
             return

@@ -24,7 +24,7 @@ Outcome = Literal["not_applied", "unknown"]
 
 
 class StorageError(MeshError):
-    """Base of what a store reports."""
+    """Base class of all storage errors."""
 
     outcome: Outcome = "not_applied"
 
@@ -46,11 +46,11 @@ class StoreTooNew(StoreRefused):
 
 
 class StoreTooOld(StoreRefused):
-    """The directory has a format that was in use before the first release, and is read no more."""
+    """The directory has a format from before the first release, which is no longer supported."""
 
 
 class StoreUnusable(StoreRefused):
-    """The disk refused what opening takes: it is full, read-only or broken, or the files are somebody else's."""
+    """The store could not be opened: the disk is full, read-only or broken, or the files belong to another user."""
 
 
 class StoreKeyMissing(StoreRefused):
@@ -58,7 +58,7 @@ class StoreKeyMissing(StoreRefused):
 
 
 class StoreExists(StoreRefused):
-    """There is something already where a store was to be made; it was left as it is."""
+    """Something already exists where a store was to be created. It was left unchanged."""
 
 
 class CorruptRecord(StorageError):
@@ -85,6 +85,6 @@ REPR_CHARS_MAX: Final = 64
 
 
 def shown(value: object) -> str:
-    """The `repr` of a value, bounded, for an error message."""
+    """Returns the `repr` of a value, truncated for an error message."""
     text = repr(value)
     return text if len(text) <= REPR_CHARS_MAX else text[: REPR_CHARS_MAX - 1] + "…"

@@ -1,4 +1,4 @@
-"""Store in memory: for tests, for nodes without a disk, and as the reference for the protocol."""
+"""In-memory store: for tests, for nodes without a disk, and as the reference implementation of the protocol."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
@@ -9,7 +9,7 @@ from crdtmesh.persistence.errors import StoreForeign, StoreInUse, StoreTooNew, S
 
 @dataclass(slots=True)
 class MemoryDisk:
-    """What outlives a `MemoryStore`: hand the same disk to the next one to restart with its data."""
+    """The data that outlives a `MemoryStore`. Pass the same disk to a new store to simulate a restart."""
 
     image: StoreImage = field(default_factory=StoreImage)
     meta: StoreMeta | None = None
@@ -28,7 +28,7 @@ class MemoryStore:
         self._failure: str | None = None
 
     def open(self) -> StoreMeta:
-        """Locks the disk and checks whose it is; see `Store.open`."""
+        """Locks the disk and checks its owner; see `Store.open`."""
         disk = self._disk
         if disk.is_locked:
             raise StoreInUse("the disk is in use by another store; close that one first")

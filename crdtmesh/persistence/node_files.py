@@ -1,7 +1,7 @@
-"""A node's small files beside its state: its earlier runs, its peers, and the actors that were registered by HTTP.
+"""A node's small auxiliary files: its earlier runs, its peers, and the actors that were registered by HTTP.
 
-With a plain SQLite store they are files in the data directory, where earlier versions look for them. With a database
-or with encryption they are rows of the store, so that the directory may be empty and holds nothing readable.
+With a plain SQLite store they are files in the data directory, where earlier versions look for them. With a database or
+with encryption they are rows of the store, so that the directory may be empty and holds no plaintext.
 """
 
 import os
@@ -64,7 +64,7 @@ class NodeFiles:
             sync_names(self._folder)
 
     def move_from(self, other: "NodeFiles") -> None:
-        """Takes over the files of the other location."""
+        """Moves all files from the other location to this one."""
         for name, data in other.read_all().items():
             self.write(name, data)
             other.write(name, None)

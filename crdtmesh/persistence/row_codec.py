@@ -122,7 +122,7 @@ class RowCodec:
         return [(key, checksum, nonce + body) for key, nonce, body in zip(keys, nonces, bodies, strict=True)]
 
     def decode(self, table: Table, rows: Sequence[Row]) -> tuple[Sequence[Any], Sequence[bytes]]:
-        """Verifies at least one stored row, and returns the keys and the contents.
+        """Verifies a non-empty list of stored rows, and returns their keys and their contents.
 
         Raises:
             CorruptRecord: a row was damaged, altered or moved.
@@ -134,7 +134,7 @@ class RowCodec:
     def _decoded_together(
         self, table: Table, keys: Sequence[Any], checksums: Sequence[int], stored: Sequence[bytes]
     ) -> Sequence[bytes] | None:
-        """The fast path of a start, in C loops. Returns None if the rows have to be decoded one by one."""
+        """Fast path that decodes all rows in C loops. Returns None if the rows have to be decoded one by one."""
         try:
             if checksums[0] >= 0:
                 return stored if self._accepts_plain and _checksums(table, keys, stored) == list(checksums) else None

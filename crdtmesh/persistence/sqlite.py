@@ -1,14 +1,14 @@
 """Store in one SQLite file.
 
-In WAL mode with `synchronous=FULL` SQLite syncs the write-ahead log before a commit returns.
+In WAL mode with `synchronous=FULL`, SQLite syncs the write-ahead log before a commit returns.
 
 SQLite handles a **torn tail**: it checksums each frame of its write-ahead log, and drops a transaction with missing
 frames at the next open. Such a transaction was never completed, hence never acknowledged; `wal` verifies that. A row
-with a wrong checksum was damaged after it was written, so loading stops with an error. Loading stops as well when a
-damaged page hides rows: rows missing at one node would count as removed, and be removed on all others.
+with a wrong checksum was damaged after it was written, so loading stops with an error. Loading also stops if a damaged
+page hides rows, because rows missing at one node would count as removed and be removed on all other nodes.
 
-A start writes the log once more and copies it into the database (a checkpoint), since a killed process may have left
-commits that are on no disk yet. So everything that a store shows survives a power cut.
+A killed process may leave commits that are only in the page cache. Opening the store therefore rewrites the log and
+copies it into the database (a checkpoint), so that everything it loads survives a power failure.
 """
 
 import contextlib
@@ -41,22 +41,22 @@ from crdtmesh.persistence.store_files import (
 )
 from crdtmesh.persistence.threaded import ThreadedStore
 
-# Rows that are read, compared with their checksums and handed on in one go. Each is a tuple until then, and Python
-# collects garbage after 700 new ones: with 1,000 at a time a load takes a seventh longer.
+# Rows that are read, verified and returned as one batch. Each row is a tuple, and Python collects garbage after 700 new
+# objects, so with batches of 1,000 a load takes a seventh longer.
 _ROWS_AT_ONCE: Final = 512
 
-# How often the thread looks whether its files were moved or deleted. All that they hold is lost then anyway, so what is
-# acknowledged until the next look makes little difference.
+# How often a commit checks whether the store's files were moved or deleted. All their contents are lost in that case,
+# so the few writes that are acknowledged until the next check make little difference.
 _FILE_CHECK_S: Final = 1.0
 
-# So many log rows go in by one statement: three values each, of which SQLite takes 999 at least.
+# Maximum number of log rows in one INSERT. Each has three parameters, and SQLite allows at least 999.
 _LOG_ROWS_AT_ONCE: Final = 64
 
-# SQLite begins its write-ahead log anew once it has some 4 MB. A reader that stays longer, as a backup does, makes it
-# grow, and its file would keep that size.
+# Size to which the write-ahead log's file is truncated. SQLite normally restarts the log at about 4 MB, but a long read
+# such as a backup makes it grow, and the file would keep that size.
 LOG_FILE_BYTES_KEPT: Final = 16 * 1024 * 1024
 
-# A slice of a re-encryption delays the next commit by the time that it takes.
+# Bounds of one re-encryption slice, which delays the next commit while it runs.
 _SLICE_ROWS: Final = 1_024
 _SLICE_BYTES: Final = 4 << 20
 
@@ -70,11 +70,10 @@ class SqliteOptions:
     """How a `SqliteStore` uses its directory.
 
     Attributes:
-        directory: made with mode 0700 when it does not exist.
-        node: name of the owner; a directory of another node is refused.
-        cluster: name of its cluster; likewise.
-        size_bytes_max: the file may not grow beyond this; a commit that needs more fails as on a full disk. None: no
-            limit but the disk's own.
+        directory: created with mode 0700 if it does not exist.
+        node: name of the owner; a directory of another node is rejected.
+        cluster: name of its cluster; a directory of another cluster is rejected.
+        size_bytes_max: maximum file size, or None for no limit. A commit that needs more fails as on a full disk.
         keys: storage keys; with none, rows are not encrypted.
     """
 
@@ -85,7 +84,7 @@ class SqliteOptions:
     keys: StorageKeys = field(default_factory=dict, repr=False)
 
     def __post_init__(self) -> None:
-        """Refuses a limit that holds not even the empty tables."""
+        """Rejects a size limit that is too small even for the empty tables."""
         if self.size_bytes_max is not None and self.size_bytes_max < 16 * PAGE_SIZE_BYTES:
             raise ValueError(
                 f"size_bytes_max={self.size_bytes_max} is below {16 * PAGE_SIZE_BYTES}; leave it out for no limit"
@@ -127,7 +126,7 @@ class _SqliteBackend:
         self._path = options.directory / DATABASE_NAME
         self._lock: DirectoryLock | None = None
         self._opened: sqlite3.Connection | None = None
-        # The files that are written to, and when to check next that they still have their names.
+        # Device and inode of each open file, and when to check next that its path still refers to it.
         self._files: dict[Path, tuple[int, int] | None] = {}
         self._check_due_s = 0.0
         self._log_ids = range(1, 1)
@@ -272,16 +271,16 @@ class _SqliteBackend:
 
 
 def _has_table(connection: sqlite3.Connection, table: Table) -> bool:
-    """Returns False only for the optional table of files; a missing other table is an error of its query."""
+    """Returns False only if the optional `files` table is missing. Any other missing table fails its query."""
     query = "SELECT 1 FROM sqlite_master WHERE name = 'files'"
     return table != "files" or bool(connection.execute(query).fetchall())
 
 
 def check_pages(connection: sqlite3.Connection, path: Path) -> None:
-    """Has SQLite compare its pages: a damaged one can hide rows, of which no checksum tells.
+    """Runs SQLite's page check, because a damaged page can hide rows without causing a checksum error.
 
     Raises:
-        CorruptRecord: one is damaged.
+        CorruptRecord: a page is damaged.
 
     Complexity: O(rows), a quarter of the time that reading them takes.
     """

@@ -1,6 +1,6 @@
-"""Files of a SQLite store: making, naming, locking and recognising them.
+"""Files of a SQLite store: creating, naming and validating them.
 
-A new store is written beside its final name and renamed when it is whole, so a crash leaves a whole store or none.
+A new store is written under a temporary name and renamed when complete, so a crash leaves a complete store or none.
 """
 
 import os
@@ -24,7 +24,7 @@ DATABASE_NAME: Final = "state.sqlite3"
 
 EMPTY: Final = ".empty"
 COPY: Final = ".new"
-"""Suffixes of stores that are being made."""
+"""Suffixes of the temporary files of a new empty store and of a copy."""
 
 PAGE_SIZE_BYTES: Final = 4096
 
@@ -38,7 +38,7 @@ _DISK_CODES: Final = frozenset(
         sqlite3.SQLITE_READONLY,
     )
 )
-"""What SQLite answers where not the data is at fault. Opening a store that is whole writes to the disk, too."""
+"""SQLite error codes that don't indicate damaged data. Even opening an intact store writes to the disk."""
 
 _INSERT_META: Final = "INSERT INTO meta (name, value) VALUES (?, ?)"
 
@@ -65,12 +65,12 @@ def log_of(path: Path) -> Path:
 
 
 def _index_of(path: Path) -> Path:
-    """What SQLite needs to find something in the log."""
+    """Returns the path of the index file of a store's write-ahead log."""
     return path.with_name(path.name + "-shm")
 
 
 def file_at(path: Path) -> tuple[int, int] | None:
-    """Which file has a name now."""
+    """Returns the device and inode that a path currently refers to, or None."""
     try:
         found = path.stat()
     except OSError:
@@ -79,10 +79,10 @@ def file_at(path: Path) -> tuple[int, int] | None:
 
 
 def create(path: Path, *, node: str, cluster: str) -> None:
-    """Makes an empty store beside its final name and renames it, so that a crash leaves a whole one or none.
+    """Creates an empty store atomically.
 
     Raises:
-        StoreExists: the node was to begin with a copy.
+        StoreExists: an interrupted restore has left its temporary file, so the node must not start empty.
     """
     draft = drafts_of(path, COPY)[0]
     if draft.exists():
@@ -112,22 +112,22 @@ def disk_id_of(connection: sqlite3.Connection) -> str:
 
 
 def drafts_of(path: Path, suffix: str) -> tuple[Path, Path]:
-    """The files that `drafted` leaves when it is killed; the next one makes them anew."""
+    """Returns the temporary files that `drafted` leaves behind if it is killed. Its next call replaces them."""
     return path.with_name(path.name + suffix), path.with_name(f"{path.name}{suffix}-journal")
 
 
 @contextmanager
 def drafted(path: Path, meta: StoreMeta, *, suffix: str) -> Iterator[sqlite3.Connection]:
-    """A new store in a transaction; it gets its name when the block is left, whole and synced, and else is removed.
+    """Yields a transaction on a new store. The store is synced and renamed if the block succeeds, and else deleted.
 
     Args:
-        meta: whose it will be.
-        suffix: of the name until then: `EMPTY` or `COPY`, so that what a crash leaves says what was lost.
+        meta: the new store's metadata.
+        suffix: `EMPTY` or `COPY`, appended to the temporary name so that a leftover file shows what was interrupted.
     """
     draft, journal = drafts_of(path, suffix)
     draft.unlink(missing_ok=True)
     journal.unlink(missing_ok=True)
-    os.close(os.open(draft, os.O_CREAT | os.O_EXCL, 0o600))  # what SQLite puts beside a file has the mode of that
+    os.close(os.open(draft, os.O_CREAT | os.O_EXCL, 0o600))  # SQLite gives its auxiliary files the same mode
     connection = sqlite3.connect(draft, isolation_level=None)
     try:
         connection.execute(f"PRAGMA page_size={PAGE_SIZE_BYTES}")
@@ -142,11 +142,11 @@ def drafted(path: Path, meta: StoreMeta, *, suffix: str) -> Iterator[sqlite3.Con
         connection.execute("COMMIT")
     except BaseException:
         connection.close()
-        for file in (draft, journal):  # SQLite leaves its journal where the disk is full
+        for file in (draft, journal):  # SQLite leaves its journal behind if the disk is full
             file.unlink(missing_ok=True)
         raise
     connection.close()
-    # Left by a store of this name that was deleted after a crash: SQLite would play its log into the new one.
+    # A deleted store of the same name may have left these files, and SQLite would replay its log into the new store.
     for file in (log_of(path), _index_of(path)):
         file.unlink(missing_ok=True)
     draft.rename(path)
@@ -154,11 +154,11 @@ def drafted(path: Path, meta: StoreMeta, *, suffix: str) -> Iterator[sqlite3.Con
 
 
 def read_meta(path: Path, *, is_locked: bool = False) -> StoreMeta:
-    """Reads the meta table and leaves the directory as it is.
+    """Reads the meta table without changing the directory. With `is_locked`, also checks the log for lost commits.
 
-    After a crash the file alone is not a whole database: a copying of the write-ahead log into it (a checkpoint) may
-    have been cut short, by a power cut or a full disk. Then it is read together with the log, for which SQLite wants an
-    index file beside it; one that was not there is removed again.
+    After a crash the main file alone may be incomplete, because a power failure or a full disk may have interrupted a
+    checkpoint. It is then read together with the write-ahead log, for which SQLite creates an index file. That index
+    file is removed again if it did not exist before.
     """
     log, index = log_of(path), _index_of(path)
     has_log = log.exists() and log.stat().st_size > 0
@@ -169,14 +169,14 @@ def read_meta(path: Path, *, is_locked: bool = False) -> StoreMeta:
         )
         try:
             values = dict(connection.execute("SELECT name, value FROM meta"))
-            if is_locked:  # else somebody may be writing to it
+            if is_locked:  # otherwise another process may be writing to the log
                 taken = frames_taken(index) if has_log else 0
                 if has_log:
                     check_log(log, taken)
                 check_end(log, noted_in(before or b""), taken)
         finally:
             connection.close()
-            if before is None and index.exists():  # a disk that is read-only refuses to delete even what is not there
+            if before is None and index.exists():  # on a read-only disk, deleting even a missing file fails
                 index.unlink()
         return StoreMeta(
             node=values["node"],
@@ -188,26 +188,26 @@ def read_meta(path: Path, *, is_locked: bool = False) -> StoreMeta:
         raise not_opened(path, error) from error
     except CorruptRecord:
         if before is not None:
-            index.write_bytes(before)  # SQLite has made it anew; the next start has to find what it said
+            index.write_bytes(before)  # SQLite has rebuilt it, but the next start needs the original
         raise
 
 
 def close_to_others(path: Path) -> None:
-    """Lets only their owner read the files of a store; earlier releases left that to the umask."""
+    """Makes a store's files readable only by their owner. Earlier releases left that to the umask."""
     for file in (path, log_of(path), _index_of(path)):
-        with suppress(OSError):  # there is none, or it is another user's
+        with suppress(OSError):  # the file does not exist, or belongs to another user
             file.chmod(0o600)
 
 
 def secure_log(path: Path) -> None:
-    """Has the write-ahead log of a store on disk as it reads now.
+    """Makes the current contents of a store's write-ahead log durable.
 
-    A process that was killed in a sync, or whose sync failed, leaves commits that only the page cache has. They read as
-    any others, and a power cut takes them back. Another sync is not enough: after a failed one Linux takes the pages
-    for written. So they are written once more.
+    If a process was killed during a sync, or its sync failed, some commits exist only in the page cache. They can be
+    read like any others, but a power failure loses them. Another sync is not enough, because Linux marks the pages as
+    clean after a failed sync. The log is therefore written again.
 
     Raises:
-        StoreUnusable: the disk did not take it.
+        StoreUnusable: the log could not be written or synced.
     """
     log = log_of(path)
     if not log.exists():
@@ -235,9 +235,9 @@ def sync_names(folder: Path) -> None:
 
 
 def not_opened(path: Path, error: Exception) -> StorageError:
-    """What a failure to open a store says of it."""
+    """Classifies an error from opening a store as a problem of the disk or as damaged data."""
     code = getattr(error, "sqlite_errorcode", None)
-    if code is not None and code & 0xFF in _DISK_CODES:  # the higher bits say more closely what happened
+    if code is not None and code & 0xFF in _DISK_CODES:  # the higher bits hold the extended result code
         return StoreUnusable(
             f"{path} can't be used: {error}; see whether the disk is full, read-only or broken, whose file it is, and "
             "who else has it open"

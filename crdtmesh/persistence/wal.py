@@ -1,14 +1,14 @@
-"""Write-ahead log of SQLite: tells a damaged log from one that a crash cut short.
+"""Distinguishes a damaged SQLite write-ahead log from a log that a crash has truncated.
 
-SQLite reads its log up to the first frame with a wrong checksum, and drops the rest without an error. That is right
-after a crash: the frames that were being written were never acknowledged. But each commit is synced before the next one
-begins. So when whole commits follow the wrong frame, that frame was whole too, and has been damaged since.
+SQLite reads its log up to the first frame with a wrong checksum, and silently drops the rest. That is correct after a
+crash, because the frames that were being written were never acknowledged. But each commit is synced before the next
+commit begins. So if complete commits follow the bad frame, that frame was once intact and has been damaged since.
 
-This check misses a damaged last commit and a damaged header, without which no frame counts. The index file shows both,
-if it is there: a killed process leaves it unchanged. It names the last frame of the last commit, and is written when
+This check misses a damaged last commit, and a damaged header, which invalidates all frames. The index file reveals
+both, because a killed process leaves it unchanged. It names the last frame of the last commit, and is written after
 that commit is on disk, so it never names more frames than the log had.
 
-A damaged last commit or header is not detected after the machine went down, since the index may be lost with it.
+After a crash of the whole machine the index may be lost, and a damaged last commit or header then goes undetected.
 
 Source: SQLite, "WAL-mode File Format".
 """
@@ -22,22 +22,22 @@ from typing import Final, NamedTuple
 from crdtmesh.persistence.errors import CorruptRecord
 
 _LOG_HEADER: Final = struct.Struct(">8I")
-"""Magic, version, page size, number of the checkpoint, two salts, two checksums."""
+"""Magic, version, page size, checkpoint number, two salts, two checksums."""
 
 _FRAME_HEADER: Final = struct.Struct(">6I")
-"""Page, size of the file after a commit or 0, two salts, two checksums."""
+"""Page number, database size after a commit (0 in other frames), two salts, two checksums."""
 
 _BIG_ENDIAN: Final = 0x377F0683
 
 _INDEX_HEADER: Final = struct.Struct("=16xI12x8s8s")
-"""In the index file, twice, in the order of this machine: number of frames, salts as in the log, checksum."""
+"""Stored twice in the index file, in native byte order: number of frames, the log's salts, checksum."""
 
 _BACKFILLED_AT: Final = 96
-"""Where the index file has how many frames are in the database as well."""
+"""Offset in the index file of the number of frames that have been checkpointed into the database."""
 
 
 class _Frame(NamedTuple):
-    """A frame of the log; its checksum covers all frames before it, by theirs."""
+    """A frame of the log. Its checksum is chained, so it also covers all earlier frames."""
 
     is_commit: bool
     salts: tuple[int, int]
@@ -46,11 +46,11 @@ class _Frame(NamedTuple):
 
 
 class WalIndex(NamedTuple):
-    """What the index file says of the log.
+    """What the index file records about the log.
 
     Attributes:
-        frames: how many there are, up to the end of the last commit.
-        salts: of the log that is meant; a log that begins anew has others.
+        frames: the number of frames up to the end of the last commit.
+        salts: identify the log; they change when the log is restarted.
     """
 
     frames: int
@@ -58,7 +58,7 @@ class WalIndex(NamedTuple):
 
 
 def noted_in(data: bytes) -> WalIndex | None:
-    """What an index file says; None if it can't be relied on, or if the database has all that the log had."""
+    """Parses an index file. Returns None if it is invalid, or if all its frames have been checkpointed."""
     size = _INDEX_HEADER.size
     if len(data) < _BACKFILLED_AT + 4 or data[:size] != data[size : 2 * size]:
         return None
@@ -70,12 +70,12 @@ def noted_in(data: bytes) -> WalIndex | None:
 
 
 def check_end(log: Path, noted: WalIndex | None, taken: int) -> None:
-    """Compares the frames that SQLite takes with those that there were.
+    """Checks that SQLite accepts as many frames as the index file had recorded.
 
     Args:
-        log: may be missing.
-        noted: from before SQLite opened the store, for then it makes the index anew.
-        taken: how many frames it takes.
+        log: the write-ahead log, which may be missing.
+        noted: the index as read before SQLite opened the store, because opening rebuilds the index.
+        taken: the number of frames that SQLite accepts.
 
     Raises:
         CorruptRecord: acknowledged commits are missing at the end of the log.
@@ -87,7 +87,7 @@ def check_end(log: Path, noted: WalIndex | None, taken: int) -> None:
         with log.open("rb") as file:
             header = file.read(_LOG_HEADER.size)
     if _is_whole(header) and header[16:24] != noted.salts:
-        return  # a newer log: the machine went down before the index of it was on disk
+        return  # a newer log: the machine crashed before its index reached the disk
     raise CorruptRecord(
         f"{log} is damaged: it had {noted.frames} pages of acknowledged commits, of which {taken} can be read; "
         f"restore a backup, or delete {log.name.removesuffix('-wal')}-shm to start without the others"
@@ -102,16 +102,16 @@ def _is_whole(header: bytes) -> bool:
 
 
 def frames_taken(index: Path) -> int:
-    """How many frames of the log SQLite takes, while a connection is open that has read it."""
+    """Returns the number of frames that SQLite accepts. A connection that has read the log must still be open."""
     with index.open("rb") as file:
         return int(_INDEX_HEADER.unpack(file.read(_INDEX_HEADER.size))[0])
 
 
 def check_log(log: Path, taken: int) -> None:
-    """Looks behind the frames that SQLite takes.
+    """Checks that no valid commits follow the first frame that SQLite rejects.
 
     Raises:
-        CorruptRecord: commits would be dropped that were acknowledged.
+        CorruptRecord: acknowledged commits would be dropped.
     """
     with log.open("rb") as file:
         header = file.read(_LOG_HEADER.size)

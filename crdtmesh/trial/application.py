@@ -1,4 +1,4 @@
-"""Actors of a trial cluster: a note that everybody writes in, and the load's tills, orders and prices."""
+"""Actors of a trial cluster: a shared note, and the tills, orders and price that the load uses."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ SYSTEM: Final = "trial"
 ACTORS: Final = "crdtmesh.trial.application:system"
 NOTE: Final = "note"
 TILL: Final = "till-"
-"""So begins the name of the till at which one node sells."""
+"""Name prefix of the per-node tills."""
 TILL_OF_ALL: Final = "till"
 ORDERS: Final = "orders"
 PRICE: Final = "price"
@@ -30,7 +30,7 @@ class Note:
 
     @action
     def edit(self, ctx: Context[Text], before: str, after: str) -> str:
-        """Changes the note as a writer changed the text that they saw, even if it differs by now; gives the note."""
+        """Applies a writer's edit from `before` to `after`, even if the note has changed since. Returns the note."""
         note = ctx.state
         for edit in rebased(edit_between(before, after), edit_between(before, note.value)):
             note.delete(edit.start, edit.removed)
@@ -40,10 +40,10 @@ class Note:
 
 @system.actor(TILL_OF_ALL, *(f"{TILL}{name}" for name in os.environ.get(PRESENT, "").split() or NAMES), state=GCounter)
 class Till:
-    """Counts the pieces sold at one node, or at all."""
+    """Counts the items sold at one node, or at all nodes."""
 
     @action
     def sell(self, ctx: Context[GCounter]) -> int:
-        """Sells one piece; gives how many were sold here."""
+        """Sells one item, and returns this till's total."""
         ctx.state.increment(1)
         return ctx.state.value

@@ -1,6 +1,6 @@
-"""Trial cluster: starts nodes on this machine, and pulls, kills, pauses, slows and heals them.
+"""Trial cluster: starts nodes on this machine, and partitions, kills, pauses, slows and heals them.
 
-All state of the faults is here; a node is told no more than whom it can't reach.
+All fault state is kept here. A node is only told which peers it can't reach.
 """
 
 from __future__ import annotations
@@ -20,22 +20,22 @@ from crdtmesh.errors import StartError
 from crdtmesh.trial.local_node import LocalNode
 
 NAMES: Final = ("north", "south", "west", "east", "hill", "lake", "mill", "port", "vale")
-"""Of the nodes, as many as there are. Nine show how a mesh works, and fit two cores."""
+"""The node names, which also limit the cluster size. Nine nodes show how a mesh works, and fit on two cores."""
 
 NODES_MIN: Final = 3
 
 PRESENT: Final = "TRIAL_NODES"
-"""The variable in which a node and its actor host find the names of all."""
+"""The environment variable that lists all node names for a node and its actor host."""
 
 Condition = Literal["starting", "running", "slow", "paused", "down"]
 
-# A slow node runs for a tenth of the time, in turns that are shorter than anybody's patience with a peer.
+# A slow node runs for a tenth of the time, in slices that are shorter than any timeout between peers.
 _SLOW_RUNS_S: Final = 0.02
 _SLOW_RESTS_S: Final = 0.18
 
 
 class TrialNode(LocalNode):
-    """One node, with the other end of the socket over which it hears whom it can't reach."""
+    """A node of the trial cluster, with the control socket on which it receives its table of unreachable peers."""
 
     _condition: Condition = "starting"
     _control: socket.socket | None = None
@@ -43,7 +43,7 @@ class TrialNode(LocalNode):
 
     @property
     def condition(self) -> Condition:
-        """As it was left; down, too, when somebody else has killed it, or the machine had no memory for it."""
+        """The condition that was last set, or "down" if the process has exited for any other reason."""
         has_ended = self._process is None or self._process.returncode is not None
         return "down" if has_ended and self._condition != "starting" else self._condition
 
@@ -53,19 +53,19 @@ class TrialNode(LocalNode):
 
     @property
     def is_up(self) -> bool:
-        """Whether it can be asked."""
+        """Whether the node can respond to requests."""
         return self.condition in ("running", "slow")
 
     async def start_cut(self, table: dict[str, str]) -> None:
-        """Starts it with some cables pulled.
+        """Starts the node with this table of unreachable peers.
 
         Raises:
-            StartError: as `start`.
+            StartError: as for `start`.
         """
         self.condition = "starting"
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         with theirs:
-            if self._control is not None:  # of a node that nobody here has ended
+            if self._control is not None:  # left over from a process that exited by itself
                 self._control.close()
             self._control = ours
             self.tell(table)
@@ -79,22 +79,22 @@ class TrialNode(LocalNode):
         self.condition = "running"
 
     def tell(self, table: dict[str, str]) -> None:
-        """Sends it the table of whom it can't reach: names, and gossip addresses."""
+        """Sends the node its table of unreachable peers, which maps names to gossip addresses."""
         if self._control is not None:
-            with contextlib.suppress(OSError):  # it is down, and gets the table when it starts
+            with contextlib.suppress(OSError):  # the node is down, and gets the table when it starts
                 self._control.send(json.dumps(table).encode())
 
     async def end(self, *, kindly: bool) -> None:
-        """Stops it, or kills it."""
+        """Stops the node gracefully if `kindly` is set, and otherwise kills it."""
         await self.run_at("running")
         self.condition = "down"
-        control, self._control = self._control, None  # it may be started again before it has ended
+        control, self._control = self._control, None  # the node may be restarted before it has exited
         await (self.stop() if kindly else self.kill())
         if control is not None:
             control.close()
 
     async def run_at(self, condition: Literal["running", "slow", "paused"]) -> None:
-        """Has it run, run slowly, or stand still; does nothing when it is down."""
+        """Resumes, slows or pauses the node. Does nothing while it is starting or down."""
         if self.condition in ("starting", "down"):
             return
         if self._slowness is not None:
@@ -108,7 +108,7 @@ class TrialNode(LocalNode):
             self._slowness = asyncio.create_task(self._slow())
 
     async def _slow(self) -> None:
-        with contextlib.suppress(StartError):  # it has ended meanwhile
+        with contextlib.suppress(StartError):  # the node has exited meanwhile
             try:
                 while True:
                     self.signal(signal.SIGSTOP)
@@ -120,7 +120,7 @@ class TrialNode(LocalNode):
 
 
 class Cluster:
-    """The nodes, and the cables between each two of them."""
+    """The nodes of a trial cluster, and the partitions between pairs of them."""
 
     def __init__(self, folder: Path, size: int, *, arguments: Sequence[str] = ()) -> None:
         cluster = f"trial-{secrets.token_hex(4)}"
@@ -145,18 +145,18 @@ class Cluster:
         await asyncio.gather(*(node.end(kindly=True) for node in self.nodes.values()))
 
     async def start_node(self, name: str) -> None:
-        """Starts a node that is down, with the data on its disk and with its cables as they are.
+        """Starts a node that is down, with its existing data and the current partitions.
 
         Raises:
-            StartError: it did not start.
+            StartError: the node did not start.
         """
         await self.nodes[name].start_cut(self._table(name))
 
     async def resume(self, name: str) -> None:
-        """Has a node run at its full speed, also one that was slowed, paused or killed.
+        """Returns a slowed, paused or killed node to full speed.
 
         Raises:
-            StartError: it was down, and did not start.
+            StartError: the node was down, and did not start.
         """
         if self.nodes[name].condition == "down":
             await self.start_node(name)
@@ -164,15 +164,15 @@ class Cluster:
             await self.nodes[name].run_at("running")
 
     def set_cable(self, one: str, other: str, *, is_cut: bool) -> None:
-        """Pulls the cable between two nodes, or plugs it in."""
+        """Partitions two nodes from each other, or reconnects them."""
         self._change({frozenset((one, other))}, is_cut=is_cut)
 
     def set_cables_of(self, name: str, *, is_cut: bool) -> None:
-        """Pulls all cables of a node, or plugs them in."""
+        """Partitions a node from all other nodes, or reconnects it."""
         self._change({frozenset((name, other)) for other in self.nodes if other != name}, is_cut=is_cut)
 
     async def heal(self) -> None:
-        """Plugs in all cables, and has every node run at its full speed; those that are down start."""
+        """Heals all partitions, returns every node to full speed, and starts the nodes that are down."""
         self._change(set(self.cuts), is_cut=False)
         await asyncio.gather(*map(self.resume, self.nodes))
 

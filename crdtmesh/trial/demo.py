@@ -1,4 +1,4 @@
-"""The scripted run of a trial cluster: under load one node is cut off and one killed, and then all are compared."""
+"""A scripted trial: under load, one node is partitioned and another is killed, and then all nodes are compared."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ POLL_S: Final = 0.05
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Verdict:
-    """How the demo ended.
+    """The result of the demo.
 
     Attributes:
-        lost: the promises to clients that the final state breaks, one line each.
-        convergence_s: from the last call until all nodes held equal bytes.
+        lost: one line for each way in which the final state contradicts the replies that clients got.
+        convergence_s: time from the last call until all nodes held equal bytes.
     """
 
     nodes: int
@@ -43,7 +43,7 @@ class Verdict:
 
     @property
     def is_kept(self) -> bool:
-        """Whether every promise was kept."""
+        """Whether the nodes converged and the final state agrees with all replies."""
         return self.converged and not self.lost
 
     def line(self) -> dict[str, Any]:
@@ -52,20 +52,20 @@ class Verdict:
 
 
 async def run(folder: Path, *, seconds: float, seed: int, say: Callable[[str], None], is_watched: bool) -> Verdict:
-    """Starts, disturbs, compares, and stops all nodes in any case.
+    """Starts the nodes, injects the faults and compares the results. Always stops the nodes.
 
     Args:
-        folder: data and logs go there.
-        seconds: how long the clients call.
-        seed: of the clients' random calls.
-        say: takes a line for each event.
-        is_watched: whether to say once a second how the nodes do.
+        folder: the directory for data and logs.
+        seconds: how long the load runs.
+        seed: seed for the clients' random calls.
+        say: prints a progress line.
+        is_watched: whether to print the nodes' status once a second.
 
     Raises:
-        StartError: a node did not start, or they did not find each other.
+        StartError: a node did not start, or the nodes did not find each other.
     """
     say(f"starting {NODES} nodes on this machine")
-    mesh = Supervisor(folder, NODES, random.Random(seed))  # noqa: S311 - draws what is sold, hides nothing
+    mesh = Supervisor(folder, NODES, random.Random(seed))  # noqa: S311  # only chooses the calls of the load
     async with mesh.started():
         say("all nodes are linked")
         await mesh.load.switch(is_on=True)
@@ -79,7 +79,7 @@ async def run(folder: Path, *, seconds: float, seed: int, say: Callable[[str], N
         say("the clients have stopped calling; waiting until all nodes hold equal bytes")
         began_s = time.monotonic()
         while not (converged := await _is_equal(mesh)) and time.monotonic() < began_s + CONVERGE_TIMEOUT_S:  # noqa: ASYNC110
-            await asyncio.sleep(POLL_S)  # each question costs the nodes a digest
+            await asyncio.sleep(POLL_S)  # each poll makes the nodes compute a digest
         convergence_s = time.monotonic() - began_s
         lost = [line for name in mesh.clients for line in await mesh.load.lost_at(name)]
         ledger = mesh.load.ledger

@@ -1,7 +1,7 @@
-"""Editors of a trial cluster: passes their WebSockets on to the node that `?node=` names, and has a third author write.
+"""Editors of a trial cluster: proxies their WebSockets to the node named in `?node=`, and runs an automated author.
 
-So the page needs one address only, also where that is forwarded to another machine. A node sees a program on its own
-machine; the page was judged before (`ui.server`).
+With the proxy, the web UI needs only one address, even if that address is forwarded to another machine. The node sees a
+local client, so `ui.server` checks the browser's request first.
 """
 
 from __future__ import annotations
@@ -20,19 +20,19 @@ from crdtmesh.edge.documents.endpoint import Y_WEBSOCKET
 from crdtmesh.trial.local_node import LocalNode
 
 DOCUMENT: Final = "notes/page"
-"""The document that the page opens."""
+"""The document that the web UI opens."""
 
-_AWAY: Final = 1013  # "try again later"
+_AWAY: Final = 1013  # WebSocket close code "try again later"
 
 
 class Editors:
-    """Passes messages on, both ways, until one side ends."""
+    """A WebSocket proxy that forwards messages in both directions until one side closes."""
 
     def __init__(self, nodes: Mapping[str, LocalNode]) -> None:
         self._nodes = nodes
 
     async def serve(self, request: web.BaseRequest) -> web.StreamResponse | None:
-        """Serves one connection until it ends; None for a request that is not for here."""
+        """Serves one connection until it ends. Returns None if the request is not an editor's WebSocket."""
         is_socket = request.headers.get("Upgrade", "").lower() == "websocket"
         node = request.query.get("node", "")
         if not is_socket or not request.path.startswith(Y_WEBSOCKET) or node not in self._nodes:
@@ -51,11 +51,11 @@ class Editors:
 
 @contextlib.asynccontextmanager
 async def calculating(node: LocalNode) -> AsyncIterator[None]:
-    """Has the program of the example answer lines such as `=12*7` at one node while the block runs."""
+    """Runs the example calculator at one node during the block. It answers lines such as `=12*7` in the document."""
     if importlib.util.find_spec("pycrdt") is None:
         yield
         return
-    # By name, as the demo's application: a checkout has the same file as `examples`, too.
+    # Imported by name, like the demo's application, because a checkout also has the same file under `examples`.
     program = importlib.import_module("crdtmesh.examples.editor.calculator")
     task = asyncio.create_task(program.calculate(f"http://{node.http}{Y_WEBSOCKET}{DOCUMENT}"))
     try:
@@ -66,7 +66,7 @@ async def calculating(node: LocalNode) -> AsyncIterator[None]:
 
 
 async def _join(page: web.WebSocketResponse, node: ClientWebSocketResponse) -> str:
-    """Passes on until one of them has closed; why it has."""
+    """Forwards messages until either side closes, and returns the close reason."""
     ways = [asyncio.create_task(_pass_on(page, node)), asyncio.create_task(_pass_on(node, page))]
     try:
         done, _ = await asyncio.wait(ways, return_when=asyncio.FIRST_COMPLETED)

@@ -1,4 +1,4 @@
-"""Edits of a text that others change at the same time: a writer's change, put where it belongs by now. No I/O."""
+"""Operational transformation for plain text: rebases a writer's edit onto a concurrent edit. No I/O."""
 
 from __future__ import annotations
 
@@ -6,14 +6,14 @@ from typing import NamedTuple
 
 
 class Edit(NamedTuple):
-    """One change of a text: so many characters from a place on are replaced."""
+    """Replaces `removed` characters at index `start` with `inserted`."""
 
     start: int
     removed: int
     inserted: str
 
     def apply(self, text: str) -> str:
-        """The text after it."""
+        """Returns the text with this edit applied."""
         return text[: self.start] + self.inserted + text[self.start + self.removed :]
 
 
@@ -29,13 +29,13 @@ def edit_between(before: str, after: str) -> Edit:
 
 
 def rebased(edit: Edit, other: Edit) -> list[Edit]:
-    """A change as it is to be made behind another one of the same text.
+    """Transforms `edit` so that it can be applied after `other`, a concurrent edit of the same text.
 
-    The text that the other change inserted stays, also in the midst of the text that is removed here. Of two insertions
-    at one place the other's stands first.
+    Text that `other` inserted is kept, even inside the range that `edit` removes. If both insert at the same position,
+    the text of `other` comes first.
 
     Returns:
-        One or two changes, the one farther behind first, so that the next one's place is still right.
+        Up to two edits, the later position first, so that applying one does not shift the next.
     """
     end, other_end = edit.start + edit.removed, other.start + other.removed
     shift = len(other.inserted) - other.removed

@@ -13,7 +13,7 @@ from typing import Final, Literal
 
 Outcome = Literal["acknowledged", "unknown", "refused"]
 
-# Every subset of so many unknown amounts is tried (65,536 sums); with more of them only the bounds are checked.
+# Up to this many unknown amounts, every subset is tried (65,536 sums). With more, only the bounds are checked.
 UNKNOWN_EXACT_MAX: Final = 16
 
 
@@ -31,10 +31,10 @@ class _Element:
 
 @dataclass(slots=True)
 class Ledger:
-    """Everything that was asked, with its outcome.
+    """All calls of the load, with their outcomes.
 
     Attributes:
-        outcomes: how many calls ended how.
+        outcomes: the number of calls for each outcome.
     """
 
     outcomes: dict[Outcome, int] = field(default_factory=lambda: {"acknowledged": 0, "unknown": 0, "refused": 0})
@@ -44,16 +44,16 @@ class Ledger:
 
     @property
     def calls(self) -> int:
-        """All calls so far."""
+        """The number of finished calls."""
         return sum(self.outcomes.values())
 
     def acknowledged(self, counter: str) -> int:
-        """The least value that a counter has, if it only grows."""
+        """Returns the sum of a counter's acknowledged changes, which is a lower bound if the counter only grows."""
         counted = self._counters.get(counter)
         return 0 if counted is None else counted.acknowledged
 
     def counted(self, counter: str, amount: int, outcome: Outcome) -> None:
-        """A change of a counter ended."""
+        """Records the outcome of a change to a counter."""
         self.outcomes[outcome] += 1
         counted = self._counters.setdefault(counter, _Counted())
         if outcome == "acknowledged":
@@ -62,28 +62,28 @@ class Ledger:
             counted.unknown.append(amount)
 
     def added(self, element: str, outcome: Outcome) -> None:
-        """Adding an element, which nobody else ever adds, ended."""
+        """Records the outcome of adding an element. Each element is added only once."""
         self.outcomes[outcome] += 1
         self._elements[element] = _Element(outcome)
 
     def removed(self, element: str, outcome: Outcome) -> None:
-        """Removing an element, whose addition was acknowledged before, ended."""
+        """Records the outcome of removing an element whose addition was acknowledged."""
         self.outcomes[outcome] += 1
         if outcome != "refused":
             self._elements[element].removed = outcome
 
     def priced(self, price: int, outcome: Outcome) -> None:
-        """Setting the price, each time to another value, ended."""
+        """Records the outcome of setting the price. Each call uses a different value."""
         self.outcomes[outcome] += 1
         self._prices[price] = outcome
 
     def lost(self, counters: Mapping[str, int], elements: Iterable[str], price: int | None) -> list[str]:
-        """The promises to clients that the final state breaks, one line each; empty when it keeps them all.
+        """Returns one line for each way in which the final state contradicts the recorded outcomes.
 
         Args:
             counters: final values by name.
             elements: all elements of all lists.
-            price: the final price, None when there is none.
+            price: the final price, or None if there is none.
         """
         return [
             *self._lost_counts(counters),

@@ -1,9 +1,9 @@
-"""Load of a trial cluster: calls at every node, and checks that acknowledged updates are still there.
+"""Load of a trial cluster: calls actors at every node, and checks that no acknowledged update is lost.
 
-Each node has a till of its own, at which only its own clients sell. So at any time its count, read from that node, is
-at least the sales acknowledged before the question: any shortfall is lost. This also holds in a split, and for a node
-that was killed, as soon as it is back with its disk. The entries that all nodes change together (a till, the orders and
-a price) are checked when the nodes agree again.
+Each node has its own till, at which only its own clients sell. The till's count, read from that node, must therefore
+always be at least the number of sales acknowledged before the read. This also holds during a partition, and for a
+killed node once it has restarted with its disk. The entries that all nodes change (a shared till, the orders and a
+price) are checked after the nodes have converged.
 """
 
 from __future__ import annotations
@@ -19,25 +19,25 @@ from crdtmesh.sdk.errors import CallError
 from crdtmesh.trial.application import ORDERS, PRICE, SYSTEM, TILL, TILL_OF_ALL
 from crdtmesh.trial.ledger import Ledger, Outcome
 
-# Together some hundreds of calls a second: a load that shows, on a machine that also has a browser to draw it.
+# Together a few hundred calls per second: enough to be visible, while leaving CPU time for a browser.
 WORKERS: Final = 2
 PAUSE_S: Final = 0.02
 CALL_TIMEOUT_S: Final = 3.0
 
-# Orders of a node that are open before the oldest is taken off again.
+# Open orders per node, above which the oldest order is removed.
 ORDERS_KEPT: Final = 50
 
 
 class Load:
-    """Clients that call without end while the load is on.
+    """Clients that call continuously while the load is on.
 
     Args:
-        clients: one for each node, by its name.
-        rng: draws their calls.
+        clients: one client for each node, by node name.
+        rng: chooses the calls.
 
     Attributes:
-        ledger: their calls, and how each ended.
-        calls: by node.
+        ledger: the calls and their outcomes.
+        calls: the number of calls, by node.
     """
 
     def __init__(self, clients: Mapping[str, Client], rng: random.Random) -> None:
@@ -52,16 +52,16 @@ class Load:
 
     @property
     def is_on(self) -> bool:
-        """Whether it calls."""
+        """Whether the load is running."""
         return bool(self._workers)
 
     @property
     def lost(self) -> int:
-        """Sales that their own node does not have, as each had it when it was last asked."""
+        """The number of acknowledged sales that were missing from their own node's till at its last check."""
         return sum(self._lost.values())
 
     async def switch(self, *, is_on: bool) -> None:
-        """Begins to call, or stops behind the calls that are under way."""
+        """Starts the load, or stops it and waits for the calls in flight."""
         if is_on == self.is_on:
             return
         if is_on:
@@ -71,7 +71,7 @@ class Load:
         await asyncio.gather(*workers)
 
     async def check(self, name: str) -> None:
-        """Compares one node's till with its clients' acknowledged sales; a node that does not answer is asked later."""
+        """Compares a node's till with its clients' acknowledged sales. Does nothing if the node does not respond."""
         till = f"{TILL}{name}"
         promised = self.ledger.acknowledged(till)
         try:
@@ -82,7 +82,7 @@ class Load:
         self._lost[name] = max(0, promised - sold)
 
     async def lost_at(self, name: str) -> list[str]:
-        """The promises to clients that a node's state breaks, one line each, when nobody calls and all nodes agree.
+        """Checks a node's state with `Ledger.lost`. The load must be off, and the nodes must have converged.
 
         Raises:
             CallError: the node did not answer.
@@ -124,7 +124,7 @@ class Load:
                 mine.append(order)
 
     async def _invoke(self, name: str, actor: str, action: str, argument: int | str | None = None) -> Outcome:
-        """How a call ended."""
+        """Makes a call, and returns its outcome."""
         self.calls[name] += 1
         try:
             await self._clients[name].invoke(SYSTEM, actor, action, argument, timeout=CALL_TIMEOUT_S)

@@ -1,4 +1,4 @@
-"""A node as a process of this machine: started, killed, restarted with its data. The trial cluster and tests use it."""
+"""Runs a node as a local process that can be killed and restarted with its data; for the trial cluster and tests."""
 
 from __future__ import annotations
 
@@ -19,18 +19,18 @@ from crdtmesh.errors import StartError
 START_TIMEOUT_S: Final = 30.0
 STOP_TIMEOUT_S: Final = 20.0
 
-# Below what systems lend to outgoing connections (from 32768 on Linux, 49152 elsewhere): one of those would keep a node
-# that is down from getting its port back. Each process begins at another place, so that two seldom try the same port.
+# Ports are chosen below the ephemeral range (from 32768 on Linux, 49152 elsewhere), so that no outgoing connection
+# takes the port of a node that is down. Each process starts at a different offset, so two rarely try the same port.
 _FIRST_PORT: Final = 12_000
 _PORTS: Final = 20_000
 _turns = itertools.count(os.getpid() * 997)
 
 
 def free_ports(count: int) -> list[int]:
-    """Ports of loopback that nobody listens on, nor is given by chance while their owner is down.
+    """Returns free loopback ports outside the ephemeral range.
 
     Raises:
-        StartError: there are too few.
+        StartError: too few ports are free.
     """
     tried = (_FIRST_PORT + turn % _PORTS for turn in itertools.islice(_turns, _PORTS))
     found = list(itertools.islice(filter(_is_free, tried), count))
@@ -50,32 +50,32 @@ class Process(Protocol):
 
     @property
     def pid(self) -> int:
-        """Its id."""
+        """The process id."""
 
     @property
     def returncode(self) -> int | None:
-        """Its exit code, None while it runs."""
+        """The exit code, or None while the process runs."""
 
     @property
     def stdout(self) -> asyncio.StreamReader | None:
-        """Its standard output."""
+        """The process's standard output."""
 
     async def wait(self) -> int:
-        """Its exit code, once it has ended."""
+        """Waits for the process to exit, and returns its exit code."""
 
 
 class LocalNode:
-    """One `crdtmesh up` on loopback. Its ports stay the same over restarts.
+    """One `crdtmesh up` on loopback. Its ports stay the same across restarts.
 
     Args:
-        folder: its data and its log file go here.
+        folder: the directory for its data and its log file.
         arguments: further arguments of `up`.
-        environment: variables beside those of this process; those named `CRDTMESH_*` there are not passed on.
-        launcher: a command in front of it that ends by becoming it, such as `nsenter --net=PATH --`.
-        start_timeout_s: how long it may take to get ready.
+        environment: additional variables. This process's variables are inherited, except for `CRDTMESH_*`.
+        launcher: a command prefix that executes the node in its own place, such as `nsenter --net=PATH --`.
+        start_timeout_s: how long the node may take to become ready.
 
     Attributes:
-        arguments: of the next start.
+        arguments: used by the next start.
     """
 
     def __init__(
@@ -102,18 +102,18 @@ class LocalNode:
         self._environment = {key: value for key, value in os.environ.items() if not key.startswith("CRDTMESH_")}
         self._environment.update(environment or {})
         self._process: Process | None = None
-        # A process that is ending has the ports and the data until it has ended, and the next start waits for that.
+        # Makes a start wait for the previous process, which holds the ports and the data until it has exited.
         self._changing = asyncio.Lock()
-        # For those that start another program than `crdtmesh up`: it, and the descriptors that it gets.
+        # For subclasses that start a different program: its module and arguments, and the descriptors it inherits.
         self._program: tuple[str, ...] = ("crdtmesh.cli", "up")
         self._inherited: tuple[int, ...] = ()
 
     @property
     def pid(self) -> int:
-        """Of the running process.
+        """The id of the running process.
 
         Raises:
-            StartError: it is not running.
+            StartError: the node is not running.
         """
         if self._process is None or self._process.returncode is not None:
             raise StartError(f"node {self.name} is not running; its log is {self.log_path}")
@@ -141,11 +141,11 @@ class LocalNode:
         self.socket, self.http_socket = ready["uds"], ready["http_uds"]
 
     async def kill(self) -> None:
-        """SIGKILL, to the process and its actor host: a power cut as far as the node can tell."""
+        """Sends SIGKILL to the node's process group. For the node, this is like a power failure."""
         await self._end(signal.SIGKILL)
 
     async def stop(self) -> int:
-        """SIGTERM, then waits; killed when it takes too long.
+        """Sends SIGTERM and waits for the node to exit. Kills it after `STOP_TIMEOUT_S`.
 
         Returns:
             The exit code.
@@ -153,7 +153,7 @@ class LocalNode:
         return await self._end(signal.SIGTERM)
 
     async def ended(self) -> int:
-        """Waits for a process that is about to end by itself, such as after `leave`; killed when it takes too long.
+        """Waits for a node that exits by itself, such as after `leave`. Kills it after `STOP_TIMEOUT_S`.
 
         Returns:
             The exit code.

@@ -1,6 +1,6 @@
-"""The supervisor of a trial cluster: starts it with its clients, serves the page, and acts on the page's buttons.
+"""The supervisor of a trial cluster: starts the nodes and their clients, serves the web UI, and handles its buttons.
 
-It asks every node directly, so the page shows both sides of a partition, and stays up whichever node is killed.
+It queries every node directly, so the web UI shows both sides of a partition and survives the loss of any node.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from crdtmesh.ui.api import MeshApi
 from crdtmesh.ui.feed import Feed, Queue
 from crdtmesh.ui.server import serving, source_of
 
-# A cut is shown at once; the numbers beside it are for people.
+# Refresh interval of the numbers in the web UI. Injected faults are shown immediately.
 INTERVAL_S: Final = 0.5
 
 FIRST_NOTE: Final = "Type here, on both sides of a partition.\n"
@@ -32,7 +32,7 @@ _MEET_TIMEOUT_S: Final = 60.0
 
 
 class BadRequest(ValueError):
-    """A button's request that names no node, or something else that there is not; nothing was done."""
+    """A button's request names an unknown node or is otherwise invalid. Nothing was done."""
 
 
 class Supervisor:
@@ -47,10 +47,10 @@ class Supervisor:
 
     @contextlib.asynccontextmanager
     async def running(self, port: int) -> AsyncIterator[str]:
-        """Runs nodes, clients and page while the block does; gives the page's address.
+        """Runs the nodes, the clients and the web UI during the block. Yields the web UI's address.
 
         Raises:
-            StartError: a node did not start, or the port can't be had.
+            StartError: a node did not start, or the port can't be bound.
         """
         sources = {name: source_of(client) for name, client in self.clients.items()}
         api = MeshApi(sources, Feed(sources, interval_s=INTERVAL_S, others=(self._tell,)), trial=self._buttons())
@@ -64,7 +64,7 @@ class Supervisor:
 
     @contextlib.asynccontextmanager
     async def started(self) -> AsyncIterator[None]:
-        """Runs nodes and clients while the block does, all linked at its beginning.
+        """Runs the nodes and the clients during the block, which starts once all nodes are linked.
 
         Raises:
             StartError: a node did not start, or they did not find each other.
@@ -90,15 +90,15 @@ class Supervisor:
             ) from None
 
     async def _prepare(self) -> None:
-        """Writes the first entries to play with."""
+        """Writes some example entries."""
         first = next(iter(self.clients.values()))
-        with contextlib.suppress(CallError):  # without the text library the note can't be written; the page says so
-            # One node begins the text: of two that are begun apart only one shows.
+        with contextlib.suppress(CallError):  # the note needs the text library; the web UI reports if it is missing
+            # Only one node creates the text, because only one of two independently created texts is shown.
             await first.state.update(SYSTEM, NOTE, "Text", Operation("set", (FIRST_NOTE,)))
         await first.state.update(SYSTEM, "shopping", "ORSet", [Operation("add", (item,)) for item in ("bread", "milk")])
         await first.state.update(SYSTEM, "colour", "MVRegister", Operation("set", ("green",)))
 
-    # --- what the page is told
+    # --- updates for the web UI
 
     async def _tell(self, queue: Queue) -> None:
         while True:
@@ -109,7 +109,7 @@ class Supervisor:
                 await asyncio.wait_for(changed.wait(), INTERVAL_S)
 
     def view(self) -> dict[str, Any]:
-        """The nodes as they were left, the cables that are pulled, and the load."""
+        """Returns the nodes' conditions, the partitions and the state of the load."""
         load, outcomes = self.load, self.load.ledger.outcomes
         return {
             "nodes": {name: node.condition for name, node in self.cluster.nodes.items()},
@@ -122,7 +122,7 @@ class Supervisor:
         }
 
     def _tell_at_once(self) -> None:
-        """Something has changed: the pages are told without waiting for the interval."""
+        """Sends an update to the web UI without waiting for the interval."""
         self._changed.set()
         self._changed = asyncio.Event()
 
@@ -134,7 +134,7 @@ class Supervisor:
     def _button(self, name: str) -> Callable[[Mapping[str, Any]], Awaitable[object]]:
         async def press(fields: Mapping[str, Any]) -> object:
             self._press(name, fields)
-            await asyncio.sleep(0)  # work that can begin at once has begun, and shows
+            await asyncio.sleep(0)  # let the task start, so that the view shows its effect
             self._tell_at_once()
             return self.view()
 
@@ -171,7 +171,7 @@ class Supervisor:
         return name
 
     def _begin(self, work: Awaitable[None]) -> None:
-        """Does work that takes longer than a button is held."""
+        """Runs a button's work in the background, and updates the web UI when it ends."""
 
         async def do() -> None:
             with contextlib.suppress(MeshError):  # a node that does not start is shown as down; its log says why

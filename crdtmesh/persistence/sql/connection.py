@@ -52,7 +52,10 @@ class Connection(Protocol):
         ...
 
     def append_fenced(self, fence: Statement, table: str, store: int, parts: Sequence[Part]) -> bool:
-        """Runs an UPDATE, and inserts rows if it matched, in one transaction and one round trip; returns whether."""
+        """Runs an UPDATE and, if it matched, inserts rows, in one transaction and round trip.
+
+        Returns True if it did.
+        """
         ...
 
     def has_table(self, table: str) -> bool:
@@ -72,7 +75,7 @@ class Connection(Protocol):
         ...
 
     def unsafe_setting(self) -> str:
-        """Returns a server setting by which a crash loses commits; empty if there is none."""
+        """Returns a server setting under which a crash loses commits; empty if there is none."""
         ...
 
     def close(self) -> None:

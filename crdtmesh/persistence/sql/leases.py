@@ -27,9 +27,9 @@ class LeaseTimes:
     """The timing of leases, in seconds.
 
     Attributes:
-        renewal_s: between two renewals of an idle holder.
+        renewal_s: the interval at which an idle holder renews its lease.
         watch_s: how long a starting process must see no renewal before it takes a held store.
-        expiry_s: how old the last renewal must be before a node of another name claims the store.
+        expiry_s: how old the last renewal must be before a node with another name claims the store.
     """
 
     renewal_s: float = 0.5

@@ -31,14 +31,14 @@ from crdtmesh.persistence.threaded import ThreadedStore
 
 T = TypeVar("T")
 
-# So many parts of the log are appended in one round trip, which is at most half a megabyte.
+# Up to this many log parts are appended in a single round trip, which is at most half a megabyte.
 _APPENDED_PARTS_MAX: Final = 8
 
 _FENCE: Final = "WHERE id = %s AND holder = %s AND commits = %s"
 
 
 class Position(NamedTuple):
-    """How far a store had come: its id, and the number of its commits."""
+    """A store's id, and the number of commits that it has reached."""
 
     store: int
     commits: int
@@ -81,12 +81,12 @@ class SqlStore(ThreadedStore):
 
     @property
     def position(self) -> Position:
-        """How far the open store has come."""
+        """The current position of the open store."""
         return Position(self._sql.store, self._sql.commits)
 
     @property
     def unsafe_setting(self) -> str:
-        """A setting of the server by which a crash loses commits; empty if there is none."""
+        """A server setting under which a crash loses commits; empty if there is none."""
         return self._sql.unsafe_setting
 
     def record_voter(self, *, is_voter: bool) -> None:
@@ -215,7 +215,7 @@ class _SqlBackend:
         self._call(attempt)
 
     def _require_commits(self, connection: Connection, commits: int) -> None:
-        """After a fence that did not match: returns if this process holds the store with so many commits."""
+        """After a failed fence: raises `StoreLost` unless this process holds the store with this many commits."""
         url = self._options.url
         row = next(iter(leases.select(connection, "id = %s", self.store)), None)
         if row is not None and (row.holder, row.commits) == (self._holder, commits):
@@ -240,7 +240,7 @@ class _SqlBackend:
         return self._call(lambda connection: StoreRows(connection, self.store).page(table, after, checksums))
 
     def erase_free_space(self) -> str:
-        """The server reuses the space of old row versions in its own time."""
+        """Does nothing. The server reuses the space of old row versions on its own schedule."""
         return ""
 
     def close(self) -> None:
