@@ -174,9 +174,10 @@ ROWS: Final = (
         attack="Protobuf bombs: nested messages, JSON transcoding",
         guard="payloads are carried unread, but for calls by the user's own `.proto` files (`--protos`), where JSON is "
         "bounded at 1 MiB each way; a host reads JSON for an action that takes a message, 100 levels deep at most; the "
-        "command line prints answers as JSON, and as base64 what is nested too deep; 16 MiB a message",
+        "command line prints answers as JSON, and as base64 what is nested too deep; 16 MiB a message; "
+        "the request of a SQL view is converted in the separate query process",
         tests=(
-            f"{OWN}::test_protobuf_and_json_become_each_other_in_three_places_only",
+            f"{OWN}::test_protobuf_and_json_become_each_other_in_known_places_only",
             "tests/unit/crdtmesh/edge/contracts/test_transcoding.py::test_what_would_become_too_many_objects_is_refused",
             "tests/unit/crdtmesh/edge/contracts/test_transcoding.py::test_an_answer_nested_beyond_the_stack_is_refused",
             "tests/e2e/test_bombs.py::test_an_any_nested_ten_thousand_deep_is_carried_unread",
@@ -200,7 +201,10 @@ ROWS: Final = (
     Row(
         attack="Unsafe deserialisation",
         guard="no pickle, marshal, eval or import from what came; a lint rule bans them",
-        tests=(f"{OWN}::test_no_module_can_run_what_it_reads",),
+        tests=(
+            f"{OWN}::test_no_module_can_run_what_it_reads",
+            f"{OWN}::test_resource_file_cannot_construct_python_objects",
+        ),
     ),
     Row(
         attack="Requests forged through the address of a user function",

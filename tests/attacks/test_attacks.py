@@ -11,6 +11,7 @@ from random import Random
 
 import pytest
 
+from crdtmesh.controller.render import Rejected, read_documents
 from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.edge.adapters.turn_messages import STATE_MUTATIONS, decode_answer
 from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore
@@ -149,7 +150,7 @@ def test_a_type_url_that_only_ends_alike_is_no_state(type_url: str) -> None:
     assert isinstance(did, InvalidOperation)
 
 
-def test_protobuf_and_json_become_each_other_in_three_places_only() -> None:
+def test_protobuf_and_json_become_each_other_in_known_places_only() -> None:
     users = {(path.name, name.rpartition(".")[2]) for path, name in _imports() if "json_format." in name}
 
     # What the command line and the page show of an answer; calls by the user's own files; and an argument that a
@@ -157,12 +158,17 @@ def test_protobuf_and_json_become_each_other_in_three_places_only() -> None:
     printed = {("json_values.py", "MessageToDict"), ("json_values.py", "SerializeToJsonError")}
     called = {("transcoding.py", name) for name in ("Error", "MessageToDict", "ParseDict")}
     taken = {("checks.py", name) for name in ("Error", "ParseDict")}
-    assert printed | called | taken == users
+    # Views: a request is converted in the query process, and the node converts only the state that a host returned.
+    viewed = {("schema.py", name) for name in ("Error", "MessageToDict", "ParseDict")}
+    assert printed | called | taken | viewed == users
 
 
 def test_no_module_can_run_what_it_reads() -> None:
     banned = {"pickle", "marshal", "shelve", "dill", "cloudpickle", "jsonpickle", "yaml", "copyreg"}
-    assert [] == [(path, name) for path, name in _imports() if name.partition(".")[0] in banned]
+    # `controller render` reads Kubernetes resources with the safe loader; the next test checks that.
+    assert [("render.py", "yaml")] == [
+        (path.name, name) for path, name in _imports() if name.partition(".")[0] in banned
+    ]
     calls = [
         (path, node.func.id)
         for path in _sources()
@@ -172,6 +178,11 @@ def test_no_module_can_run_what_it_reads() -> None:
         and node.func.id in {"eval", "exec", "compile"}
     ]
     assert [] == calls
+
+
+def test_resource_file_cannot_construct_python_objects():
+    with pytest.raises(Rejected, match="could not determine a constructor"):
+        read_documents(b"kind: !!python/object/apply:os.getpid []")
 
 
 def test_names_chosen_without_the_secret_spread_evenly() -> None:

@@ -17,7 +17,7 @@ import psutil
 
 from crdtmesh.common.database_urls import DatabaseUrl
 from crdtmesh.persistence.errors import StoreUnreachable
-from crdtmesh.persistence.sql.connection import connect
+from crdtmesh.persistence.sql.drivers import connect
 from crdtmesh.trial.local_node import free_ports
 
 NOBODY = 65_534

@@ -11,7 +11,7 @@ from crdtmesh.persistence import threaded
 from crdtmesh.persistence.base import LogRecord, StateRecord
 from crdtmesh.persistence.errors import StoreTooNew, StoreUnreachable, StoreUnusable
 from crdtmesh.persistence.sql import store as sql_store
-from crdtmesh.persistence.sql.connection import connect
+from crdtmesh.persistence.sql.drivers import connect
 from tests.stores.stand import NEW_KEY, QUICK, wait_until
 
 

@@ -4,8 +4,7 @@ import contextlib
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, Protocol
 
-from crdtmesh.common.database_urls import DatabaseUrl
-from crdtmesh.persistence.errors import StorageError, StoreUnusable
+from crdtmesh.persistence.errors import StorageError
 
 Part = tuple[Any, int, int, bytes]
 """Key, part number, checksum and data: one row of a SQL table."""
@@ -81,26 +80,6 @@ class Connection(Protocol):
     def close(self) -> None:
         """Closes the connection; never raises."""
         ...
-
-
-def connect(url: DatabaseUrl, password: str) -> Connection:
-    """Connects with the driver of the URL's dialect.
-
-    Raises:
-        StoreUnusable: the driver is not installed.
-        StoreUnreachable: the connection failed.
-    """
-    try:
-        if url.kind == "postgresql":
-            from crdtmesh.persistence.sql.postgresql import PostgresqlConnection as Driver
-        else:
-            from crdtmesh.persistence.sql.mariadb import MariadbConnection as Driver  # type: ignore[assignment]
-    except ImportError as error:
-        raise StoreUnusable(
-            f"{url} needs a driver that is not installed ({error.name or 'libpq'}); "
-            f"run: pip install 'crdtmesh[{url.kind}]'"
-        ) from None
-    return Driver(url, password)
 
 
 @contextlib.contextmanager

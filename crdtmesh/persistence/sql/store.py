@@ -24,7 +24,8 @@ from crdtmesh.persistence.errors import StorageError, StoreFailed, StoreLost, St
 from crdtmesh.persistence.memory import check_format
 from crdtmesh.persistence.row_codec import StorageKeys
 from crdtmesh.persistence.sql import leases
-from crdtmesh.persistence.sql.connection import Connection, Statement, atomically, connect
+from crdtmesh.persistence.sql.connection import Connection, Statement, atomically
+from crdtmesh.persistence.sql.drivers import connect
 from crdtmesh.persistence.sql.leases import LeaseTimes, StoreRow
 from crdtmesh.persistence.sql.tables import StoreRows, parts_of, require_schema
 from crdtmesh.persistence.threaded import ThreadedStore
