@@ -128,7 +128,7 @@ class Replica:
         self._on_maintenance: Final = {**self._exchange.on_maintenance, **self._transfer.on_maintenance}
         kernel.takers[OwnCopy] = self._quorum.own_copy
         kernel.takers[RelayBatch] = self._event_writer.forward
-        kernel.takers[Poll] = self._polls.on_told
+        kernel.takers[Poll] = self._polls.on_result
         self._on_timer: Final[Mapping[Timer, Callable[[Any], None]]] = {
             Timer.LEVEL: self._quorum.on_due,
             Timer.TOKEN: self._tokens.expire,

@@ -76,11 +76,11 @@ def remove_at_the_end_of_the_old_life(patch: Patch) -> None:
 def let_a_new_voter_answer_for_another(patch: Patch) -> None:
     """A poll during which the voter list grew is made again: a new voter may have answered for one that is away."""
 
-    def on_told(self: Polls, poll: Poll, error: str | None) -> None:
+    def on_result(self: Polls, poll: Poll, error: str | None) -> None:
         original(self, poll._replace(voters=self._quorum.voters.of(poll.system)), error)
 
-    original = Polls.on_told
-    patch.setattr(Polls, "on_told", on_told)
+    original = Polls.on_result
+    patch.setattr(Polls, "on_result", on_result)
 
 
 def confirm_what_was_overtaken(patch: Patch) -> None:

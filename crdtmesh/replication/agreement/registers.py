@@ -21,7 +21,7 @@ from crdtmesh.replication.agreement.ballots import BALLOT_BYTES
 
 REGISTER_TYPE: Final = "LWWRegister"
 
-AGREED_URL: Final = "crdtmesh/value"
+LINEARIZABLE_URL: Final = "crdtmesh/value"
 """Type URL of a linearizable register. Its bytes are a version (`VERSION_BYTES`) and a canonically encoded value."""
 
 VERSION_BYTES: Final = 8
@@ -59,7 +59,7 @@ def plain(stored: Any) -> PlainValue:
     tags.
     """
     match stored:
-        case [str(type_url), bytes(data), Mapping()] if type_url == AGREED_URL:
+        case [str(type_url), bytes(data), Mapping()] if type_url == LINEARIZABLE_URL:
             try:
                 return values.decode(data[VERSION_BYTES:])
             except CodecError:
@@ -99,7 +99,7 @@ def unheard(store: RegisterStore) -> Cell | None:
         return None
     winner, *others = by_rank(store)
     match decoded(winner):
-        case [str(type_url), bytes(), Mapping()] if type_url == AGREED_URL:
+        case [str(type_url), bytes(), Mapping()] if type_url == LINEARIZABLE_URL:
             return next((cell for cell in others if not _is_state(decoded(cell))), None)
     return None
 

@@ -13,8 +13,8 @@ from typing import Any, Final
 
 from crdtmesh.persistence.base import FORMAT_FIRST, Record, RequireFormat
 from crdtmesh.replication.agreement.registers import (
-    AGREED_URL,
     EVENTS_TAG,
+    LINEARIZABLE_URL,
     PINS_TAG,
     PLACES_TAG,
     REGISTER_TYPE,
@@ -40,7 +40,7 @@ STATE_TAGS: Final[Mapping[str, int]] = {
 """Formats by the name of a tag in an opaque state."""
 
 STATE_URLS: Final[Mapping[str, int]] = {
-    AGREED_URL: 3,
+    LINEARIZABLE_URL: 3,
 }
 """Formats by the type URL of an opaque state."""
 

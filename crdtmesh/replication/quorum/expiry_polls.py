@@ -133,7 +133,7 @@ class Polls:
         for held in self._held.values():
             self._want_tick(held)
 
-    def on_told(self, poll: Poll, error: str | None) -> None:
+    def on_result(self, poll: Poll, error: str | None) -> None:
         """Handles the end of a poll. `error` is None if as many voters responded as the system had when it began."""
         held = self._held[poll.system, poll.shard]
         held.is_polled = False

@@ -204,7 +204,7 @@ class Quorum:
 
     # --- peer messages; `follow` is called first. Other kinds go directly to `coordinator` and `recovery`.
 
-    def on_question(self, source: str, request: quorum_wire.Request, system: System, _: wire.Frame) -> None:
+    def on_request(self, source: str, request: quorum_wire.Request, system: System, _: wire.Frame) -> None:
         """Handles a peer's request to confirm events or to read an entry."""
         shard = self._shard_of(request, system)
         if not self._voter.ask(source, shard, request, is_known=system.name in self._kernel.systems):

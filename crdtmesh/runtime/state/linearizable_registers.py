@@ -3,7 +3,7 @@
 The first `compare_and_set` or `swap` makes a register linearizable, and all later changes of the entry need a ballot. A
 removal is a stamped write of None, so that an older write that arrives late cannot resurrect the value.
 
-    register    [AGREED_URL, version and canonical bytes of the value, tags with stamps and operation ids]
+    register    [LINEARIZABLE_URL, version and canonical bytes of the value, tags with stamps and operation ids]
 
 A *version* combines the counter of the write's ballot with the write's number under that ballot. It increases with
 every write, regardless of clocks. It also increases across a removal or expiry that leaves nothing stored, because
@@ -17,7 +17,7 @@ from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.registers.register_lww import RegisterStore
 from crdtmesh.replication.agreement.ballots import Ballot
-from crdtmesh.replication.agreement.registers import AGREED_URL, VERSION_BYTES, current_state, plain
+from crdtmesh.replication.agreement.registers import LINEARIZABLE_URL, VERSION_BYTES, current_state, plain
 from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.opaque_state import OpaqueState
@@ -46,14 +46,14 @@ def state_of(value: PlainValue, version: int) -> OpaqueState:
     """
     if opaque.is_state(value):
         return opaque.from_plain(value)
-    return OpaqueState(AGREED_URL, version.to_bytes(VERSION_BYTES, "big") + values.encode(value))
+    return OpaqueState(LINEARIZABLE_URL, version.to_bytes(VERSION_BYTES, "big") + values.encode(value))
 
 
 def found_in(kept: Any) -> RegisterValue:
     """Decodes the stored form of a register into its plain value and version."""
     value = plain(kept)
     return RegisterValue(
-        value, 0 if kept is value or kept[0] != AGREED_URL else int.from_bytes(kept[1][:VERSION_BYTES], "big")
+        value, 0 if kept is value or kept[0] != LINEARIZABLE_URL else int.from_bytes(kept[1][:VERSION_BYTES], "big")
     )
 
 
@@ -75,7 +75,7 @@ def is_nothing(kept: Any) -> bool:
     """Whether a register's stored value is absent or a removal marker."""
     match kept:
         case [str(type_url), bytes(data), Mapping()]:
-            return type_url == AGREED_URL and data[VERSION_BYTES:] == _NOTHING
+            return type_url == LINEARIZABLE_URL and data[VERSION_BYTES:] == _NOTHING
     return kept is None
 
 
@@ -92,7 +92,7 @@ def ballot_in(store: RegisterStore) -> Ballot:
     kept = current_state(store)
     ballot = opaque.lineage_of(kept).ballot
     match kept:
-        case [str(type_url), bytes(data), Mapping()] if type_url == AGREED_URL:
+        case [str(type_url), bytes(data), Mapping()] if type_url == LINEARIZABLE_URL:
             version = int.from_bytes(data[:VERSION_BYTES], "big")
             return max(ballot, ballot._replace(counter=version >> NUMBER_BITS))
     return ballot
