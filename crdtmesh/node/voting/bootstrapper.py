@@ -29,7 +29,7 @@ from crdtmesh.replication.quorum.bootstrap_status import INVITED, SEVERAL, Boots
 
 _LOG: Final = logging.getLogger(__name__)
 
-# Search time with discovery, which queries at once and again after a second. Peers respond within a few 100 ms.
+# Search time with discovery, which queries at once and again after a second. Peers respond within about 100 ms.
 DISCOVERY_WAIT_S: Final = 1.25
 
 # Search time with a join list. It is longer because the listed nodes may be distant or busy.

@@ -19,7 +19,7 @@ Counting. Responses are counted against the current voter list, once for each vo
 authenticates. This node is included if it counts toward quorum and has the events on disk. If the list changes, all
 requests are sent again, because responses under two different lists do not form a majority.
 
-Reads and writes share this module because a read ends in a batch, exactly as a write does.
+The module is long because reads and writes share their rules: a read ends in a batch, exactly as a write does.
 """
 
 from collections.abc import Hashable
