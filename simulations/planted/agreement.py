@@ -32,7 +32,7 @@ def forget_promises_in_a_crash(patch: Patch) -> None:
     """Rule `persist`: a promise is on disk before it is answered."""
 
     def promise(self: Promises, key: Any, ballot: Any, **_: Any) -> Any:
-        return original(self, key, ballot, is_kept=False)
+        return original(self, key, ballot, is_stored=False)
 
     original = Promises.promise
     patch.setattr(Promises, "promise", promise)

@@ -106,7 +106,7 @@ def count_versions_from_what_is_left(patch: Patch) -> None:
 
 def promise_an_equal_counter(patch: Patch) -> None:
     """A voter promises a greater counter only: two nodes that outbid the same ballot would give the same token."""
-    patch.setattr(Ballot, "outbids", lambda self, other: self > other)
+    patch.setattr(Ballot, "preempts", lambda self, other: self > other)
     patch.setattr(promises, "_STEPS", 1)  # so that ballots are close to each other
 
 

@@ -30,7 +30,7 @@ class Ballot(NamedTuple):
     counter: int
     replica_id: bytes
 
-    def outbids(self, other: "Ballot") -> bool:
+    def preempts(self, other: "Ballot") -> bool:
         """Returns whether a voter that has promised `other` may promise this ballot.
 
         The counter must be strictly greater, because versions, and thus the fencing tokens of locks, derive from it.

@@ -78,7 +78,7 @@ class Promises:
 
     def begin_above(self, bound_ms: int) -> None:
         """Refuses new ballots up to the previous run's clock bound, as that run's promises may not have been stored."""
-        self._set(_ANY, max(self._least, Ballot(bound_ms, NO_BALLOT.replica_id)), is_kept=False)
+        self._set(_ANY, max(self._least, Ballot(bound_ms, NO_BALLOT.replica_id)), is_stored=False)
 
     def of(self, key: EntryKey) -> Ballot:
         """Returns the ballot promised for an entry. This voter confirms no write under a lower ballot."""
@@ -95,20 +95,20 @@ class Promises:
         self._last = highest + 1 + step
         return Ballot(self._last, replica_id)
 
-    def promise(self, key: EntryKey, ballot: Ballot, *, is_kept: bool = True) -> Ballot:
+    def promise(self, key: EntryKey, ballot: Ballot, *, is_stored: bool = True) -> Ballot:
         """Promises a ballot if it is higher than the current promise. Returns it, or the ballot that prevents this.
 
         Args:
-            is_kept: whether the promise is also written to disk.
+            is_stored: whether the promise is also written to disk.
         """
         name = _hash(key)
         promised = self._by_key.get(name, self._floor)
         if promised == ballot:
             return ballot
         promised = max(promised, self._least)
-        if not ballot.outbids(promised):
+        if not ballot.preempts(promised):
             return promised
-        self._set(name, ballot, is_kept=is_kept)
+        self._set(name, ballot, is_stored=is_stored)
         return ballot
 
     @property
@@ -121,7 +121,7 @@ class Promises:
         The first item is the floor, with an empty hash.
         """
         for name in list(self._unstored):
-            self._set(name, self._by_key[name], is_kept=True)
+            self._set(name, self._by_key[name], is_stored=True)
         return [(b"", self._floor), *self._by_key.items()]
 
     def inherit(self, promises: Iterable[tuple[bytes, Ballot]]) -> None:
@@ -133,13 +133,13 @@ class Promises:
                     for lower in [name for name, own in self._by_key.items() if own < ballot]:
                         self._drop(lower)  # the other voter may have merged a higher promise into its floor
             elif ballot > self._by_key.get(name, self._floor):
-                self._set(name, ballot, is_kept=True)
+                self._set(name, ballot, is_stored=True)
 
-    def _set(self, name: bytes, ballot: Ballot, *, is_kept: bool) -> None:
+    def _set(self, name: bytes, ballot: Ballot, *, is_stored: bool) -> None:
         # Reinsert at the end, so that the dict stays ordered from oldest to newest.
         self._by_key.pop(name, None)
         self._by_key[name] = ballot
-        if is_kept:
+        if is_stored:
             self._unstored.pop(name, None)
             self._keep(StateRecord(PROMISE_KIND + name, ballot.encode()))
         else:

@@ -32,7 +32,7 @@ class BallotSelection:
     def first(self, key: EntryKey, ballot: Ballot, above: Ballot) -> Ballot:
         """Returns `ballot` if no known ballot has preempted it, otherwise a new ballot, and promises it locally."""
         highest = max(above, self._promises.of(key))
-        if ballot == NO_BALLOT or not (ballot == highest or ballot.outbids(highest)):
+        if ballot == NO_BALLOT or not (ballot == highest or ballot.preempts(highest)):
             ballot = self._next(key, above)
         self._promise(key, ballot)
         return ballot
@@ -64,4 +64,4 @@ class BallotSelection:
     def _promise(self, key: EntryKey, ballot: Ballot) -> None:
         is_alone = self._voters.of(key.system) <= {self._kernel.node}
         is_bounded = ballot.counter < self._kernel.systems.clock.bound_ms
-        self._promises.promise(key, ballot, is_kept=not (is_alone and is_bounded))
+        self._promises.promise(key, ballot, is_stored=not (is_alone and is_bounded))

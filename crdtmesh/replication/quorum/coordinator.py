@@ -220,7 +220,7 @@ class Coordinator:
         if not read.key.type_name:
             self.behind_ms[peer] = self._kernel.wall_ms - refused.ballot.counter
             return
-        if read.ballot.outbids(refused.ballot) if read.ballot else not read.has_no_ballot:
+        if read.ballot.preempts(refused.ballot) if read.ballot else not read.has_no_ballot:
             return
         # Promises of the refused ballot do not apply to the next ballot, so the retry is a new request.
         del self._reads[read.number]
