@@ -1,9 +1,11 @@
-"""Departures from the voter lists: a node hands over its state, then it is taken off.
+"""Removal of nodes from the voter lists. A departing node first hands its state over to a peer.
 
-`leave` takes off a node that goes for good, `depart` one whose data goes with it, and `remove_member` one that is gone.
+- `leave` removes this node when it leaves permanently.
+- `depart` removes this node when it stops and its data will be lost.
+- `remove_member` removes another node that is already gone.
 
-A rolling update of containers brings nodes of new names. Without a departure the old names go on counting: after two of
-three nodes were replaced, three of five voters are gone, and calls that need a majority get no answer any more.
+A rolling update of containers creates nodes with new names. Without a departure, the old names would stay voters. If
+two of three nodes are replaced, two of five voters are gone, and after the third replacement no majority is left.
 """
 
 from __future__ import annotations
@@ -35,12 +37,13 @@ Linked = Callable[[], Collection[str]]
 _LOG: Final = logging.getLogger(__name__)
 
 DEPARTURE_TIMEOUT_S: Final = 5.0
-# A peer that lacks events gets them by the next repair, within a second.
+# Polling interval during a handover. The next repair brings a peer its missing events within a second.
 REPAIR_PERIOD_S: Final = 0.1
 
-# A node that joins takes over one shard after the other, and counts each when it is whole.
+# How long an unlinked peer that lacks many events may show no progress. A joining node receives one shard at a time,
+# and counts a shard's events only when the shard is complete.
 SHARD_TIMEOUT_S: Final = 20.0
-# So many events may be on their way between nodes that are written to all the time: no reason to wait for long.
+# Under constant writes, this many events may be in flight between nodes, so such a lag is no reason for a long wait.
 EVENTS_IN_FLIGHT_MAX: Final = 1_000
 
 # How long a handover over a live link may show no progress. Progress is counted in whole events, and a single event
@@ -49,16 +52,17 @@ LINKED_STALL_S_MAX: Final = 60.0
 # How long a linked peer has for its first response. Requests travel by UDP, and each attempt takes up to a second.
 LINKED_RESPONSE_TIMEOUT_S: Final = 5.0
 
-# A wait that takes longer is for a peer that has no link, or for a majority that is not there.
+# Timeout of the other waits. If a wait takes longer, the peer has no link or no majority is available.
 RESPONSE_TIMEOUT_S: Final = 2.0
 SPREAD_TIMEOUT_NS: Final = 2_000_000_000
 
 
 async def spread(engine: Engine) -> None:
-    """Has a majority hold all writes that one has confirmed, before the voter list gets shorter; ends after a while.
+    """Copies all majority-confirmed writes to a majority before the voter list shrinks. Gives up after a timeout.
 
-    Three of five have a write, and two of them leave, one after the other. The two that never had it are a majority of
-    the three that stay.
+    A majority read repairs the voters that it reads from. Without it, a confirmed write could be lost: three of five
+    voters have a write, and two of those three leave in turn. The two voters that never had the write are then a
+    majority of the remaining three.
     """
     reads = [
         engine.requests.read_range_at(system, "", MAJORITY, timeout_ns=SPREAD_TIMEOUT_NS)
@@ -68,19 +72,19 @@ async def spread(engine: Engine) -> None:
 
 
 async def _await_voter_status(voters: Voters, peers: Collection[str]) -> None:
-    """Waits until this node knows which of its peers vote; gives up after a while.
+    """Waits until this node knows which of its peers are voters, or until a timeout.
 
-    A node counts while it is alone. If it stops as soon as others have found it, it would take itself for the last
-    voter, and stay on their lists.
+    A node is a voter while it is alone. If it stopped right after others had found it, it would assume that it is the
+    last voter, and would stay on their lists.
     """
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(RESPONSE_TIMEOUT_S):
-            while voters.undeclared(peers):  # noqa: ASYNC110 - a repair tells nobody
+            while voters.undeclared(peers):  # noqa: ASYNC110  # a repair emits no event to wait for
                 await asyncio.sleep(REPAIR_PERIOD_S)
 
 
 def heirs(voters: Voters, peers: Collection[str]) -> Collection[str]:
-    """The peers that vote, if any, else all: voters stay, while other pods may be about to be scaled away, too."""
+    """Returns the peers that are voters, or all peers if none is. Non-voters may be about to be scaled down too."""
     known = voters.of(MESH_SYSTEM)
     return [peer for peer in peers if peer in known] or peers
 
@@ -88,9 +92,9 @@ def heirs(voters: Voters, peers: Collection[str]) -> Collection[str]:
 async def leave(
     removals: Removals, peers: Collection[str], *, lacking: Lacking | None = None, linked: Linked = tuple
 ) -> None:
-    """Takes this node off the lists for good. Where no majority answers it goes on counting, and the log says so.
+    """Removes this node from the voter lists permanently. If no majority responds, it stays a voter and logs that.
 
-    Its machine may be given back as soon as it has stopped, so `handed_over` comes first, if `lacking` is given.
+    Its machine may be released as soon as it has stopped, so it first waits for `handed_over` if `lacking` is given.
     """
     voters = removals.voters
     if lacking is not None:
@@ -140,10 +144,11 @@ async def handed_over(lacking: Lacking, peers: Collection[str], *, linked: Linke
 
 
 async def depart(removals: Removals, peers: Collection[str], *, lacking: Lacking | None = None) -> bool:
-    """Takes this node, which is drained, off the lists if a voter that stays has all its events; whether one has.
+    """Removes this drained node from the voter lists if a remaining voter has all its events. Returns True if it did.
 
-    A node that is drained answers no questions. So of several that stop at once each one relies on a later one, and the
-    last one stays on the lists: they are never empty, which would let every node that starts count alone.
+    A drained node answers no requests. If several nodes stop at once, each therefore relies on a node that stops later,
+    and the last node stays on the lists. The lists thus never become empty, which would let every starting node form a
+    majority on its own.
     """
     engine, voters, key = removals.engine, removals.voters, voters_key(MESH_SYSTEM)
     if lacking is not None:
@@ -152,7 +157,8 @@ async def depart(removals: Removals, peers: Collection[str], *, lacking: Lacking
     staying = [peer for peer in peers if peer in voters.of(MESH_SYSTEM)]
     try:
         async with asyncio.timeout(DEPARTURE_TIMEOUT_S):
-            while staying and not set(staying) - engine.replica.lagging:  # noqa: ASYNC110 - a repair tells nobody
+            # A repair emits no event to wait for.
+            while staying and not set(staying) - engine.replica.lagging:  # noqa: ASYNC110
                 await asyncio.sleep(REPAIR_PERIOD_S)
             found = await first_answer(engine, [peer for peer in staying if peer not in engine.replica.lagging], key)
             if found is None:
@@ -160,7 +166,7 @@ async def depart(removals: Removals, peers: Collection[str], *, lacking: Lacking
             voters.leave()
             systems = await removals.remove(voters.node)
             await engine.committed()
-            # Events that were sent before the question are there when the answer comes.
+            # The peer has received all events sent before this request by the time it responds.
             await first_answer(engine, [found[0]], key)
     except (CommitLost, LevelUnreached, TimeoutError):
         logs.event(_LOG, logging.WARNING, "voters.not_departed", staying=len(staying))
@@ -170,7 +176,7 @@ async def depart(removals: Removals, peers: Collection[str], *, lacking: Lacking
 
 
 async def remove_member(removals: Removals, membership: Membership, name: str, *, is_forced: bool) -> list[str]:
-    """Takes a node that is gone off the voter lists, and has all members forget it; see `ClusterView.remove_member`."""
+    """Removes a departed node from the voter lists and from gossip membership; see `ClusterView.remove_member`."""
     if not is_forced and membership.is_present(name):
         raise MemberAlive(f"{name!r:.64} is alive: stop it first, or run crdtmesh leave there")
     engine = removals.engine
@@ -181,7 +187,7 @@ async def remove_member(removals: Removals, membership: Membership, name: str, *
         majority = views.majority_view(engine.replica, views.reached(engine, removals.voters.node))
         raise MajorityMissing(views.removal_refused(name, majority, removals.awaited_for(name))) from None
     membership.remove(name)
-    if not membership.is_present(name):  # nor is an upgrade of its version waited for
+    if not membership.is_present(name):  # clear its announcement, so that no feature waits for its upgrade
         with contextlib.suppress(ReplicationError):
             engine.replica.update(entry_key(name), [Operation("clear")], ticket=None, wall_ms=wall_clock_ms())
     await engine.committed()

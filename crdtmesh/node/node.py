@@ -1,9 +1,11 @@
-"""A running node: the only place that wires cores, disk, links, membership and endpoint together.
+"""A running node: the only place that wires cores, disk, links, membership and endpoints together.
 
-Start: the data directory first (it refuses before anything is touched), then the state, the links, the endpoint, and
-last membership, which makes the node known. Stop runs the other way: no new calls, those in flight end, the leave is
-announced, then everything closes and the disk is synced. The module is long because each part of a node is made
-here, in the order of the start.
+The start opens the store first, so that an unusable store is rejected before anything else is touched. It then loads
+the state, starts the links and the gRPC endpoint, joins the gossip membership, which makes the node known to others,
+and starts the HTTP endpoint.
+
+The stop runs in reverse: new calls are rejected, calls in flight finish, the leave is announced, and then everything is
+closed and the disk is synced.
 """
 
 from __future__ import annotations
@@ -87,14 +89,14 @@ class Node:
     """One node of the mesh. Belongs to one event loop.
 
     Args:
-        config: settings, checked.
-        awaits_host: a host with actors is about to connect: calls of unknown actors wait for it.
-        cuts: of a trial node: the peers whose cables are pulled.
+        config: the validated settings.
+        awaits_host: a host is about to connect, so calls to unknown actors wait for it.
+        cuts: the injected partitions of a trial node.
 
     Attributes:
-        start_id: 16 random bytes, fresh for each run.
-        metrics: of this node; from the start of its HTTP endpoint on.
-        failure: why the node asked to be stopped by itself; None where its operator asked.
+        start_id: 16 random bytes, new for each run.
+        metrics: the node's metrics; set when its HTTP endpoint starts.
+        failure: the error that made the node stop, or made its stop lose writes; None for a clean stop.
     """
 
     def __init__(
@@ -109,7 +111,7 @@ class Node:
         self._started_s = time.monotonic()
         self._noted = ActiveWarnings()
         self._phase = Phase.STARTING
-        # Done with this node when it has joined, and serves: nobody asks it before all of its parts are there.
+        # Resolves to this node once it has joined and is serving, so that no request sees a half-built node.
         self._whole: asyncio.Future[ClusterView] = asyncio.get_running_loop().create_future()
         self._actors = OwnActors(config, on_refused=self._host_refused)
         self._leaving = asyncio.Lock()
@@ -118,7 +120,7 @@ class Node:
         self._stalls = StallWatch()
         self._closing = contextlib.AsyncExitStack()
 
-    # --- life
+    # --- lifecycle
 
     async def start(self) -> None:
         """Starts everything; on failure closes the parts that were opened.
@@ -134,7 +136,7 @@ class Node:
             raise
 
     async def stopped(self) -> None:
-        """Waits until the node is asked to stop. Its starter has printed by now that it is ready."""
+        """Waits until the node is asked to stop. The caller must already have printed that the node is ready."""
         self._actors.announced()
         await self._stop_requested.wait()
 
@@ -216,7 +218,7 @@ class Node:
 
     @property
     def is_ready(self) -> bool:
-        """Whether calls are welcome."""
+        """Whether the node is ready for calls."""
         return self._state() == "ready"
 
     @property
@@ -231,7 +233,7 @@ class Node:
         return self._membership.members({link.peer: link.heard_ns for link in self._links.links()})
 
     async def status(self, *, digests: bool) -> StatusResponse:
-        """Health, peers and lags."""
+        """Returns the node's health, peers, lags and warnings."""
         engine = self._engine
         counters = engine.counters
         majority = views.majority_view(engine.replica, views.reached(engine, self.name))
@@ -277,13 +279,13 @@ class Node:
         )
 
     async def remove_member(self, name: str, *, is_forced: bool = False) -> list[str]:
-        """Takes a node that is gone off the voter lists; see `ClusterView.remove_member`."""
+        """Removes a departed node from the voter lists; see `ClusterView.remove_member`."""
         systems = await remove_member(self._removals, self._membership, name, is_forced=is_forced)
         self._bootstrapper.go_on_without(name)
         return systems
 
     async def explain(self, key: EntryKey, peer: str) -> tuple[Explanation, Explanation | None]:
-        """The explanations of an entry by this node and, if one is named, by a peer; see `ClusterView.explain`."""
+        """Returns this node's explanation of an entry, and that of `peer` if given; see `ClusterView.explain`."""
         return await views.explained(self._engine, key, peer, system=self.config.system)
 
     async def changes(self, key: EntryKey, count: int) -> ChangesView:
@@ -291,7 +293,7 @@ class Node:
         return await changes_of(self._engine, key, count, system=self.config.system)
 
     async def leave(self) -> None:
-        """Announces the leave, then asks the owner to stop the node."""
+        """Drains, hands the state over, leaves the voters and the membership, and asks the owner to stop the node."""
         async with self._leaving:
             await self.drain()
             self._step(phases.DEPARTED)
@@ -366,7 +368,8 @@ class Node:
         self._whole.set_result(self)
         self._engine.wake()
         own_rights.started()
-        self._closing.push_async_callback(self._actors.stop)  # before the endpoint that they answer to
+        # Stop the actors before the endpoint that they reply through.
+        self._closing.push_async_callback(self._actors.stop)
         self._actors.release(self._engine)
         await self._actors.arrive(self._engine, is_stopping=self._stop_requested.is_set)
         await self._bootstrapper.wait_for_state(is_stopping=self._stop_requested.is_set)
@@ -392,7 +395,7 @@ class Node:
             # In a thread: closing waits for the last commit, which reports back to this loop.
             await asyncio.to_thread(storage.close)
             error = storage.store.failure
-            if error and not (self._phase.is_read_only or self.failure):  # no call was left that could have been told
+            if error and not (self._phase.is_read_only or self.failure):  # no call was left to report it to
                 logs.event(_LOG, logging.ERROR, "storage.failed", reason=str(error))
                 self.failure = _LAST_WRITE_REFUSED.format(error)
 
@@ -553,7 +556,7 @@ class Node:
         self._noted.note(Condition.READ_ONLY, reason=reason)
         if is_open:
             self._membership.went_read_only()
-        if self._stop_requested.is_set() and not self.failure:  # nobody will see the warning any more
+        if self._stop_requested.is_set() and not self.failure:  # the node is stopping, so the warning would go unseen
             self.failure = _LAST_WRITE_REFUSED.format(reason)
 
     def _engine_failed(self) -> None:
@@ -584,7 +587,7 @@ class Node:
         return "starting" if self._actors.are_awaited or self._bootstrapper.awaits_state else "ready"
 
     def _counters(self) -> dict[str, int]:
-        """Counts since the start, under the names that status shows."""
+        """Returns the counters since the start, under the names that `status` shows."""
         own = (self._membership.counters(), self._links.counters.named(), self._security.counters())
         return views.named_counters(self._engine, self._stalls, self._memory, *own)
 

@@ -27,9 +27,9 @@ from crdtmesh.runtime.durable.messages.limits import COUNT_MAX
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import MajorityStatus, PeerStatus, SystemStatus
 
 EXPLAIN_TIMEOUT_NS: Final = 5_000_000_000
-"""A peer that has a link answers within a round trip and a commit."""
+"""A linked peer responds within a round trip and a commit."""
 
-# Of the limit: status has to tell of it while it can still be asked.
+# Share of the file descriptor limit at which `status` warns. At the limit itself, it could no longer be called.
 DESCRIPTORS_SHARE_MAX: Final = 0.9
 
 _HOUR_MS: Final = 3_600_000
@@ -42,23 +42,23 @@ class Listening(Protocol):
 
     @property
     def gossip_address(self) -> str:
-        """host:port, as the others."""
+        """host:port of the gossip port."""
 
     @property
     def link_address(self) -> str:
-        """Of the peer links."""
+        """host:port of the peer links."""
 
     @property
     def grpc_address(self) -> str:
-        """Of the gRPC endpoint."""
+        """host:port of the gRPC endpoint."""
 
     @property
     def http_address(self) -> str:
-        """Of the HTTP endpoint."""
+        """host:port of the HTTP endpoint."""
 
 
 def listeners(node: Listening, joining: Sequence[str]) -> list[str]:
-    """The addresses on which a node listens; `joining` are those for new machines."""
+    """Returns the addresses on which a node listens. `joining` holds the address of its invitation port, if any."""
     return [
         f"gossip {node.gossip_address}",
         *joining,
@@ -77,7 +77,7 @@ def own_ports(node: Listening) -> frozenset[int]:
 
 
 def peer_views(replica: Replica, manager: LinkManager, membership: Membership) -> list[PeerStatus]:
-    """The other nodes: those of the membership, and those with a link."""
+    """Returns the status of each other node that is a member or has a link."""
     links = {link.peer: link for link in manager.links()}
     return [
         PeerStatus(
@@ -91,12 +91,12 @@ def peer_views(replica: Replica, manager: LinkManager, membership: Membership) -
 
 
 def reached(engine: Engine, node: str) -> set[str]:
-    """The voters that can confirm writes to this node, itself included: those with a link, regardless of gossip."""
+    """Returns the voters that can confirm writes: this node and those with a link, regardless of their gossip state."""
     return {name for name in engine.replica.voter_list().voters if name == node or engine.runtime.reaches(name)}
 
 
 def majority_view(replica: Replica, present: Collection[str]) -> MajorityStatus:
-    """The voters and how many may be away; `present` are those that answer, see `reached`."""
+    """Returns the voters and how many of them may fail. `present` is the result of `reached`."""
     listed = replica.voter_list()
     return MajorityStatus(
         list=f"{listed.configuration_id:08x}" if listed.voters else "",
@@ -107,7 +107,7 @@ def majority_view(replica: Replica, present: Collection[str]) -> MajorityStatus:
 
 
 def removal_refused(name: str, majority: MajorityStatus, older: Sequence[str]) -> str:
-    """Why a node is not taken off the voter list, and a remedy; `older` are the voters that have to be upgraded."""
+    """Explains why a node was not removed from the voter list. `older` are the voters that must be upgraded first."""
     if older:
         return (
             f"{name!r:.64} stays on the voter list until all other voters run this version: "
@@ -123,12 +123,12 @@ def removal_refused(name: str, majority: MajorityStatus, older: Sequence[str]) -
 
 
 def voter_gauges(replica: Replica, present: Collection[str], unable: Collection[str] = ()) -> VoterGauges:
-    """The voters as numbers; `unable` are those of the present members that can't confirm writes now."""
+    """Returns the voter metrics. `unable` are the present members that can't confirm writes at the moment."""
     listed = replica.voter_list()
     missing = sum(name not in present for name in listed.voters)
     able = sum(name in present and name not in unable for name in listed.voters)
     if not listed.voters and not listed.awaited:
-        able = 1  # a node that is alone counts from its first entry on
+        able = 1  # a lone node becomes a voter with its first entry
     return VoterGauges(len(listed.voters), missing, able - listed.majority, listed.configuration_id)
 
 
@@ -142,19 +142,19 @@ def warnings_of(
     bootstrapper: Bootstrapper,
     announcer: Announcer,
 ) -> Iterator[str]:
-    """The warnings that are looked up for each status; the announcer knows the nodes that have to be upgraded."""
+    """Yields the warnings that are evaluated on each `status` request."""
     used, most = descriptors()
     if used >= DESCRIPTORS_SHARE_MAX * most:
         yield Condition.DESCRIPTORS_USED.says(used=used, most=most)
     yield from engine.replica.audit_warnings()
     for actor, _, messages, since_ms, _ in engine.runtime.backlogs():
         hours = (wall_clock_ms() - since_ms) // _HOUR_MS
-        if hours or messages > COUNT_MAX // 2:  # longer than a restart takes, or soon too many
+        if hours or messages > COUNT_MAX // 2:  # longer than a restart takes, or approaching the limit
             yield Condition.LISTENER_AWAY.says(actor=str(actor), messages=messages, hours=hours)
     yield from security.warnings()
     yield from membership.warnings(voters.everyone(), linked={link.peer for link in manager.links()})
     for name, trouble in manager.troubles().items():
-        if not membership.is_suspect(name):  # it does not answer gossip either: no port of its own is to blame
+        if not membership.is_suspect(name):  # if it fails gossip too, its link port is not the cause
             yield Condition.NO_LINK.says(name=name, trouble=trouble)
     told: set[str] = set()
     for condition, older in (
@@ -174,7 +174,7 @@ def warnings_of(
 def named_counters(
     engine: Engine, stalls: StallWatch, memory: MemoryWatch, *others: Mapping[str, int]
 ) -> dict[str, int]:
-    """Counts since the start, under the names that status shows."""
+    """Returns the counters since the start, under the names that `status` shows."""
     found = {
         **engine.counters.named(),
         "loop.stalls": stalls.count,
@@ -189,7 +189,7 @@ def named_counters(
 
 
 async def system_views(replica: Replica, *, digests: bool) -> list[SystemStatus]:
-    """The actor systems that this node holds; digests cost O(entries), and let others have their turns."""
+    """Returns the status of each system. Digests cost O(entries), so computing them yields to the event loop."""
     return [
         SystemStatus(
             system=shard.system,
@@ -204,13 +204,13 @@ async def system_views(replica: Replica, *, digests: bool) -> list[SystemStatus]
 
 async def _digest(replica: Replica, system: str) -> str:
     digest = b""
-    for digest in replica.digesting(system):  # noqa: B007 - the last one is the digest
+    for digest in replica.digesting(system):  # noqa: B007  # the last value is the digest
         await asyncio.sleep(0)
     return digest.hex()
 
 
 def named_entry(replica: Replica, key: EntryKey, *, system: str) -> EntryKey:
-    """The entry of a key whose type or system may have been left out; without a system it is of the given one.
+    """Completes a key whose type or system was omitted. `system` is the default system.
 
     Raises:
         TypeUnclear: the key has no type, and there is not exactly one entry under it.
@@ -225,7 +225,7 @@ def named_entry(replica: Replica, key: EntryKey, *, system: str) -> EntryKey:
 
 
 async def explained(engine: Engine, key: EntryKey, peer: str, *, system: str) -> tuple[Explanation, Explanation | None]:
-    """See `ClusterView.explain`; a key without a system is of the given one."""
+    """Explains an entry; see `ClusterView.explain`. `system` is the default for a key without one."""
     named = named_entry(engine.replica, key, system=system)
     explanation = await engine.requests.explained(named)
     await engine.committed()

@@ -1,9 +1,10 @@
-"""Rewriting of Yjs documents by their owner, the node on which the hash that places actors puts them.
+"""Compaction of Yjs documents. Each document has one owner, chosen by the hash that also places actors.
 
-Writers merge their own updates. The rest, updates of nodes that are gone and contents that others have deleted, is
-written anew some seconds after a change, in steps that each take a bounded part of the document. The owner is chosen
-among the voters that can be reached: a node that is away for weeks does not hold the rewriting up, and gets the
-rewritten document when it comes back. Two owners at once, on both sides of a cut, do no harm.
+Writers merge their own updates. The owner rewrites the rest: updates of nodes that are gone, and content that others
+have deleted. It starts some seconds after a change, and each step handles a bounded part of the document.
+
+The owner is chosen among the reachable voters. A node that is away for weeks therefore does not delay compaction, and
+gets the compacted document when it returns. Two owners on both sides of a partition are harmless.
 """
 
 from __future__ import annotations
@@ -25,20 +26,20 @@ from crdtmesh.runtime.address import address_of
 from crdtmesh.runtime.registry.placement import owner
 
 DELAY_S: Final = 10.0
-"""From a change to the first look, and from one look to the next: changes in between are rewritten together."""
+"""Delay from a change to the first check, and between checks. Changes within this time are compacted together."""
 
 STEP_S: Final = 0.5
-"""Between two steps in a document that takes several, each of up to 0.2 s in a thread."""
+"""Pause between the steps for a large document. Each step takes up to 0.2 s in a thread."""
 
 _REWRITE: Final = Operation("rewrite")
 
 
 class DocumentCompaction:
-    """Looks after the documents that have changed.
+    """Compacts the changed documents that this node owns.
 
     Args:
-        placement_key: of the cluster.
-        later: has something called after so many seconds.
+        placement_key: the cluster's key for the placement hash.
+        later: schedules a callback after a delay in seconds.
     """
 
     def __init__(
@@ -53,13 +54,13 @@ class DocumentCompaction:
         self._is_closed = False
 
     def changed(self, key: EntryKey) -> None:
-        """An entry has changed."""
+        """Schedules a check if the changed entry is a document and no check is pending."""
         if key.type_name == DOCUMENT_TYPE and key not in self._waiting:
             self._waiting.add(key)
             self._later(DELAY_S, lambda: self._check(key))
 
     def close(self) -> None:
-        """Ends the rewriting."""
+        """Stops compacting."""
         self._is_closed = True
 
     def _check(self, key: EntryKey) -> None:
@@ -84,10 +85,10 @@ class DocumentCompaction:
         key = update.key
         try:
             done = self._engine.replica.apply(update, wall_ms=wall_clock_ms())
-        except SnapshotInUse:  # an action of its actor runs
+        except SnapshotInUse:  # a turn of the document's actor is running
             self._later(STEP_S, lambda: self._check(key))
             return
-        except (CrdtError, ReplicationError):  # the disk has failed; the node says so
+        except (CrdtError, ReplicationError):  # the disk has failed, which the node reports
             self._waiting.discard(key)
             return
         if done.touched:
@@ -104,7 +105,7 @@ class DocumentCompaction:
 
 
 def start(engine: Engine, node: str, placement_key: bytes) -> Callable[[], None]:
-    """Begins to look after documents; returns the function that ends it. The present hook for changes goes on."""
+    """Starts compaction, and returns the function that stops it. The engine's existing change hook is still called."""
     rewriting = DocumentCompaction(engine, node, placement_key, asyncio.get_running_loop().call_later)
     before = engine.hooks.changed
 

@@ -1,8 +1,8 @@
-"""Transfer of bounded-counter rights at shutdown, to a node that runs on.
+"""Transfers a stopping node's bounded-counter rights to a node that keeps running.
 
-Rights belong to a replica id, and a node has a new id after each start. Rights that a stopped node still holds count in
-the value, and can't be spent until they are reclaimed. Example: of a stock of 10, a node holds all 10 rights and
-stops; without the transfer the other nodes read 10 and refuse `decrement 1`.
+Rights belong to a replica id, and a node has a new id after each start. Rights that a stopped node still holds are
+included in the counter's value, but can't be spent until they are reclaimed. For example, a node holds all rights to a
+stock of 10 and stops. Without the transfer, the other nodes read 10 but reject `decrement 1`.
 """
 
 import asyncio
@@ -24,18 +24,18 @@ from crdtmesh.replication.replica import Replica
 _LOG = logging.getLogger(__name__)
 
 TRANSFER_TIMEOUT_S: Final = 5.0
-"""A peer has all of it within two round trips and a commit, unless there are tens of thousands."""
+"""A transfer takes two round trips and a commit, unless there are tens of thousands of counters."""
 
 _ASK_TIMEOUT_NS: Final = 1_000_000_000
 
-# Counters between two turns of the event loop: some 10 ms.
+# Counters to handle before yielding to the event loop, which takes about 10 ms.
 _AT_ONCE: Final = 256
 
 
 async def transfer_rights(engine: Engine, peers: Iterable[str], *, wall_ms: int) -> int:
-    """Transfers all rights of this node to the first peer that answers; the number of counters.
+    """Transfers all rights of this node to the first peer that responds. Returns the number of counters.
 
-    Without such a peer they stay where they are: another run of a node can `reclaim` them.
+    Returns 0 if no peer confirms the transfer. Rights that were not transferred can be reclaimed by a later run.
     """
     own = engine.replica.replica_id.hex()
     rights = held(engine.replica, {own}).get(own)
@@ -47,13 +47,13 @@ async def transfer_rights(engine: Engine, peers: Iterable[str], *, wall_ms: int)
                 logs.event(_LOG, logging.INFO, "rights.handed_on", counters=len(rights), peer=peer)
                 return len(rights)
     except (CommitLost, TimeoutError):
-        pass  # the log says of a disk that it failed
+        pass  # a disk failure is logged elsewhere
     logs.event(_LOG, logging.WARNING, "rights.stranded", counters=len(rights))
     return 0
 
 
 async def _transfer_all(engine: Engine, peers: Iterable[str], rights: dict[EntryKey, int], wall_ms: int) -> str | None:
-    """Transfers all held rights; the peer that has them, or None."""
+    """Transfers the rights. Returns the peer that confirmed them, or None."""
     key = next(iter(rights))
     heir = await first_answer(engine, peers, key)
     if heir is None:
@@ -64,12 +64,15 @@ async def _transfer_all(engine: Engine, peers: Iterable[str], rights: dict[Entry
         if number % _AT_ONCE == 0:
             await asyncio.sleep(0)
     await engine.committed()
-    # The rights were sent before the question, so they are there when the answer comes. None comes if the heir stops.
+    # The rights were sent before this request, so a response proves that they arrived. A stopping peer stays silent.
     return peer if await engine.requests.explain_at(peer, key, timeout_ns=_ASK_TIMEOUT_NS) else None
 
 
 async def first_answer(engine: Engine, peers: Iterable[str], key: EntryKey) -> tuple[str, bytes] | None:
-    """The peer that answers first, and its replica id. One that stops as well does not answer."""
+    """Returns the first peer that responds and its replica id, or None.
+
+    A peer that is also stopping does not respond.
+    """
 
     async def ask(peer: str) -> tuple[str, bytes] | None:
         known = await engine.requests.explain_at(peer, key, timeout_ns=_ASK_TIMEOUT_NS)
@@ -88,7 +91,7 @@ async def first_answer(engine: Engine, peers: Iterable[str], key: EntryKey) -> t
 
 
 def held(replica: Replica, replica_ids: set[str]) -> dict[str, dict[EntryKey, int]]:
-    """How much each of these replica ids may still take from which counters; ids without rights are left out."""
+    """Returns the rights that each of these replica ids holds, by counter. Ids without rights are omitted."""
     found: dict[str, dict[EntryKey, int]] = {}
     for system in replica.systems():
         for key in replica.keys(system, type_name=BOUNDED_COUNTER.name):
