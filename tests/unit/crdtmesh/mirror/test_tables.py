@@ -78,7 +78,7 @@ def test_fields_of_a_message_are_called_as_in_its_file_and_numbers_are_numbers(d
     assert [{"name": "x", "value": "1970-01-01T00:00:01Z"}] == rows(database, "times")
 
 
-def test_a_mirror_is_made_anew_and_no_other_database_is_touched(database: sqlite3.Connection) -> None:
+def test_mirror_is_rebuilt_and_a_foreign_database_is_not_touched(database: sqlite3.Connection) -> None:
     Tables(database).put(("old", "ORSet"), ())
     database.execute("COMMIT")
     tables = Tables(database)

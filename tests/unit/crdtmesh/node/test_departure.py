@@ -156,7 +156,7 @@ async def test_before_a_removal_a_majority_is_brought_up_to_date_if_there_is_one
     assert [(MESH_SYSTEM, "", MAJORITY)] == read
 
 
-async def test_who_leaves_for_good_hands_its_state_over_first(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_leaving_node_hands_its_state_over_first(monkeypatch: pytest.MonkeyPatch) -> None:
     """Its machine may be given back as soon as it has stopped."""
     monkeypatch.setattr(departure, "REPAIR_PERIOD_S", 0.001)
     nodes = await mesh("a", "b")

@@ -135,7 +135,7 @@ def test_the_same_thing_is_news_once_a_minute() -> None:
     assert is_news("a", "lost")
 
 
-def test_what_strangers_have_said_is_kept_within_bounds() -> None:
+def test_repeat_filter_remembers_a_bounded_number_of_messages() -> None:
     is_news = logs.RepeatFilter()
     assert all(is_news(str(number)) for number in range(10 * logs.SAID_MAX))
     assert len(is_news._said) <= logs.SAID_MAX

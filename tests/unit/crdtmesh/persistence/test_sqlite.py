@@ -149,7 +149,7 @@ def test_page_that_hides_its_last_row_stops_load_and_copy(tmp_path: Path) -> Non
     assert damaged >= 10, "pages of both tables"
 
 
-def test_half_made_store_of_a_crashed_start_is_made_anew(tmp_path: Path) -> None:
+def test_half_made_store_of_a_crashed_start_is_recreated(tmp_path: Path) -> None:
     (tmp_path / DATABASE_NAME).with_suffix(".new").write_bytes(b"half")
     store = SqliteStore(options(tmp_path), ignore)
     assert store.open().is_fresh

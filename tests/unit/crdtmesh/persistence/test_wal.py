@@ -82,7 +82,7 @@ def test_a_log_that_was_cut_short_is_read_as_far_as_it_goes(crashed: Path, kept:
     assert rows(crashed) < COMMITS
 
 
-def test_damage_in_the_last_commit_looks_like_a_cut_without_the_index(crashed: Path) -> None:
+def test_damaged_last_commit_looks_like_a_torn_tail_without_the_index(crashed: Path) -> None:
     log = log_of(crashed)
     flip(log, log.stat().st_size - 100)
     lose_index(crashed)
@@ -166,7 +166,7 @@ def test_an_unharmed_log_is_read_whole(crashed: Path) -> None:
     assert COMMITS == rows(crashed)
 
 
-def test_a_store_that_was_deleted_without_its_log_begins_anew(crashed: Path) -> None:
+def test_store_that_was_deleted_without_its_log_starts_empty(crashed: Path) -> None:
     (crashed / DATABASE_NAME).unlink()
 
     assert 0 == rows(crashed)

@@ -83,7 +83,7 @@ async def test_a_refused_announcement_is_told(bench: Bench) -> None:
     assert 1 == len(refusals)
 
 
-async def test_calls_for_later_are_no_news_of_a_node(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_delayed_calls_are_not_read_as_announcements(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     announcer = _announcer(bench)
     changes: list[Any] = []
     monkeypatch.setattr(bench.engine.runtime, "remote_offers_changed", lambda *offers: changes.append(offers))
@@ -104,7 +104,7 @@ async def test_a_node_contradicts_an_earlier_run_of_its_own_whose_clock_was_ahea
     assert {"start": "00" * 16, "actors": (), **abilities} == view.value()
 
 
-async def test_two_running_nodes_of_one_name_do_not_contradict_each_other_for_ever(bench: Bench) -> None:
+async def test_two_nodes_with_one_name_stop_overwriting_each_others_announcement(bench: Bench) -> None:
     announcer = _announcer(bench)
     announcer.announce()
     twin = announcement(OTHER, [CART])

@@ -49,7 +49,7 @@ class End:
         )
 
 
-async def test_nothing_passes_a_cut_and_all_of_it_comes_when_the_cable_is_back(
+async def test_partition_blocks_all_messages_until_it_heals(
     control: tuple[socket.socket, InjectedPartitions],
 ) -> None:
     ours, cuts = control
@@ -84,7 +84,7 @@ async def test_a_node_hears_that_its_supervisor_has_gone(control: tuple[socket.s
     await end.closing.aclose()
 
 
-def test_gossip_sends_nothing_to_who_is_cut_off(control: tuple[socket.socket, InjectedPartitions]) -> None:
+def test_gossip_sends_nothing_to_partitioned_peers(control: tuple[socket.socket, InjectedPartitions]) -> None:
     ours, cuts = control
     tell(ours, b="127.0.0.1:7946")
     cuts._receive(lambda: None)

@@ -56,7 +56,7 @@ async def test_a_node_that_finds_nobody_by_multicast_warns_of_it(tmp_path: Path)
     await node.aclose()
 
 
-async def test_a_node_whose_link_is_refused_as_one_of_an_earlier_run_is_announced_anew(tmp_path: Path) -> None:
+async def test_node_announces_itself_again_if_a_peer_expects_an_earlier_run(tmp_path: Path) -> None:
     config = NodeConfig(name="a", identity_dir=tmp_path, data_dir=tmp_path, gossip_port=0, discovery="none")
     node = Membership(config, TAG, NodeSecurity(config), on_change=lambda: None)
     await node.start()

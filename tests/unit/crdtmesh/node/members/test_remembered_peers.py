@@ -89,7 +89,7 @@ async def test_who_leaves_forgets_them_and_remembers_nobody_more(tmp_path: Path)
     await peers.forget()
 
 
-def test_a_write_under_way_does_not_outlive_the_leave(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_write_in_flight_does_not_outlive_the_leave(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     begun, released = threading.Event(), threading.Event()
 
     def slow_sync(descriptor: int) -> None:

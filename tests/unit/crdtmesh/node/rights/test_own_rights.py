@@ -158,7 +158,7 @@ async def test_a_node_without_rights_gets_some_for_its_next_try(operation_id: st
     change(both["a"], KEY, "decrement", 5)
 
 
-def test_runs_are_noted_and_a_damaged_note_begins_anew(tmp_path: Path) -> None:
+def test_runs_are_recorded_and_a_damaged_record_is_replaced(tmp_path: Path) -> None:
     assert [] == begin_run(NodeFiles(tmp_path), bytes(16))
     assert ["00" * 16] == begin_run(NodeFiles(tmp_path), b"\x01" * 16)
     (tmp_path / RUNS).write_text('{"replica_ids": [1]}')

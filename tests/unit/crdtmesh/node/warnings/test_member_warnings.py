@@ -11,7 +11,7 @@ from crdtmesh.node.warnings.member_warnings import MemberWarnings, is_unreachabl
     ("own", "other", "expected"),
     [("127.0.0.1", "192.0.2.1", True), ("127.0.0.1", "127.0.0.2", False), ("192.0.2.2", "192.0.2.1", False)],
 )
-def test_a_node_on_loopback_is_out_of_reach_of_other_machines(own: str, other: str, expected: bool) -> None:
+def test_node_on_loopback_is_unreachable_from_other_machines(own: str, other: str, expected: bool) -> None:
     assert expected is is_unreachable_from(own, other)
 
 
@@ -104,7 +104,7 @@ async def test_who_kept_its_disk_is_told_that_majorities_wait_for_those_that_los
         )
 
 
-async def test_a_voter_that_gossip_has_not_given_up_is_out_of_reach_when_its_link_is_gone() -> None:
+async def test_voter_without_a_link_is_unreachable_even_if_gossip_has_it_alive() -> None:
     async with agent_of("a", "home") as agent, agent_of("b", "home") as other:
         warnings = MemberWarnings("a", agent, cluster="home", tagged=cluster_hash("home"))
         assert [] == warnings.shown([agent.local, other.local], ["a", "b"])
