@@ -1,6 +1,7 @@
-"""Claim of an activation on its opaque state: the ballot of its writes, and for how long the state counts as agreed.
+"""An activation's claim on its opaque state: the ballot of its writes, and how long it may trust its local value.
 
-A majority promises the ballot. Another activation that is promised a higher one has overtaken this claim.
+A majority of the voters promises the ballot, as in Paxos. The claim is preempted if they promise a higher ballot to
+another activation.
 """
 
 from typing import Final
@@ -9,34 +10,39 @@ from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
 from crdtmesh.runtime.state.state_lineage import NO_STAMP, WRITES_MAX
 
 REVALIDATE_NS: Final = 2_000_000_000
-"""How long an activation goes on without word of a majority: well below the five seconds after which the others give a
-silent node up at the earliest, and far above the time between two calls of a busy actor, which pays nothing for it."""
+"""How long an activation runs turns without a majority confirmation. This is well below five seconds, the earliest time
+after which peers declare a silent node dead. It is far above the interval between the calls of a busy actor, whose
+writes renew the confirmation at no extra cost.
+"""
 
 READ_STALENESS_NS: Final = 200_000_000
-"""How long it shows its state without asking again. A busy reader asks five times a second, which it does not notice.
-An activation that was overtaken is told so within that time where its node has a link: longer than that a caller could
-be shown less than another one was told before."""
+"""How long read-only calls are answered without a new majority confirmation. A busy reader thus causes only five
+requests per second. This also bounds stale reads: after this time, a preempted activation can no longer return a value
+that is older than the value that another caller has already seen.
+"""
 
 _FOREVER: Final = 1 << 63
 
 
 class Claim:
-    """The word of a majority on the state of one activation; a state that merges is never asked for, and is fresh.
+    """The ballot and the majority confirmations of one activation.
+
+    If the state needs no majority, as with a CRDT, the claim is always fresh.
 
     Attributes:
-        ballot: that a majority has promised; none while not all voters compare ballots.
-        ballot_bytes: the same, as stamps begin.
-        is_agreed: writes are under a ballot, and so in one order with those of other activations.
-        stamp: of the latest write under the ballot; empty when there was none.
-        write_count: how many writes there were under the ballot.
-        has_news: a majority is to be asked before the activation goes on: somebody else has changed the state since it
-            was loaded, perhaps under a higher ballot; or the ballot has no number left for a write.
-        overtaken: how often others took a higher ballot before a write was confirmed, since one was.
-        is_refused: the present ballot is one of those.
-        fresh_until_ns: until when the state is taken for that of a majority.
-        seen_until_ns: until when it is shown as that.
-        asked_ns: when a majority was last asked for the state.
-        told_ns: when the last write of the activation set out to a majority.
+        ballot: the ballot that a majority has promised; `NO_BALLOT` until all voters support ballots.
+        ballot_bytes: the encoded ballot, which is the prefix of each stamp.
+        is_agreed: writes use a ballot, so they are totally ordered with the writes of other activations.
+        stamp: identifies the latest write under this ballot; empty if there was none.
+        write_count: number of writes under this ballot.
+        needs_reload: the activation must ask a majority before its next turn. Either another writer has changed the
+            state, possibly under a higher ballot, or the ballot's write numbers are used up.
+        preemptions: number of this activation's ballots that were preempted since the last confirmation.
+        is_refused: the current ballot has been preempted, and is already counted in `preemptions`.
+        fresh_until_ns: until when turns may run without a new majority confirmation.
+        seen_until_ns: until when read-only calls are answered without a new majority confirmation.
+        asked_ns: when the state was last requested from a majority.
+        write_sent_ns: when the activation's latest write was sent to a majority.
     """
 
     __slots__ = (
@@ -66,22 +72,22 @@ class Claim:
         self.asked_ns = self.write_sent_ns = 0
 
     def is_fresh(self, now_ns: int) -> bool:
-        """Whether the activation may go on without asking a majority."""
+        """Returns True if the activation may run a turn without asking a majority."""
         return self.fresh_until_ns > now_ns and not self.needs_reload
 
     def changed(self) -> None:
-        """Somebody else changed the entry."""
+        """Records that another writer has changed the entry."""
         self.needs_reload = self.is_agreed
 
     def wrote(self, written: bytes) -> None:
-        """The activation changed the entry, by a write with this stamp."""
+        """Records a write by this activation; `written` is its stamp."""
         self.stamp = written
         self.write_count += 1
         if self.write_count >= WRITES_MAX and self.is_agreed:
             self.needs_reload = True
 
     def promised(self, ballot: Ballot) -> bool:
-        """A majority has promised a ballot; whether it is a new one, under which nothing was written yet."""
+        """Records the ballot that a majority has promised. Returns True if it differs from the previous ballot."""
         self.needs_reload = False
         if ballot == self.ballot:
             return False
@@ -93,11 +99,19 @@ class Claim:
         return True
 
     def refused(self) -> None:
-        """Others took a higher ballot before a write was confirmed; their own write may have come before this."""
+        """Records that a write was preempted by a higher ballot.
+
+        This forces a reload even though no change may follow, because the other activation's write may already have
+        arrived.
+        """
         self.preemptions += not self.is_refused
         self.is_refused = self.needs_reload = True
 
     def confirm(self, asked_ns: int, at_ns: int = 0) -> None:
-        """A majority had the state, and no newer one, after it was asked; the answer may count from when it came."""
+        """Records that a majority had this state, and no newer one, at some time after `asked_ns`.
+
+        If `at_ns`, the arrival of the response, is given, the time for running turns counts from then. The time for
+        read-only calls always counts from the request.
+        """
         self.fresh_until_ns = max(self.fresh_until_ns, (at_ns or asked_ns) + REVALIDATE_NS)
         self.seen_until_ns = max(self.seen_until_ns, asked_ns + READ_STALENESS_NS)

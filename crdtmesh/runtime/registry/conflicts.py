@@ -1,9 +1,9 @@
-"""Conflicts of definitions: two hosts declare one actor with different kinds of actor or of state.
+"""Detects hosts that declare the same actor with different kinds of actor or state.
 
-Actions, timers, channels and timeouts may differ, as they do while a new version of a program takes over from an old
-one; then the latest registration counts. The kinds of actor and state may not: the host that came first stays until it
-leaves, on any node, and the other is refused until then. In a split both may have been taken; that is found when the
-nodes see each other again. Either way both sides are told.
+Actions, timers, topics and timeouts may differ between hosts, as they do during a deployment, and the latest
+registration wins. The kind of actor and the kind of state must not differ. The first host, on any node, keeps the
+actor, and conflicting hosts are refused until it leaves. During a partition both hosts may be accepted; that is
+detected when the partition heals. In both cases, both sides are notified.
 """
 
 from collections.abc import Iterable, Mapping
@@ -21,7 +21,7 @@ Conflict = tuple[ActorAddress, str]
 
 
 class Conflicts:
-    """Contradictions among the definitions of hosts here and on other nodes."""
+    """Checks the definitions of local hosts against each other and against the offers of other nodes."""
 
     def __init__(self, kernel: Kernel, instances: Instances) -> None:
         self._kernel = kernel
@@ -30,19 +30,19 @@ class Conflicts:
         self._known: set[Conflict] = set()
 
     def report(self, actor: ActorAddress, message: str) -> None:
-        """Tells the driver of a conflict, and which of the hosts here it concerns."""
+        """Emits a conflict event for the driver, with the local hosts that declare the actor."""
         hosts = tuple(host for host, _ in self._hosts.declared(actor))
         self._kernel.emit(DefinitionsConflict(actor, hosts, message))
 
     def check(self, host: HostId | None, definitions: Iterable[ActorDefinition]) -> None:
-        """Lets definitions pass that contradict no present host, here or on another node.
+        """Checks that definitions do not conflict with those of any connected host, local or remote.
 
         Args:
-            host: whose they are; its own earlier ones don't count. None for nobody's yet.
+            host: the host that registers them, whose earlier definitions are ignored. None if there is no host yet.
             definitions: the definitions to register.
 
         Raises:
-            DefinitionConflict: for the first that does; names the place of the other host.
+            DefinitionConflict: for the first conflicting definition. The message says where the other host is.
         """
         for definition in definitions:
             address = definition.address
@@ -57,7 +57,7 @@ class Conflicts:
                 raise DefinitionConflict(message, actor=address, nodes=nodes)
 
     def found(self, offers: Mapping[str, Offers]) -> list[tuple[ActorAddress, str, str]]:
-        """Contradictions with other nodes that are new: the actor, the node, and words. Complexity: O(offers)."""
+        """Returns (actor, node, message) for each new conflict with another node. Complexity: O(offers)."""
         now: set[Conflict] = set()
         new = []
         for node in sorted(offers):
@@ -74,7 +74,7 @@ class Conflicts:
 
 
 def meaning(definition: ActorDefinition) -> tuple[bool, StateKind, str]:
-    """The parts of a definition that may not differ between hosts of an actor."""
+    """Returns the parts of a definition that must be equal on all hosts of an actor."""
     return definition.is_template, definition.state, definition.type_name or ""
 
 

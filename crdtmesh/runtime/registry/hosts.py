@@ -1,8 +1,8 @@
-"""Hosts of this node: the definitions of each, and which of them runs an actor.
+"""The hosts that are connected to this node, their definitions, and the choice of a host for an activation.
 
-Several hosts may declare one actor. The latest registration defines the actor; every host whose declaration equals
-the latest may run the actor, and an activation is bound to the one that has the fewest. A definition outlives its
-hosts, so that a call is told `no_host` and not `unknown_actor`.
+Several hosts may declare the same actor, and the latest registration defines it. Each host whose declaration equals the
+latest may run the actor. A new activation goes to the host with the fewest activations. A definition is retained after
+its hosts have left, so that calls fail with `no_host` instead of `unknown_actor`.
 """
 
 from collections.abc import Iterator, Sequence
@@ -26,18 +26,20 @@ class Hosts:
         self._definitions: dict[ActorAddress, ActorDefinition] = {}
         self._definitions_max = definitions_max
         self._are_finishing = False
-        # In the order of their latest registration.
+        # The hosts of each actor, in the order of their latest registration.
         self._hosts_of: dict[ActorAddress, list[Host]] = {}
 
     def get(self, host_id: HostId) -> Host | None:
-        """The host of this stream."""
+        """Returns the host with this stream id, or None."""
         return self._by_id.get(host_id)
 
     def declare(self, definitions: Sequence[ActorDefinition]) -> None:
-        """Stores definitions; a known actor's is replaced.
+        """Stores definitions, replacing earlier definitions of the same actors.
+
+        At the limit, definitions that have no host are dropped first.
 
         Raises:
-            RegistrationRefused: there are too many; nothing was stored.
+            RegistrationRefused: `definitions_max` would be exceeded. None of the definitions were stored.
         """
         known = self._definitions
         new = {definition.address for definition in definitions if definition.address not in known}
@@ -52,7 +54,7 @@ class Hosts:
             known[definition.address] = definition
 
     def connect(self, host_id: HostId, definitions: Sequence[ActorDefinition], *, keeps_state: bool) -> Host:
-        """Adds a host, or more definitions to a known one; they must have been declared."""
+        """Adds a host, or adds definitions to a known host. Call `declare` with the definitions first."""
         host = self._by_id.get(host_id)
         if host is None:
             host = self._by_id[host_id] = Host(host_id, keeps_state=keeps_state, window_max=self._window_max)
@@ -67,13 +69,13 @@ class Hosts:
         return host
 
     def lose(self, host_id: HostId) -> Host | None:
-        """Takes a host out. Definitions that it alone declared last give way to those of the remaining hosts."""
+        """Removes and returns a host. Its actors revert to the latest definitions of the remaining hosts."""
         host = self.retire(host_id)
         self._by_id.pop(host_id, None)
         return host
 
     def retire(self, host_id: HostId) -> Host | None:
-        """Gives a host no further actors; it may still answer for those that it has."""
+        """Stops placing actors on a host, and returns it. The host may still finish the turns that it has."""
         host = self._by_id.get(host_id)
         if host is None:
             return None
@@ -115,27 +117,27 @@ class Hosts:
                 del self._hosts_of[address]
 
     def definition(self, address: ActorAddress) -> ActorDefinition | None:
-        """The definition of an actor, with or without a host; an instance has that of its template."""
+        """Returns an actor's definition, even if its hosts have left. An instance gets that of its template."""
         definition = self._definitions.get(declared_as(address))
         return replace(definition, address=address) if definition is not None and address.parent else definition
 
     def declared(self, address: ActorAddress) -> list[tuple[HostId, ActorDefinition]]:
-        """The hosts that declare an actor, and how each does, in the order of their latest registration."""
+        """Returns each host that declares an actor, with its definition, in the order of latest registration."""
         return [(host.id, host.definitions[address]) for host in self._hosts_of.get(address, ())]
 
     def has_host(self, address: ActorAddress) -> bool:
-        """Whether a host of this node declares it."""
+        """Returns True if a local host declares the actor."""
         return declared_as(address) in self._hosts_of
 
     def choose(self, address: ActorAddress) -> Host | None:
-        """The host for a new activation: of those with the latest definition, the one with fewest bound.
+        """Returns the host for a new activation: among `equals`, the host with the fewest activations.
 
         Ties go to the earlier registration. Complexity: O(hosts of this actor).
         """
         return min(self.equals(address), key=lambda host: len(host.activations), default=None)
 
     def equals(self, address: ActorAddress) -> list[Host]:
-        """The hosts that declare an actor as the latest one does, in the order of their latest registration."""
+        """Returns the hosts whose definition of an actor equals the latest, in the order of latest registration."""
         address = declared_as(address)
         hosts = self._hosts_of.get(address, [])
         return [host for host in hosts if host.definitions[address] == hosts[-1].definitions[address]]
@@ -149,7 +151,7 @@ class Hosts:
         return (address.system for address in self._definitions)
 
     def channels(self) -> Iterator[tuple[ActorAddress, tuple[Channel, ...]]]:
-        """The topics of named actors that have a host."""
+        """Yields each named actor that has a host and subscribes to topics, with these topics."""
         for address, definition in self._definitions.items():
             if definition.channels and not definition.is_template and address in self._hosts_of:
                 yield address, definition.channels
@@ -175,10 +177,10 @@ class Hosts:
 
 
 def check_types(definitions: Sequence[ActorDefinition]) -> None:
-    """Lets definitions pass whose data types exist.
+    """Checks that the data types of the definitions exist.
 
     Raises:
-        RegistrationRefused: for the first that names another one.
+        RegistrationRefused: for the first definition with an unknown type.
     """
     for definition in definitions:
         if definition.type_name is not None:

@@ -1,9 +1,11 @@
-"""Instances of templates, and the resolution of an address to its actor.
+"""Instances of templates, and the resolution of addresses.
 
-Released SDKs name an instance in several ways: with its template as parent, without it after a spawn, or with a
-parent on an actor that has none. `resolve` makes one address of them; a call of a pool goes to one of its members in
-turn. Spawned instances are remembered in the system `_mesh`, so that every node knows them, after a restart of all
-nodes too: under each instance's name the template that was named first.
+Released SDKs address an instance in several ways: with its template as the parent, or without a parent after a spawn.
+They may also give a parent for an actor that has none. `resolve` maps all of these to one canonical address, and
+distributes the calls of a pool over its members round-robin.
+
+Spawned instances are stored in the system `_mesh`, so all nodes know them, even after the whole mesh restarts. Each
+entry is a first-writer-wins register that maps an instance's name to its template.
 """
 
 from collections.abc import Sequence
@@ -22,15 +24,11 @@ from crdtmesh.runtime.registry.remote_offers import RemoteOffers
 _TYPE: Final = "FWWRegister"
 
 POOL_SIZE: Final = 16
-"""Members of a pool, each with a queue of its own: so many of its calls run at once, on all nodes that offer it."""
+"""Members of a pool. Each has its own mailbox, so this many calls of a pool can run at once in the whole mesh."""
 
 
 class Instances:
-    """The known actors: those that hosts here and other nodes offer, and the instances of their templates.
-
-    Attributes:
-        remote_offers: the offers of other nodes.
-    """
+    """The known actors: those offered by local hosts or other nodes, and the instances of their templates."""
 
     def __init__(self, replica: Replica, hosts: Hosts, remote_offers: RemoteOffers) -> None:
         self._replica = replica
@@ -39,9 +37,9 @@ class Instances:
         self.remote_offers = remote_offers
 
     def resolve(self, address: ActorAddress) -> ActorAddress:
-        """The address that the actor runs under; the same one when nothing is known of it.
+        """Returns an actor's canonical address, or `address` itself if the actor is unknown.
 
-        A named actor goes before an instance of the same name, and a template may be called by its own name.
+        A named actor takes precedence over an instance of the same name. A template can be called by its own name.
         """
         system, name, parent = address
         bare = ActorAddress(system, name)
@@ -57,26 +55,24 @@ class Instances:
         return ActorAddress(system, name, template) if template else address
 
     def template_of(self, address: ActorAddress) -> str:
-        """The template whose actions an actor has; empty for one that is no instance."""
+        """Returns the name of an instance's template; empty if the actor is not an instance."""
         if self.kind(ActorAddress(address.system, address.name)) is Kind.POOLED:
             return ""
         return self.resolve(address).parent
 
     def spawned(self, actor: ActorAddress, templates: Sequence[str]) -> ActorAddress:
-        """The address of an actor that is to be spawned from the first of these templates that is known."""
+        """Returns the address with the first known template as its parent; unchanged if no template is known."""
         for template in templates:
             if self.is_template(ActorAddress(actor.system, template)):
                 return actor._replace(parent=template)
         return actor
 
     def spawn(self, instances: Sequence[ActorAddress], *, wall_ms: int) -> None:
-        """Remembers instances of templates.
-
-        An address without parent is left alone, and so is an instance that is known already.
+        """Stores instances of templates. Addresses without a parent and known instances are skipped.
 
         Raises:
-            SpawnRefused: the template of one of them is not known; none was remembered.
-            ReplicationError: the node is read-only; none was remembered.
+            SpawnRefused: a template is unknown. No instance was stored.
+            ReplicationError: the node is read-only. No instance was stored.
         """
         spawned = [self._from_template(address) for address in instances if address.parent]
         for address in spawned:
@@ -90,14 +86,14 @@ class Instances:
             self.remember(address, wall_ms=wall_ms)
 
     def _from_template(self, instance: ActorAddress) -> ActorAddress:
-        """An instance to spawn, by its template: Spring Boot's SDK names the instance before it in its place."""
+        """Replaces a parent that is itself an instance by its template. The Spring Boot SDK sends such parents."""
         parent = ActorAddress(instance.system, instance.parent)
         if self.is_template(parent):
             return instance
         return instance._replace(parent=self.template_of(parent) or instance.parent)
 
     def kind(self, address: ActorAddress) -> Kind | None:
-        """The kind of an actor, as a host here or another node declares it; None for an undeclared actor."""
+        """Returns the kind that a local host or another node declares for an actor; None if it is undeclared."""
         definition: ActorDefinition | None = self.hosts.definition(address)
         if definition is not None:
             return definition.kind
@@ -105,27 +101,27 @@ class Instances:
         return None if offer is None else offer.kind
 
     def has_state(self, address: ActorAddress) -> bool:
-        """Whether an actor is known, here or by another node, as one with a state."""
+        """Returns True if a local definition or another node's offer declares the actor as stateful."""
         named = declared_as(address)
         offer = self.hosts.definition(named) or self.remote_offers.offer(named)
         return offer is not None and offer.state is not StateKind.NONE
 
     def is_template(self, address: ActorAddress) -> bool:
-        """Whether a live node offers it, or this one knows it.
+        """Returns True if the actor can be a parent, which holds for every known actor.
 
-        Spawn takes any kind as a parent, and SDKs of its first protocol declare their templates as NAMED.
+        Spawn accepts any kind of actor as a parent, and SDKs of its first protocol declare their templates as NAMED.
         """
         return self.kind(address) is not None
 
     def namesake(self, instance: ActorAddress) -> str:
-        """The actor that an instance's name alone calls in its place, in words; empty for the instance itself."""
+        """Describes the other actor that a call reaches if it omits the instance's parent; empty if there is none."""
         if self.kind(instance._replace(parent="")) is not None:
             return "an actor of its own"
         template = self._template(instance.system, instance.name)
         return "" if template in {None, instance.parent} else f"an instance of {template!r}"
 
     def remember(self, instance: ActorAddress, *, wall_ms: int) -> None:
-        """Remembers the template of an instance; the first template of a name stays.
+        """Stores the template of an instance, unless its name already has a template.
 
         Raises:
             ReplicationError: nothing was changed.
@@ -135,7 +131,7 @@ class Instances:
             self._replica.update(key, [Operation("set", (instance.parent,))], ticket=None, wall_ms=wall_ms)
 
     def forget(self, instance: ActorAddress, *, wall_ms: int) -> bool:
-        """Forgets that an instance was spawned; whether it was.
+        """Removes the record of a spawned instance. Returns True if there was a record.
 
         Raises:
             ReplicationError: nothing was changed.
@@ -147,7 +143,7 @@ class Instances:
         return True
 
     def remembered(self, key: EntryKey) -> ActorAddress | None:
-        """The instance that an entry remembers; None for other entries."""
+        """Returns the instance that an entry records; None if the entry is no such record or has been cleared."""
         if not key.key.startswith(SPAWNED_PREFIX):
             return None
         system, _, name = key.key.removeprefix(SPAWNED_PREFIX).partition(INSTANCE_SEPARATOR)
@@ -155,7 +151,7 @@ class Instances:
         return None if template is None else ActorAddress(system, name, template)
 
     def forgotten(self, key: EntryKey) -> tuple[str, str] | None:
-        """System and name of the instance that an entry remembered and remembers no more; None for other entries."""
+        """Returns the system and name of an instance whose record has been cleared; None for any other entry."""
         if not key.key.startswith(SPAWNED_PREFIX):
             return None
         system, _, name = key.key.removeprefix(SPAWNED_PREFIX).partition(INSTANCE_SEPARATOR)

@@ -1,8 +1,8 @@
-"""Kernel of a runtime: the state that all of its parts share.
+"""The state that all components of a runtime share.
 
-A part is given the kernel and, by name, the parts that it asks. Some questions go the other way: the life cycle has
-calls that need another place, which the router finds, and the router asks the life cycle. These stand in the table
-`takers`, by need, and are written down in one place: `wiring`.
+Each component gets the kernel and the components that it calls directly. Some calls go against this dependency order.
+For example, the router calls the life cycle, but the life cycle also needs the router to place calls again. Such calls
+go through the callback table `takers`, which is keyed by `Need` and filled in `wiring`.
 """
 
 import enum
@@ -24,28 +24,28 @@ from gossip.timers import Timers
 
 
 class Need(enum.Enum):
-    """A need of a part that a part made after it sees to, and the subject that is passed along."""
+    """A request to a component that is constructed later. Each member describes the subject that is passed."""
 
     PLACE = enum.auto()
-    """The turn has lost its place before it was handed out."""
+    """A turn that lost its target before it was dispatched, and must be placed again."""
     LATER = enum.auto()
-    """The turn is a call that is to be made later."""
+    """A turn that is a delayed call, and must be stored until it is due."""
     SUBMIT = enum.auto()
-    """The turn is a call whose answer is to be kept."""
+    """A turn that submits a job, which is a durable call whose result is stored."""
     COMMAND = enum.auto()
-    """The turn is a command that a node sends to another one beside calls."""
+    """A turn that is a command from one node to another, not a call of an action."""
     CONFIRM = enum.auto()
-    """The value of an entry is to be confirmed under a new ballot."""
+    """The key of an entry whose value must be confirmed under a new ballot."""
     UNROUTE = enum.auto()
-    """Nobody waits for the reply to the turn any more, which another actor was to give."""
+    """A turn whose caller has stopped waiting for the reply, which may be due from a pipe or a forward."""
     RIGHTS = enum.auto()
-    """The turn is an update that lacks rights of a bounded counter which this node is about to take back."""
+    """An update that lacks rights of a bounded counter, which this node is about to reclaim."""
     EVENTS_LOST = enum.auto()
     """Events are about to be truncated or deleted, and projections may not have applied them."""
     VIEW = enum.auto()
     """The turn is a call of a projection's view, which this node answers from its own copy of the rows."""
     ACTIVATED = enum.auto()
-    """An actor of this definition came into memory."""
+    """The definition of an actor that has just been activated."""
 
 
 class Kernel:
@@ -56,20 +56,20 @@ class Kernel:
         replica: the replicated state.
 
     Attributes:
-        now_ns, wall_ms: monotonic and wall-clock time, as the driver told last.
+        now_ns, wall_ms: monotonic and wall-clock time, as last reported by the driver.
         live: the turns that have not ended, by number.
-        timers: of all parts, but for the deadlines of turns.
+        timers: the timers of all components. The deadlines of turns are tracked separately.
         events: the events for the driver, in order.
-        takers: by need, the functions that see to it, in this order.
-        awaited_rights: bounded counters of which this node is about to take back the rights of its earlier runs.
+        takers: the callbacks for each `Need`, in the order in which they are called.
+        awaited_rights: bounded counters whose rights this node is about to reclaim from its earlier runs.
         view_tables: the projections for which this node's contracts declare views.
-        name_of: gives the name of a turn's caller, for people.
+        name_of: returns the display name of a turn's caller.
         lease: says which durable work this node may start.
         is_missing: whether a majority has no link to a node, which a takeover requires (`durable.witnesses`).
         earlier_runs: the replica ids under which this node wrote before.
         records_owners: all nodes have `Ability.OWNERSHIP`. Until then, owners are computed from the members.
-        keeps_work: all nodes that could drop or misread them understand schedules, jobs, kept messages and histories
-            (`abilities`); until then they are refused, or wait.
+        keeps_work: all nodes that could drop or misread schedules, jobs, durable messages and histories support them
+            (`abilities`). Until then, requests for these features are refused or wait.
     """
 
     def __init__(self, options: RuntimeOptions, *, placement: Placement, replica: Replica, now_ns: int) -> None:
@@ -101,16 +101,16 @@ class Kernel:
         return bool(awaited) and EntryKey(address.system, state_key(address), BOUNDED_COUNTER.name) in awaited
 
     def emit(self, event: Event) -> None:
-        """Tells the driver of something."""
+        """Queues an event for the driver."""
         self.events.append(event)
 
     def pass_on(self, need: Need, subject: Any, now_ns: int) -> None:
-        """Has a need seen to, now."""
+        """Calls the callbacks for a need with its subject, synchronously."""
         for take in self.takers[need]:
             take(subject, now_ns)
 
 
 def _name_of(turn: Turn) -> str:
-    """The actor that calls; nobody else has a name in here."""
+    """Returns the address of the calling actor, or "". The runtime itself does not know the names of clients."""
     extra = turn.call[6]
     return "" if extra is None or extra.caller is None else str(extra.caller)

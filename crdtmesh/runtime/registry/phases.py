@@ -1,15 +1,15 @@
 """Phases of a call and of an activation, as tables.
 
-| call | it is | a deadline, or a lost caller, then means |
+| Phase | The call is | If its deadline passes |
 |---|---|---|
-| QUEUED | in a mailbox, or not yet taken for a peer | it is taken out: not_applied |
-| DISPATCHED | with a host or a peer | the caller is told `unknown`; a host's answer is still applied |
-| RIDING | a read, answered by the node behind the turns before it | not_applied |
-| HELD | done, its reply waits for the commit of the writes that it could have seen | unknown |
-| DONE | replied to, or nobody waits | - |
+| QUEUED | in a mailbox, or not yet sent to a peer | it is removed, with the outcome `not_applied` |
+| DISPATCHED | at a host or a peer | the outcome is `unknown`; a host's result is still applied |
+| READ_PENDING | a read that the node answers after the turns ahead of it | the outcome is `not_applied` |
+| HELD | finished, but its reply waits until the writes that it saw are committed | the outcome is `unknown` |
+| DONE | answered, or no longer awaited | - |
 
-An activation binds an actor to one host of this node. A replicated state is local, so LOADING lasts no time; an opaque
-one waits in it until a majority was asked for the state.
+An activation binds an actor to one host of this node. A CRDT state is available locally, so LOADING ends at once. An
+activation with an opaque state stays in LOADING until it has read the state from a majority.
 
 |          | bound | loaded | load_failed | aged | redefined | idle | drained | host_lost |
 |----------|-------|--------|-------------|------|-----------|------|---------|-----------|
@@ -20,8 +20,8 @@ one waits in it until a majority was asked for the state.
 
 COLD activations are dropped; the calls in their mailbox are placed again.
 
-An opaque state ages: a node that stood still, or is cut off, does not know that another one has taken its actors over.
-So an activation that has had no word of a majority for `claims.REVALIDATE_NS` asks one again before it goes on.
+A node that was paused or partitioned does not know whether another node has taken over its actors. An activation that
+has had no majority confirmation for `claims.REVALIDATE_NS` has therefore *aged*, and reloads before its next turn.
 """
 
 import enum
@@ -30,7 +30,7 @@ from typing import Final
 
 
 class TurnPhase(enum.Enum):
-    """How far a call is; see the table above."""
+    """The progress of a call; see the module's first table."""
 
     QUEUED = enum.auto()
     DISPATCHED = enum.auto()
@@ -40,24 +40,24 @@ class TurnPhase(enum.Enum):
 
 
 class TurnKind(enum.IntEnum):
-    """The kind of work that a call is, for a host or the node: `Turns` has a row for each."""
+    """Who executes a turn, and how. `Turns` has one start function for each kind."""
 
     HANDLER = enum.auto()
-    """A host's handler."""
+    """A call of a handler at a host."""
     OWN = enum.auto()
-    """The same, called by the node itself: nobody waits, and the answer's requests beside the state are ignored."""
+    """A call of a handler by the node itself. It has no caller, and the effects that it requests are ignored."""
     READ = enum.auto()
-    """The node: a default read action."""
+    """A built-in read action, which the node answers."""
     UPDATE = enum.auto()
-    """The node: operations from outside, in the actor's queue."""
+    """An update through the state API. The node applies it in mailbox order."""
     STOP = enum.auto()
-    """The node: takes the actor out of memory, in the actor's queue."""
+    """A request to passivate the actor. The node handles it in mailbox order."""
     RESTORE = enum.auto()
-    """The node: puts a revision in the place of the state, and takes the actor out of memory, in its queue."""
+    """A request to replace the state by a revision and passivate the actor. The node handles it in mailbox order."""
 
 
 class Phase(enum.Enum):
-    """Where in its life an activation is."""
+    """The life cycle phase of an activation; see the module's second table."""
 
     COLD = enum.auto()
     LOADING = enum.auto()
@@ -66,45 +66,45 @@ class Phase(enum.Enum):
 
 
 class LifecycleEvent(enum.Enum):
-    """An event that moves an activation on."""
+    """An event that changes the phase of an activation."""
 
     BOUND = enum.auto()
     """A host was chosen."""
     LOADED = enum.auto()
-    """The state is there."""
+    """The state has been loaded."""
     REDEFINED = enum.auto()
-    """Its host is no longer the one to run it, or means another state by it; or somebody stopped the actor."""
+    """The activation must end, because its owner, host or definition changed, or the actor was stopped."""
     IDLE = enum.auto()
     """Nothing happened for the deactivation timeout."""
     DRAINED = enum.auto()
     """The last turn in flight was answered."""
     HOST_LOST = enum.auto()
     LOAD_FAILED = enum.auto()
-    """Too few nodes could be asked for the state."""
+    """The state could not be read from a majority."""
     AGED = enum.auto()
-    """There is a call, and no word of a majority for too long."""
+    """A call is waiting, and the last majority confirmation has expired or is outdated."""
 
 
 class TimedTask(enum.IntEnum):
-    """A task that a runtime does when its time has come; the parts that learn of a time arm it."""
+    """A task that the runtime runs when its timer fires. The component that knows the due time arms the timer."""
 
     RETRY = enum.auto()
-    """To place calls that have no place yet."""
+    """Retries the placement of calls that have no target."""
     RESUME = enum.auto()
-    """To ask for the next ballot."""
+    """Requests ballots after a backoff, and retries updates that wait for a ballot."""
     MOVE = enum.auto()
-    """To end activations that another node owns."""
+    """Ends activations that another node now owns."""
     PASSIVATE = enum.auto()
     DECIDE = enum.auto()
-    """To ask for the fates of refused writes."""
+    """Repeats the confirmation requests for in-doubt writes."""
     SCHEDULE = enum.auto()
-    """To make the calls of timers, and those that were for later."""
+    """Starts timer occurrences and delayed calls that are due."""
     JOBS = enum.auto()
-    """To write down how far jobs are."""
+    """Runs the job work that is due, such as storing progress."""
     PUBLISH = enum.auto()
-    """To publish the durable messages that wait until the node has caught up."""
+    """Publishes the durable messages that waited for the node to catch up."""
     REPEAT = enum.auto()
-    """To make plain writes again on whose value all voters had agreed."""
+    """Reproposes writes that were made to a linearizable register without a ballot."""
 
 
 TRANSITIONS: Final = MappingProxyType(
@@ -123,4 +123,4 @@ TRANSITIONS: Final = MappingProxyType(
         (Phase.DRAINING, LifecycleEvent.HOST_LOST): Phase.COLD,
     }
 )
-"""The whole life cycle; a transition that is not in it can't happen."""
+"""All legal transitions. Any other transition is a bug."""

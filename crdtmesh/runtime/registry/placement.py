@@ -1,12 +1,12 @@
-"""Placement: on which node an actor's calls run, by the kind of its state.
+"""Placement: chooses the node that runs a call, depending on the kind of the actor's state.
 
-An actor with a replicated state runs on every node that has a host for it; its calls go to the local host if there is
-one. Any other actor has one activation in the cluster: its *owner* is the node that wins a keyed rendezvous hash over
-the live nodes that offer it. So all nodes that see the same members agree without asking. A member that comes or goes
-moves only the actors that it wins or had. Somebody without the key can't choose names that all fall on one node.
+An actor with a CRDT state runs on every node that has a host for it, and calls prefer a local host. Any other actor has
+one activation in the mesh. Its *owner* is chosen by keyed rendezvous hashing over the live nodes that offer it. Nodes
+that see the same members therefore agree on the owner without communicating, and a member that joins or leaves moves
+only the actors that it gains or loses. The key keeps an attacker from choosing names that all map to one node.
 
-An opaque state can't be merged, so its calls wait for their owner. An actor without state has nothing to lose: where
-the owner is out of reach, the next in the same order serves it.
+An opaque state cannot be merged, so its calls wait if the owner is unreachable. Calls of a stateless actor, or of an
+actor that is declared as available, fall back to the next reachable node in hash order.
 """
 
 import enum
@@ -27,7 +27,7 @@ class Site(enum.Enum):
 
 
 class Place(NamedTuple):
-    """A site, and for a peer its name; for NOWHERE the node that should have it, if there is one."""
+    """The target of a call. `peer` names the node for PEER, and for NOWHERE the unavailable owner, if any."""
 
     site: Site
     peer: str = ""
@@ -38,10 +38,10 @@ NOWHERE = Place(Site.NOWHERE)
 
 
 class Placement:
-    """The rule, for one node of one cluster.
+    """Computes placement from the point of view of one node.
 
-    Args of the constructor:
-        key: the cluster's, at most 64 bytes; nodes with another one place actors elsewhere.
+    Args:
+        key: the mesh's hash key, at most 64 bytes. Nodes with different keys would choose different owners.
     """
 
     __slots__ = ("_key", "node")
@@ -60,23 +60,23 @@ class Placement:
         offering: Sequence[str],
         reachable: Collection[str],
     ) -> Place:
-        """Where a call for this actor goes now.
+        """Returns the target for a call of this actor.
 
         Args:
             address: the actor.
             state: the kind of its state.
-            is_available: an opaque state that another node may serve too when its owner is out of reach.
-            has_local_host: a host on this node offers it.
-            offering: other live nodes that offer it.
-            reachable: nodes that may be asked: with a link, and not tried before.
+            is_available: another node may serve the opaque state while its owner is unreachable.
+            has_local_host: a host on this node offers the actor.
+            offering: the other live nodes that offer the actor.
+            reachable: the peers to which a link is up.
 
         Returns:
-            Always the same place for the same arguments, so that one caller's calls to one actor keep their order.
+            The same target for the same arguments, so that one caller's calls to one actor stay in order.
         """
         if state is StateKind.MERGED:
             if has_local_host:
                 return LOCAL
-            # With its own name in the key, different nodes spread one actor's calls over different peers.
+            # Salting the hash with this node's name spreads the calls from different nodes over different peers.
             nearest = owner(address, (name for name in offering if name in reachable), self._key, self.node)
             return NOWHERE if nearest is None else Place(Site.PEER, nearest)
         candidates = [*offering, self.node] if has_local_host else offering
@@ -102,7 +102,7 @@ class Placement:
 
 
 def owner(address: ActorAddress, nodes: Iterable[str], key: bytes, salt: str = "") -> str | None:
-    """The node of the greatest weight for this actor; None without nodes. Complexity: O(nodes), a hash for each.
+    """Returns the node with the highest weight for an actor; None if there are no nodes. Complexity: O(nodes).
 
     Source: Thaler and Ravishankar, rendezvous (highest random weight) hashing.
     """

@@ -1,8 +1,8 @@
 """Records of calls, activations, hosts and peers.
 
-The four refer to each other, so they stand together: a call knows where it waits, and each place knows its calls. A
-call's `caller` is None as soon as the caller has its reply, or no longer waits for one: so each call gets exactly one.
-`phases` has the tables of the phases that a call and an activation go through.
+They share a module because they refer to each other: a call knows where it waits, and each activation and peer knows
+its calls. A call's `caller` is set to None as soon as the caller has its reply or stops waiting, so no call is answered
+twice. `phases` describes the phases of calls and activations.
 """
 
 from collections import deque
@@ -36,21 +36,22 @@ CallTuple = tuple[int, ActorAddress, str, str, bytes, int, CallExtra | None]
 """The fields of `messages.Call`."""
 
 STALE: Final = -1
-"""No version of an entry: the host's copy is none that we could name."""
+"""A version that no entry has. As `copy_version`, it means that the host's copy matches no known version."""
 
-# Elements that others touched, kept to tell the host of them alone. Above this the whole state is about as short.
+# Most changed elements that are tracked for an incremental update of a host's copy. Beyond this, sending the whole
+# state costs about as much.
 TOUCHED_MAX: Final = 1_024
 
 
 class Caller:
-    """A caller that waits for replies: a stream or the unary calls of the edge, or a peer.
+    """A source of calls that waits for replies: a stream or the unary calls of the edge, a peer, or this node.
 
     Attributes:
-        id: the edge's number; None for a peer, and for the node itself.
-        peer: name of the peer; None for a caller of the edge, and for the node itself.
-        is_node: it is the node itself (`messaging.workflow_runner`).
-        calls: the calls that it waits for, by its own ids.
-        out: replies that were not taken yet.
+        id: the number that the edge assigned; None for a peer and for this node.
+        peer: the name of the peer; None for other callers.
+        is_node: the caller is this node itself (`messaging.workflow_runner`).
+        calls: the calls that it waits for, by its own call ids.
+        out: replies that the driver has not collected yet.
     """
 
     __slots__ = ("calls", "id", "is_node", "out", "peer")
@@ -64,38 +65,39 @@ class Caller:
 
 
 class Turn:
-    """A call on its way.
+    """A call or an update, from its admission until it ends.
 
     Attributes:
-        number: this node's own number; the turn's id on a host's stream, and the call's id towards a peer.
-        caller: the caller that waits for the reply; None when none does.
-        id: the caller's number for it.
+        number: unique on this node. It identifies the turn on a host's stream, and the call on a link.
+        caller: the caller that waits for the reply; None if nobody waits.
+        id: the caller's id for the call.
         call: the fields of `messages.Call`.
-        activation: where it runs or waits; None while it has no place here.
-        peer: where it was routed; None while it wasn't.
-        is_unheard: nobody waits for its outcome; its time begins with its turn.
-        is_void: the host's answer is thrown away: the turn ran on a copy that was wrong.
-        has_written: it changed the state, in memory so far.
-        type_url, payload, failure: the held reply.
-        update: of an UPDATE; None otherwise.
-        operation_id: of a call that is not to be done twice; empty otherwise.
-        node: that is to run it; empty where any may.
-        write_level: that the call asks for; None when it does not say.
-        run: the events that it wrote; None while it wrote nothing.
-        workflow: the work that its answer asks for, to be done when the reply may leave.
-        tried: peers that had no host for it.
-        place_until_ns: until when it waits for its actor's node to be in reach; 0 while it never had to.
-        stamp: of the latest write under a ballot that its reply shows; empty for none.
-        looked_ns: when a majority was asked whether the state that it only looked at still stands; 0 for never.
-        ballots: of an UPDATE of several entries: those under which it wrote opaque states.
-        left: the calls that are written with its changes.
-        carried: calls inside the opaque state that its reply shows.
-        answer: that is kept for callers that repeat the call.
-        long: its update of a replicated state, if that takes long to apply; None otherwise.
-        shown: how far its actor's events and places are once a majority has confirmed the write that its reply shows.
+        activation: the local activation at which it runs or waits, if any.
+        peer: the peer to which it was routed, if any.
+        is_one_way: no client waits for its outcome. Its timeout restarts when it is dispatched.
+        is_void: the host's result will be discarded, because the turn ran on a wrong copy of the state.
+        has_written: it changed the state. The change is not necessarily committed yet.
+        type_url, payload, failure: the reply, while it is held.
+        update: the update of an UPDATE turn; None otherwise.
+        operation_id: the id by which retries are deduplicated; empty if there is none.
+        node: the node that the caller chose; empty if any node may run it.
+        write_level: the consistency level that the call requests; None for the actor's default.
+        run: the replication events that its reply waits for; None if there are none.
+        workflow: the effects that its result requests. They start when the reply may be sent.
+        tried: the peers that declined the call without running it.
+        place_until_ns: until when it may wait for a target; 0 if it has not had to wait.
+        stamp: identifies the latest write under a ballot that its reply depends on; empty if there is none.
+        read_check_ns: when a majority was asked to confirm the state that it read without writing; 0 if never.
+        ballots: for a multi-entry UPDATE, the ballot under which it wrote each opaque state.
+        outbox_calls: the durable calls that are written atomically with its changes.
+        carried: the outbox calls that are still embedded in the opaque state that its reply depends on.
+        answer: the result that is stored with the operation id, for retries.
+        large_update: its update of a CRDT state, if that is large enough to be offloaded; None otherwise.
+        shown: the events, offsets and rows that are confirmed once a majority has the write that its reply depends on.
     """
 
-    # Defaults stand in the class, not in slots: most calls set none of them, and this saves a tenth of a call's cost.
+    # Defaults are class attributes instead of slots. Most calls set none of them, so this saves a tenth of a call's
+    # cost.
     kind = TurnKind.HANDLER
     phase = TurnPhase.QUEUED
     activation: "Activation | None" = None
@@ -132,58 +134,59 @@ class Turn:
 
     @property
     def others(self) -> Sequence[Part]:
-        """The further entries of an UPDATE of several."""
+        """The entries of a multi-entry UPDATE, except for the first."""
         return () if self.update is None else self.update.others
 
     @property
     def is_read_only_call(self) -> bool:
-        """Whether it left all as it was, and did so under no operation id before."""
+        """Whether the turn only read a state under a ballot, and has no operation id."""
         return self.read_check_ns > 0 and not self.operation_id
 
     @property
     def is_clients_own(self) -> bool:
-        """Whether a client of this node has asked for it: no actor has, and no other node."""
+        """Whether the call comes directly from a client of this node, not from an actor or another node."""
         caller, extra = self.caller, self.call[6]
         is_client = caller is not None and caller.id is not None
         return is_client and (extra is None or WAITING_METADATA not in extra.metadata)
 
     @property
     def is_due(self) -> bool:
-        """Whether it is to be made: its caller waits, or nobody ever did."""
+        """Whether the call should still run: its caller is waiting, or it is a one-way call."""
         return self.caller is not None or self.is_one_way
 
 
 class Activation:
-    """One actor in memory.
+    """An actor that is in memory on this node.
 
     Attributes:
-        definition: as its host declares it.
+        definition: the actor's definition, as declared by its host.
         state: the kind of state that the definition declares.
-        key: the entry of its state; None for an actor without state.
-        host: where its turns run.
-        mailbox: calls that wait, in order.
-        in_flight: turns at the host, and reads riding behind them, in order.
-        view: open exactly while turns are in flight, for an actor with a state.
-        copy_version: the entry's version that the host's copy equals while nothing is in flight, or STALE.
-        seen_version: the greatest version of the entry that is accounted for in `touched` or in the copy.
-        touched: elements that others changed since the copy; None means that only the whole state will do.
-        is_blocked: it waits for its host to have room.
-        resolves: the losers of an opaque state are shown to the actor.
-        runs_apart: its turns go on beside each other.
-        resolved_version: the entry's version at which the actor was last shown the losers.
-        write_level: the level that its writes wait for unless a call says otherwise; None for this node's disk.
-        unconfirmed: the last write that has not reached its level yet; replies that show it wait for it too.
-        asks_majority: its state is opaque, and must be that of a majority.
-        claim: the word of a majority on that state.
-        inside: calls that its state has inside since its latest write.
-        moving: how far its events have got; None while it wrote none.
-        places: the same of the places that it notes as a follower.
-        rows: the same of the rows of its views.
-        latest: version, opaque state and history that the last turn left: the next turn needs them at once.
-        late_answers: answers of its host that wait for word of a majority.
-        revised_ms: wall-clock time before which no further revision is due.
-        memory: the opaque state of an actor without replicated state; as long-lived as the activation.
-        used_ns: when it last had something to do.
+        key: the entry that holds its state; None for a stateless actor.
+        host: the host that runs its turns.
+        mailbox: the turns that have not started, in order.
+        in_flight: the turns at the host and the reads that are pending after them, in order.
+        view: the snapshot of the state on which the turns in flight run; None while there are none.
+        copy_version: the entry version that the host's copy equals while no turn is in flight, or STALE.
+        seen_version: the highest entry version that is reflected in `touched` or in the host's copy.
+        touched: the elements that other writers have changed since the host's copy was updated. None means that the
+            whole state must be sent.
+        is_blocked: it waits because its host has `host_turns_max` turns in flight.
+        resolves: the actor has a `resolve` action, which receives the losing siblings of its opaque state.
+        runs_apart: its turns run concurrently (`Turns.hand_apart`).
+        resolved_version: the entry version that was last checked for losing siblings.
+        write_level: the default consistency level of its writes; None for the local disk.
+        unconfirmed: the latest write that has not reached its level. Replies that depend on it wait for it too.
+        asks_majority: its state is opaque, and must be loaded from a majority.
+        claim: its ballot and majority confirmations.
+        inside: the outbox calls that are embedded in its state as of its latest write.
+        archive: the progress of archiving its history events; None until it writes a history.
+        offsets: for a projection, the progress of moving its offsets out of the state.
+        rows: for a projection, the progress of moving its view rows out of the state.
+        latest: the version, opaque state and lineage after the last turn, cached for the next turn.
+        late_answers: results from the host that wait for a majority confirmation, because the claim has expired.
+        revised_ms: the earliest wall-clock time for the next revision.
+        memory: the opaque state of an actor that has no stored state. It is lost when the activation ends.
+        used_ns: when it last received or finished a call.
     """
 
     __slots__ = (
@@ -252,73 +255,73 @@ class Activation:
         self.used_ns = now_ns
 
     def happen(self, happening: LifecycleEvent) -> None:
-        """Moves on by the table; anything else is a mistake of ours."""
+        """Applies a life cycle event. An illegal transition is a bug, and raises KeyError."""
         self.phase = TRANSITIONS[self.phase, happening]
 
     def forget_copy(self) -> None:
-        """The host's copy can't be trusted: only the whole state will do."""
+        """Marks the host's copy as invalid, so that the whole state is sent before the next turn."""
         self.copy_version = STALE
         self.touched = None
 
     def account(self, touched: Touched, version: int) -> None:
-        """Somebody else changed the entry."""
+        """Records that another writer changed these elements of the entry."""
         if version <= self.seen_version:
             return
         self.claim.changed()
         if self.touched is not None:
             is_gap = version != self.seen_version + 1
             if is_gap or touched is WHOLE or len(self.touched) + len(touched) > TOUCHED_MAX:
-                # After a gap something changed of which nobody told us what.
+                # After a version gap, the changed elements are unknown, so the whole state must be sent.
                 self.touched = None
             else:
                 self.touched.update(touched)
         self.seen_version = version
 
     def account_own(self, version: int) -> None:
-        """A turn changed the entry; its host's copy has that already."""
+        """Records that a turn changed the entry. The host's copy already includes that change."""
         if version > self.seen_version + 1:
             self.touched = None
         self.seen_version = version
 
     def record_copy(self, version: int) -> None:
-        """The host's copy is being made equal to the entry at this version."""
+        """Records that the host's copy is being updated to this version of the entry."""
         self.copy_version = self.seen_version = version
         self.touched = set()
 
     def wrote(self, written: bytes, version: int) -> None:
-        """A turn changed the entry, by a write with this stamp."""
+        """Records a write of the opaque state by this activation; `written` is its stamp."""
         self.claim.wrote(written)
         self.account_own(version)
 
     def promised(self, ballot: Ballot) -> None:
-        """A majority has promised its ballot."""
+        """Records the ballot that a majority has promised to this activation."""
         if self.claim.promised(ballot):
             self.unconfirmed = None
 
     @property
     def shown(self) -> "tuple[UnconfirmedEvents | UnconfirmedOffsets | UnconfirmedRows, ...]":
-        """How far its own events, and those that it follows, are as of its latest write."""
+        """The progress of its history, offsets and rows as of its latest write; see `Turn.shown`."""
         if self.offsets is None and self.rows is None:
             return () if self.archive is None else (self.archive.latest,)
         return tuple([each.latest for each in (self.archive, self.offsets, self.rows) if each is not None])
 
     @property
     def is_preempted(self) -> bool:
-        """Its turns in flight work on a state that somebody else has changed meanwhile."""
+        """Whether another writer has changed the opaque state under the turns that are in flight."""
         return self.claim.is_agreed and self.view is not None and self.view.is_detached
 
     def is_ready(self, now_ns: int) -> bool:
-        """Whether it may go on at once."""
+        """Returns True if it is active and can start a turn without asking a majority."""
         return self.phase is Phase.ACTIVE and self.claim.is_fresh(now_ns)
 
     @property
     def is_idle(self) -> bool:
-        """Nothing waits and nothing is in flight."""
+        """Whether no turn is queued or in flight."""
         return not self.mailbox and not self.in_flight
 
     @property
     def idle_deadline_ns(self) -> int:
-        """When it is put out of memory, if nothing happens until then."""
+        """When it will be passivated, unless it is used before then."""
         return self.used_ns + self.definition.idle_timeout_ns
 
 
@@ -326,16 +329,16 @@ class Host:
     """One connected host.
 
     Attributes:
-        id: the edge's number of its stream.
+        id: the number that the edge assigned to its stream.
         definitions: the actors that it declares, in the order of declaration.
-        activations: the activations bound to it.
-        turn_count: turns that it has not answered.
-        apart: by actor and action, activations that have one turn each (`Turns.hand_apart`).
-        blocked: activations that wait until it has room.
-        out: the output for it that was not taken yet.
-        keeps_state: it has a copy of each state that it works on; one that doesn't is given the whole state with each
-            turn, and one turn of an actor at a time.
-        window_max: turns of one actor that it may have in flight.
+        activations: the activations that are bound to it.
+        turn_count: number of turns that it has not answered.
+        apart: the temporary activations of concurrent turns, by actor and action (`Turns.hand_apart`).
+        blocked: the activations that wait until `turn_count` is below its limit.
+        out: the output for this host that the driver has not collected yet.
+        keeps_state: it caches a copy of each actor's state. Otherwise it gets the whole state with each turn, and only
+            one turn per actor at a time.
+        window_max: the most turns of one actor that it may have in flight.
         is_finishing: the host or its node is shutting down, so the host gets no new jobs.
     """
 
@@ -365,21 +368,21 @@ class Host:
         self.out: TurnColumns | None = None
 
     def definition(self, address: ActorAddress) -> ActorDefinition:
-        """The host's definition of an actor that it may run; of an instance, its definition of the template."""
+        """Returns the host's definition of an actor. An instance gets the definition of its template."""
         definition = self.definitions[declared_as(address)]
         return replace(definition, address=address) if address.parent else definition
 
 
 class Peer:
-    """The calls that pass between this node and a peer.
+    """The calls between this node and one peer.
 
     Attributes:
         name: the peer's node name.
-        is_up: there is a link.
-        caller: the peer as a caller of this node.
-        unsent: calls for it that were not taken yet.
-        sent: calls that it has, by number.
-        cancelled: numbers of calls whose caller no longer waits, to be told.
+        is_up: a link to the peer is up.
+        caller: the peer in its role as a caller of this node.
+        unsent: calls that are queued for the peer.
+        sent: calls that were sent and have no reply yet, by turn number.
+        cancelled: numbers of the cancelled calls that the peer has yet to be notified of.
     """
 
     __slots__ = ("caller", "cancelled", "is_dirty", "is_up", "name", "sent", "unsent")

@@ -1,6 +1,6 @@
-"""Offers of the other live nodes, and the known name that is nearest to a wrong one.
+"""The actors that other live nodes offer, and "did you mean" suggestions for unknown names.
 
-Fed by the node from the replicated system `_mesh` and from membership: only offers of live nodes come in.
+The node reads the offers from the replicated system `_mesh`, and passes on only those of live members.
 """
 
 import difflib
@@ -13,7 +13,8 @@ from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.definition import Channel, Kind
 from crdtmesh.runtime.messages import ActorOffer, Offers
 
-# Names looked at for "did you mean". Comparing one costs about 5 µs, so an unknown name costs at most 2.5 ms.
+# The most names that are compared for a suggestion. A comparison costs about 5 µs, so an unknown name costs at most 2.5
+# ms.
 NAMES_COMPARED_MAX: Final = 512
 
 
@@ -21,7 +22,7 @@ class RemoteOffers:
     """Actors offered by other nodes.
 
     Attributes:
-        read_only: nodes that live, and whose disk has failed: they offer nothing, and end nothing.
+        read_only: live nodes whose disk has failed. They offer no actors and cannot complete any work.
         ever_offered: whether the last announcement of any node, live or not, offers an actor.
     """
 
@@ -36,7 +37,7 @@ class RemoteOffers:
         self.ever_offered: Callable[[ActorAddress], bool] = lambda _: False
 
     def replace(self, offers: Mapping[str, Offers]) -> None:
-        """Takes the offers of all other live nodes, by node name. Complexity: O(offers)."""
+        """Replaces the offers of all other live nodes, given by node name. Complexity: O(offers)."""
         self._live, self._by_node = frozenset(offers), offers
         nodes: dict[ActorAddress, list[str]] = {}
         self._offers, self._by_actor, self._consumers = {}, {}, {}
@@ -50,7 +51,7 @@ class RemoteOffers:
         self._nodes = {address: tuple(names) for address, names in nodes.items()}
 
     def nodes(self, address: ActorAddress) -> tuple[str, ...]:
-        """Names of the live nodes that offer it, or the template that it is an instance of, sorted."""
+        """Returns the sorted names of the other live nodes that offer an actor or, for an instance, its template."""
         return self._nodes.get(declared_as(address), ())
 
     def by_node(self, address: ActorAddress) -> Mapping[str, ActorOffer]:
@@ -68,19 +69,19 @@ class RemoteOffers:
 
     @property
     def live(self) -> frozenset[str]:
-        """The other nodes that are known to live."""
+        """The other nodes that are known to be alive."""
         return self._live
 
     def is_live(self, node: str) -> bool:
-        """Whether another node is known to live; one that never had a host may not be."""
+        """Returns True if another node is known to be alive. A node that never had a host may be missing."""
         return node in self._live
 
     def offer(self, address: ActorAddress) -> ActorOffer | None:
-        """The offer of an actor by the first of its `nodes`."""
+        """Returns the offer of an actor by the first of its `nodes`; None if no other node offers it."""
         return self._offers.get(declared_as(address))
 
     def channels(self) -> Iterator[tuple[ActorAddress, tuple[Channel, ...]]]:
-        """The topics of named actors."""
+        """Yields each named actor that subscribes to topics, with these topics."""
         for address, offer in self._offers.items():
             if offer.channels and offer.kind is not Kind.UNNAMED:
                 yield address, offer.channels
@@ -95,17 +96,17 @@ class RemoteOffers:
 
 
 def hint(name: str, known: Iterable[str]) -> str:
-    """Asks whether the nearest known name was meant; empty if none is near."""
+    """Returns a "did you mean" suffix for an error message; empty if no known name is similar."""
     nearest = nearest_name(name, known)
     if nearest is None:
         return ""
-    # macOS writes such a letter as two signs.
+    # macOS encodes an accented letter as two code points.
     looks_same = unicodedata.normalize("NFC", name) == unicodedata.normalize("NFC", nearest)
     why = ", which looks the same but encodes its accents differently (Unicode NFC and NFD)" if looks_same else ""
     return f"; did you mean {nearest!r}{why}?"
 
 
 def nearest_name(name: str, known: Iterable[str]) -> str | None:
-    """The known name that looks most like this one, if any looks like it at all."""
+    """Returns the known name that is most similar to `name`; None if no name is similar."""
     close = difflib.get_close_matches(name[:256], islice(known, NAMES_COMPARED_MAX), n=1)
     return close[0] if close else None

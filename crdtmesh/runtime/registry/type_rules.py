@@ -1,4 +1,4 @@
-"""Data types for actors by pattern: for released SDKs, which have no field to say one."""
+"""Assigns CRDT types to actors by name pattern, for released SDKs that have no field to declare a type."""
 
 import re
 from collections.abc import Sequence
@@ -9,19 +9,19 @@ from crdtmesh.runtime.definition import STATE_TYPE_PREFIX, ActorDefinition, Stat
 
 
 class TypeRules:
-    """Which actors have which replicated data type as their state, where their hosts declare an opaque one.
+    """Rules that give a CRDT state to actors whose hosts declare an opaque state.
 
     Args:
-        rules: (pattern, name of the type); `*` stands for any characters and `?` for one. A pattern with a slash is
-            matched against `SYSTEM/ACTOR`, another one against the actor's name; of a template's instances against the
-            template's. The first that fits counts.
+        rules: pairs of a pattern and a type name. The first match wins. `*` matches any characters and `?` matches one.
+            A pattern with a slash is matched against `SYSTEM/ACTOR`, any other against the actor's name. Instances are
+            matched by the name of their template.
     """
 
     def __init__(self, rules: Sequence[tuple[str, str]]) -> None:
         self._rules: Final = [(_compiled(pattern), "/" in pattern, type_name) for pattern, type_name in rules]
 
     def applied(self, definitions: Sequence[ActorDefinition]) -> Sequence[ActorDefinition]:
-        """The definitions, with the types that the rules give. A type that a host itself declares stays."""
+        """Returns the definitions with the rules applied. A type that a host declares itself is not overridden."""
         return [self._applied(definition) for definition in definitions] if self._rules else definitions
 
     def _applied(self, definition: ActorDefinition) -> ActorDefinition:

@@ -1,8 +1,8 @@
-"""Life cycle of activations: when an actor comes into memory, moves, and leaves memory.
+"""The life cycle of activations: activation, migration and passivation.
 
-An activation begins with an actor's first call, or with its registration if the actor is eager. It ends when it was
-idle for its timeout, when its host is gone, when another node or another definition is to run it, when somebody stops
-it, and when the node needs its room. Where a call goes is decided in `router`.
+An actor is activated by its first call, or at registration if it is eager. The activation ends when it has been idle
+for its timeout, its host disconnects, its owner or definition changes, it is stopped, or the node evicts it to free
+memory. `router` decides where calls go.
 """
 
 from collections import deque
@@ -30,15 +30,15 @@ from crdtmesh.runtime.turns.state_access import LOAD_TIMEOUT_NS
 
 MS_NS: Final = 1_000_000
 
-# Actors put out at one relief: a tenth of those in memory, so that a few seconds of pressure cost no more than needed.
+# Under memory pressure, each `relieve` evicts a tenth of the activations, so that brief pressure evicts few actors.
 EVICTION_DIVISOR: Final = 10
 
-# Activations checked against their owner in one loop turn. Checking one costs a hash for each node that offers it,
-# about 1 µs each: 10 ms for a cluster of ten.
+# Activations whose owner is checked in one loop iteration. A check costs one hash of about 1 µs for each node that
+# offers the actor, so a slice takes 10 ms in a mesh of ten nodes.
 SLICE: Final = 1_000
 
-# Activations looked at for one that is idle, when another one needs its room. They are looked at in the order of
-# their idle deadlines, so with more than so many busy ones at the front the node is at its bound.
+# The most busy activations that an eviction skips. Candidates are checked in the order of their idle deadlines, and if
+# this many of them are busy, the node counts as full.
 BUSY_MAX: Final = 64
 
 
@@ -46,9 +46,9 @@ class Lifecycle:
     """The activations of one node.
 
     Attributes:
-        activations: the actors in memory.
-        by_key: those whose state is an entry, by the entry.
-        put_out_early: activations that were put out of memory before their time, to make room.
+        activations: the active actors, by address.
+        by_key: the activations that have a stored state, by entry key.
+        put_out_early: number of activations that were evicted before their idle timeout.
     """
 
     def __init__(self, kernel: Kernel, replies: Replies, turns: Turns, instances: Instances) -> None:
@@ -63,7 +63,8 @@ class Lifecycle:
         self._remote_offers = instances.remote_offers
         self._nobody = Host(HostId(0), keeps_state=False, window_max=1)
         self._activation_count = 0
-        # When each activation may be idle: one item for each, put back with its new time when it comes up too early.
+        # A heap of idle deadlines, with one item per activation. If the activation has been used by the time its item
+        # is popped, the item is pushed back with the new deadline.
         self._idle: list[tuple[int, int, Activation]] = []
         self._suspects: deque[Activation] = deque()
         self.activations: dict[ActorAddress, Activation] = {}
@@ -73,7 +74,7 @@ class Lifecycle:
     # --- begin
 
     def activate(self, definition: ActorDefinition, host: Host, *, now_ns: int) -> Activation | None:
-        """Brings an actor into memory; None when the node is at its bound and all that it holds is busy."""
+        """Activates an actor on a host. Returns None if the node is at `activations_max` and can evict nothing."""
         if len(self.activations) >= self._activations_max and not self.evict(1, now_ns=now_ns):
             return None
         if definition.address.parent:
@@ -117,16 +118,17 @@ class Lifecycle:
             self._turns.offer(activation, turn, now_ns=now_ns)
 
     def keep(self, key: EntryKey, *, now_ns: int) -> Activation | None:
-        """An activation without a host, for the node's own work on a state that all voters agree on.
+        """Creates an activation without a host, so that the node itself can write a state under a ballot.
 
-        It gives way to one with a host. None when the node is at its bound.
+        It is replaced if the actor is activated on a host. Returns None if the node is at `activations_max` and can
+        evict nothing.
         """
         if len(self.by_key) >= self._activations_max and not self.evict(1, now_ns=now_ns):
             return None
         definition = ActorDefinition(address=address_of(key.system, key.key), is_stateful=True)
         activation = Activation(definition, self._nobody, now_ns=now_ns)
         activation.key = key
-        with suppress(ReplicationError):  # a node that is read-only says so in the reply to the update itself
+        with suppress(ReplicationError):  # a read-only node reports the error in its reply to the update
             self._turns.own_work.found(key, wall_ms=self._kernel.wall_ms)
         self._begin(activation, now_ns)
         return activation
@@ -142,7 +144,7 @@ class Lifecycle:
         self._kernel.timers.arm_by(TimedTask.PASSIVATE, activation.idle_deadline_ns)
 
     def activate_eagerly(self, definition: ActorDefinition, *, now_ns: int) -> None:
-        """Activates an actor that wants it at its registration, where it is this node's to run."""
+        """Activates an eager actor at its registration, if this node should run it."""
         address = definition.address
         is_wanted = definition.is_eager and definition.is_stateful and not definition.has_instances
         if not is_wanted or address in self.activations:
@@ -155,15 +157,15 @@ class Lifecycle:
             self.activate(host.definition(address), host, now_ns=now_ns)
 
     def _remember(self, instance: ActorAddress) -> None:
-        """An instance was called with its parent, which later calls may leave out."""
+        """Stores an instance's template, so that future calls can omit the parent."""
         try:
             self._instances.remember(instance, wall_ms=self._kernel.wall_ms)
         except ReplicationError:
-            # A node that is read-only says so in the reply to the call itself.
+            # A read-only node reports the error in its reply to the call.
             return
 
     def resume(self, *, now_ns: int) -> None:
-        """Has activations ask for their next ballot that have waited for it, and places updates that wait for one."""
+        """Retries the updates that wait for a ballot, and requests ballots for activations whose backoff has ended."""
         own_work = self._turns.own_work
         turns, own_work.displaced = own_work.displaced, []
         self._place_again(turns, now_ns)
@@ -172,11 +174,11 @@ class Lifecycle:
                 own_work.ask(activation, now_ns=now_ns)
 
     def loaded(self, activation: Activation, problem: tuple[ErrorCode, str] | None, *, now_ns: int) -> None:
-        """The state of an activation is there; or it can't be had, and the waiting callers are told why."""
+        """Resumes an activation after a load. If the load failed with a `problem`, fails the waiting calls instead."""
         if activation.phase is Phase.COLD:
             return
         if problem is None and now_ns - activation.claim.asked_ns > LOAD_TIMEOUT_NS:
-            # The node stood still meanwhile, and what came is as old as that.
+            # The node was paused during the load, so the response may be stale.
             problem = ErrorCode.TIMEOUT, "a majority answered too late when it was asked for the state; call again"
         if problem is None:
             activation.claim.confirm(activation.claim.asked_ns, now_ns)
@@ -199,7 +201,7 @@ class Lifecycle:
     # --- move
 
     def redefine(self, definition: ActorDefinition, *, now_ns: int) -> None:
-        """An actor was registered again: a running activation of another definition ends its turns and moves."""
+        """Handles a new registration: activations with a different definition are drained and replaced."""
         if definition.has_instances:
             parent = (definition.address.system, definition.address.name)
             for address, activation in list(self.activations.items()):
@@ -216,19 +218,19 @@ class Lifecycle:
             self._move(activation, now_ns)
 
     def host_leaving(self, host: Host, *, now_ns: int) -> None:
-        """A host is to end: its activations end behind their turns in flight, and waiting calls go elsewhere."""
+        """Drains the activations of a host that is shutting down. Their queued calls are placed again."""
         for activation in list(host.activations.values()):
             self._move(activation, now_ns)
 
     def _move(self, activation: Activation, now_ns: int) -> None:
-        """Ends an activation behind its turns in flight; the calls that wait for it are placed again."""
+        """Ends an activation once its turns in flight have finished. Its queued calls are then placed again."""
         activation.happen(LifecycleEvent.REDEFINED)
         if not activation.in_flight:
             self._turns.drained.append(activation)
             self.settle_drained(now_ns=now_ns)
 
     def owners_changed(self) -> None:
-        """Other nodes offer actors than before: activations that may exist once only are checked, in slices."""
+        """Handles a change of the offers: schedules an ownership check for all activations without a CRDT state."""
         self._suspects = deque(
             activation
             for activation in self.activations.values()
@@ -238,13 +240,13 @@ class Lifecycle:
             self._kernel.timers.arm(TimedTask.MOVE, 0)
 
     def ask_again(self) -> None:
-        """Has activations whose state must be a majority's ask for it before they go on."""
+        """Expires all claims, so that each activation that needs a majority asks for it before its next turn."""
         for activation in self.by_key.values():
             if activation.asks_majority:
                 activation.claim.fresh_until_ns = activation.claim.seen_until_ns = 0
 
     def move(self, *, now_ns: int) -> None:
-        """Moves activations that have another owner now."""
+        """Checks the next `SLICE` activations, and drains each one that another node now owns."""
         suspects = self._suspects
         for _ in range(min(SLICE, len(suspects))):
             activation = suspects.popleft()
@@ -254,7 +256,7 @@ class Lifecycle:
                 self._move(activation, now_ns)
 
     def settle_drained(self, *, now_ns: int) -> None:
-        """Ends activations whose last turn in flight was answered, and places the calls that waited for them."""
+        """Ends the draining activations that have no turn in flight, and places their queued calls again."""
         drained = self._turns.drained
         while drained:
             activation = drained.pop()
@@ -267,7 +269,7 @@ class Lifecycle:
     # --- end
 
     def host_lost(self, host: Host, *, now_ns: int) -> None:
-        """A host is gone: the turns that it had are `host_lost`, the calls that waited for it are placed again."""
+        """Handles a disconnected host: its turns in flight fail with `host_lost`, and queued calls are placed again."""
         waiting: list[Turn] = []
         apart = [activation for beside in host.apart.values() for activation in beside]
         for activation in [*host.activations.values(), *apart]:
@@ -276,7 +278,7 @@ class Lifecycle:
         self._place_again(waiting, now_ns)
 
     def _take_from_host(self, activation: Activation, why: str) -> list[Turn]:
-        """Ends an activation whose turns in flight are lost; gives the calls that waited behind them."""
+        """Ends an activation and fails its turns in flight. Returns the calls that had not started."""
         waiting: list[Turn] = []
         for turn in activation.in_flight:
             if turn.phase is TurnPhase.READ_PENDING:
@@ -291,17 +293,17 @@ class Lifecycle:
         return waiting
 
     def abandon_overdue(self, *, now_ns: int) -> None:
-        """Gives up turns that their hosts have not ended long after their deadline; their actors begin anew.
+        """Abandons turns that their hosts have not finished long after the deadline, and ends their activations.
 
-        A handler that can't be stopped, or an answer that a host has lost, would hold an actor for ever. A later
-        answer to such a turn is ignored.
+        Otherwise a handler that cannot be cancelled, or a result that the host has lost, would block an actor forever.
+        A result that arrives later is ignored.
         """
         overdue = self._turns.overdue
         for turn in overdue.due(now_ns):
             activation = turn.activation
             if turn.phase is not TurnPhase.DISPATCHED or activation is None:
                 continue
-            # Turns of an actor run one after the other: if any is late, the first one holds it up.
+            # An actor's turns run in order, so if any turn is late, the first turn is the cause.
             first, host = activation.in_flight[0], activation.host
             if (due_ns := first.deadline_ns + self._overdue_ns) > now_ns:
                 overdue.add(due_ns, turn.number)
@@ -318,12 +320,12 @@ class Lifecycle:
             self._place_again(waiting, now_ns)
 
     def _place_again(self, turns: Iterable[Turn], now_ns: int) -> None:
-        """Has another place found for calls whose place went away before they were handed out."""
+        """Asks the router to place calls again that lost their target before they were dispatched."""
         for turn in turns:
             self._kernel.pass_on(Need.PLACE, turn, now_ns)
 
     def _deactivate(self, activation: Activation) -> None:
-        """Takes an activation out of memory; nothing of it is in flight any more."""
+        """Removes an activation from all tables. Its turns must already have been ended or collected."""
         address, host = activation.definition.address, activation.host
         activation.mailbox.clear()
         activation.in_flight.clear()
@@ -341,7 +343,7 @@ class Lifecycle:
         self._turns.columns(host).released.append(address)
 
     def _deactivate_apart(self, activation: Activation) -> None:
-        """The one turn of an activation has ended that went on beside others: the next one may have its place."""
+        """Removes the temporary activation of a concurrent turn, and starts the next turn that waits for a slot."""
         address, host = activation.definition.address, activation.host
         for kind in [kind for kind, beside in host.apart.items() if activation in beside]:
             host.apart[kind].remove(activation)
@@ -352,7 +354,7 @@ class Lifecycle:
             self._turns.pump(main, now_ns=self._kernel.now_ns)
 
     def passivate_now(self, address: ActorAddress) -> bool:
-        """Takes an activation out of memory now, unless it has something to do; whether it did."""
+        """Passivates an actor at once if it is active and idle. Returns True if it was passivated."""
         activation = self.activations.get(address)
         return activation is not None and self._passivate_if_idle(activation)
 
@@ -364,12 +366,12 @@ class Lifecycle:
         return True
 
     def evict(self, wanted: int, *, now_ns: int) -> int:
-        """Puts idle activations out of memory before their time, those first that would be put out first anyway.
+        """Evicts up to `wanted` idle activations, in the order of their idle deadlines.
 
         Returns:
-            How many were put out; fewer where too many at the front are busy.
+            The number evicted. The search stops early after `BUSY_MAX` busy activations.
 
-        Complexity: O(log n) for each that is looked at.
+        Complexity: O(log n) for each activation that is checked.
         """
         idle = self._idle
         busy: list[tuple[int, int, Activation]] = []
@@ -379,7 +381,7 @@ class Lifecycle:
             if activation.phase is Phase.COLD:
                 continue
             if activation.idle_deadline_ns > deadline_ns:
-                # It was used since: its place in the order is another one.
+                # It has been used since this item was pushed, so its deadline is later.
                 heappush(idle, (activation.idle_deadline_ns, order, activation))
             elif self._passivate_if_idle(activation):
                 made += 1
@@ -392,11 +394,11 @@ class Lifecycle:
         return made
 
     def relieve(self, *, now_ns: int) -> int:
-        """Puts a part of the actors out of memory, the longest idle ones first; how many it found."""
+        """Evicts a tenth of the activations under memory pressure, if enough are idle. Returns the number evicted."""
         return self.evict(-(-len(self.activations) // EVICTION_DIVISOR), now_ns=now_ns)
 
     def passivate(self, *, now_ns: int) -> None:
-        """Puts activations out of memory that were idle for their timeout. Complexity: O(log n) for each due."""
+        """Passivates the activations whose idle timeout has passed. Complexity: O(log n) for each that is due."""
         idle = self._idle
         while idle and idle[0][0] <= now_ns:
             _, order, activation = heappop(idle)
@@ -404,7 +406,7 @@ class Lifecycle:
                 continue
             if activation.idle_deadline_ns <= now_ns and self._passivate_if_idle(activation):
                 continue
-            # Busy for longer than its timeout: look again after half of it.
+            # It is busy or was used recently. Check again after at least half of its timeout.
             later_ns = max(activation.idle_deadline_ns, now_ns + activation.definition.idle_timeout_ns // 2)
             heappush(idle, (later_ns, order, activation))
         if len(idle) > 2 * len(self.activations) + 1_024:
@@ -412,9 +414,9 @@ class Lifecycle:
             heapify(idle)
 
     def next_move_ns(self) -> int | None:
-        """When `move` has something to do."""
+        """Returns when `move` should be called; None if no check is pending."""
         return 0 if self._suspects else None
 
     def next_idle_ns(self) -> int | None:
-        """When `passivate` has something to do; may be early."""
+        """Returns when `passivate` should be called, which may be earlier than necessary; None if never."""
         return self._idle[0][0] if self._idle else None

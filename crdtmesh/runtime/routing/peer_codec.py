@@ -1,11 +1,11 @@
-"""Calls and replies between nodes: one msgpack array for a batch, in columns, with a table of the strings in it.
+"""Wire format of calls and replies between nodes. A batch is one columnar msgpack array with a string table.
 
     calls    [1, 0, names, actors, ids, actor, action, type_url, payloads, timeouts_ms, extras, cancelled]
     replies  [1, 1, names, ids, type_url, payloads, failures]
 
-`names` is the table; `actor` indexes `actors`, a list of [system, name, parent]; `action` and `type_url` index `names`.
-`extras` are [index of the call, metadata, caller or nil, hops], `failures` [id, code, outcome, message]. Nothing else
-is understood; the version changes with the layout.
+`names` is the string table, and `action` and `type_url` hold indices into it. `actor` holds indices into `actors`, a
+list of [system, name, parent]. Each item of `extras` is [index of the call, metadata, caller or nil, hops], and each
+item of `failures` is [id, code, outcome, message]. Anything else is rejected, so a new layout needs a new version.
 """
 
 from collections.abc import Sequence
@@ -22,36 +22,37 @@ VERSION: Final = 1
 CALLS: Final = 0
 REPLIES: Final = 1
 
-# Calls or replies of one message. The sender closes a message at 256 KiB, which is 8,000 calls without payload.
+# The most calls or replies in one message. The sender ends a message at 256 KiB, which is about 8,000 empty calls.
 MESSAGE_ITEMS_MAX: Final = 8_192
 
 MESSAGE_BYTES_MAX: Final = 8 << 20
-"""Of a link's message. One call or one reply may fill it."""
+"""The size limit of a message on a link. A single call or reply may use all of it."""
 
 PAYLOAD_BYTES_MAX: Final = MESSAGE_BYTES_MAX
-# Of metadata, names and words, which are far shorter.
+# The size limit of one name, metadata string or error message. Real ones are far shorter.
 TEXT_BYTES_MAX: Final = 64 << 10
 TEXT_CHARS_MAX: Final = TEXT_BYTES_MAX // 4
-"""The length of a text that fits for sure: a character has 4 bytes at most."""
+"""The number of characters that always fits `TEXT_BYTES_MAX`, because UTF-8 uses at most 4 bytes for each."""
 
-# The bytes around payload and texts of one call or reply: the names of a known actor, 256 bytes each, and numbers.
+# Upper bound for the overhead of one call or reply: the actor's names, of up to 256 bytes each, and the numbers.
 ENVELOPE_BYTES_MAX: Final = 4 << 10
 
-# Metadata of one call: as many entries as an HTTP server takes headers.
+# The most metadata entries of one call, comparable to an HTTP server's limit on headers.
 METADATA_MAX: Final = 128
 
 NUMBER_MAX: Final = 1 << 63
 
-# Far above what a turn may ask for, so that a peer that sends more is told so, and its message is not malformed.
+# Exclusive upper bound for `hops`. It is far above the limit for workflows, so that a call that exceeds that limit gets
+# a proper error, instead of making its whole batch malformed.
 HOPS_END: Final = 256
 
 
 class Malformed(Exception):
-    """Bytes that are no message of this version; `args[0]` says why."""
+    """The bytes are not a valid message of this version. `args[0]` gives the reason."""
 
 
 class Calls(NamedTuple):
-    """Calls of a peer, and those whose caller no longer waits."""
+    """A batch from a peer: new calls, and the ids of calls that it has cancelled."""
 
     calls: list[CallTuple]
     cancelled: list[int]
@@ -65,7 +66,7 @@ class PeerReplies(NamedTuple):
 
 
 def encode_calls(calls: Sequence[CallTuple], cancelled: Sequence[int]) -> bytes:
-    """The bytes of a batch of calls; each call's id is the sender's own number. Complexity: O(calls)."""
+    """Encodes a batch of calls and cancellations. Ids are the sender's turn numbers. Complexity: O(calls)."""
     names: dict[str, int] = {}
     actors: dict[ActorAddress, int] = {}
     actor_column = [actors.setdefault(call[1], len(actors)) for call in calls]
@@ -97,7 +98,7 @@ def encode_calls(calls: Sequence[CallTuple], cancelled: Sequence[int]) -> bytes:
 
 
 def encode_replies(columns: ReplyColumns) -> bytes:
-    """The bytes of a batch of replies. Complexity: O(replies)."""
+    """Encodes a batch of replies. Complexity: O(replies)."""
     names: dict[str, int] = {}
     type_column = [names.setdefault(type_url, len(names)) for type_url in columns.type_urls]
     failures = [[item.id, int(item.code), int(item.outcome), item.message] for item in columns.failures]
@@ -109,7 +110,7 @@ def encode_replies(columns: ReplyColumns) -> bytes:
 
 
 def fits(call: CallTuple) -> bool:
-    """Whether a peer would take this call; one that it wouldn't would cost the whole batch."""
+    """Returns True if a call is within the decoder's limits. Otherwise the peer would reject its whole batch."""
     extra = call[6]
     sizes = [len(call[2]), len(call[3])]
     if extra is not None:
@@ -121,15 +122,15 @@ def fits(call: CallTuple) -> bool:
 
 
 def holds(payload_bytes: int, text_chars: int) -> bool:
-    """Whether one message holds a call or a reply with so much payload and text, for sure."""
+    """Returns True if a call or reply with this much payload and text is sure to fit into one message."""
     return payload_bytes + 4 * text_chars + ENVELOPE_BYTES_MAX <= MESSAGE_BYTES_MAX
 
 
 def decode(payload: bytes) -> Calls | PeerReplies:
-    """The message in these bytes.
+    """Decodes and validates a batch of calls or replies.
 
     Raises:
-        Malformed: they are none.
+        Malformed: the bytes are not a valid message.
     """
     try:
         message = msgpack.unpackb(

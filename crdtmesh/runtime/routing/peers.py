@@ -1,7 +1,7 @@
-"""Calls to other nodes and from them: one record for each peer, a batch for each flush.
+"""Sends calls and replies to peers, in batches.
 
-A call goes to a peer once and is not passed on from there. A call that was sent and is lost with the link is
-`unknown`; one that was not sent yet is placed again by the runtime.
+A peer never forwards a call that it received. If a link goes down, the calls that were sent over it fail with the
+outcome `unknown`, and the runtime places the unsent calls again.
 """
 
 from collections.abc import Iterable
@@ -27,22 +27,22 @@ from crdtmesh.runtime.turns.replies import Replies
 
 MS_NS: Final = 1_000_000
 
-# A message is closed at this size, so that a batch of large payloads doesn't keep small calls of others waiting behind
-# it in the link's queue; one item may be larger.
+# Target size of a message, so that a batch of large payloads does not delay small calls in the link's queue. A single
+# call or reply may be larger.
 MESSAGE_BYTES_SOFT: Final = 256 << 10
 
-# A call's or reply's cost beside its payload: numbers, indices, headers.
+# Estimated overhead of a call or reply: numbers, indices and headers.
 ITEM_BYTES: Final = 32
 
-# The peer has no one to run it any more, and has done nothing: another may.
+# Errors which mean that the peer has no host for the call. If the call did not run there, another node may run it.
 MOVED: Final = frozenset({ErrorCode.NO_HOST, ErrorCode.UNKNOWN_ACTOR, ErrorCode.DRAINING})
 
 
 class PeerCalls:
-    """The peers, and calls on their way to them.
+    """The peers of this node, and the calls that are queued for them or in flight.
 
     Attributes:
-        reachable: peers with a link, in order of its coming up.
+        reachable: the peers to which a link is up, in the order in which the links came up.
     """
 
     def __init__(self, kernel: Kernel, replies: Replies) -> None:
@@ -54,23 +54,23 @@ class PeerCalls:
         self.reachable: dict[str, Peer] = {}
 
     def peer(self, name: str) -> Peer:
-        """The record of a peer; made at its first mention. Names come from links, so they are of admitted nodes."""
+        """Returns a peer's record, creating it if needed. Names come from links, so only admitted nodes get records."""
         peer = self._peers.get(name)
         if peer is None:
             peer = self._peers[name] = Peer(name)
         return peer
 
     def up(self, name: str) -> None:
-        """A link is up."""
+        """Marks a peer as reachable."""
         peer = self.peer(name)
         peer.is_up = True
         self.reachable[name] = peer
 
     def down(self, name: str) -> tuple[Caller | None, list[Turn]]:
-        """A link is down: the calls that were sent are `peer_lost`.
+        """Handles a lost link. The calls that were sent over it fail with `peer_lost`.
 
         Returns:
-            The peer as a caller, whose calls are to be cancelled, and the calls that were not sent yet.
+            The peer's `Caller` record, whose calls must be cancelled, and the calls that had not been sent.
         """
         self.reachable.pop(name, None)
         peer = self._peers.pop(name, None)
@@ -85,7 +85,7 @@ class PeerCalls:
         return peer.caller, [turn for turn in peer.unsent if turn.phase is TurnPhase.QUEUED]
 
     def route(self, turn: Turn, peer: Peer) -> None:
-        """Queues a call for a peer; it leaves with the next `take`."""
+        """Queues a call for the next `take_calls`. Fails the call if the queue is full or the call is too large."""
         if len(peer.sent) + len(peer.unsent) >= self._calls_max:
             message = f"{self._calls_max} calls wait for {peer.name} (peer_calls_max); call later"
             self._replies.fail(turn, ErrorCode.MAILBOX_FULL, Outcome.NOT_APPLIED, message)
@@ -103,7 +103,7 @@ class PeerCalls:
         self._mark(peer)
 
     def _name_caller(self, turn: Turn) -> None:
-        """Has the peer know a client of this node by its name. A name that a client gives itself is left out."""
+        """Adds a local client's name to the call's metadata, and removes any name that the client supplied itself."""
         extra = turn.call[6]
         if turn.caller is None or turn.caller.id is None:
             return
@@ -117,7 +117,7 @@ class PeerCalls:
             turn.call = (*turn.call[:6], extra._replace(metadata=metadata))
 
     def cancel(self, turn: Turn) -> None:
-        """Nobody waits for a routed call any more; the turn has ended."""
+        """Queues a cancellation for a call that was sent to a peer, and ignores any later reply."""
         peer = turn.peer
         if peer is not None and peer.sent.pop(turn.number, None) is not None:
             peer.cancelled.append(turn.number)
@@ -131,10 +131,10 @@ class PeerCalls:
     # --- in
 
     def answered(self, peer: Peer, message: PeerReplies) -> list[Turn]:
-        """Takes a peer's replies; those to calls that it doesn't have are ignored (they were late).
+        """Handles a peer's replies. Late replies, whose calls are no longer in flight, are ignored.
 
         Returns:
-            Calls that the peer could not run and left alone, to be placed again.
+            The calls that the peer declined without running them. They must be placed again.
         """
         moved = []
         for number, type_url, payload in message.replies:
@@ -154,7 +154,7 @@ class PeerCalls:
         return moved
 
     def refused(self, message: ToPeer) -> None:
-        """The link would not take a message: its calls were not sent, its replies are lost."""
+        """Handles a message that the link rejected: its calls fail as `not_applied`, and its replies are lost."""
         peer = self._peers.get(message.peer)
         for number in message.calls:
             turn = None if peer is None else peer.sent.pop(number, None)
@@ -165,7 +165,7 @@ class PeerCalls:
     # --- out
 
     def take_calls(self, now_ns: int) -> list[ToPeer]:
-        """Calls and cancellations to be sent, emptied."""
+        """Removes the queued calls and cancellations, and returns them as messages."""
         messages: list[ToPeer] = []
         dirty, self._dirty = self._dirty, []
         for peer in dirty:
@@ -184,14 +184,14 @@ class PeerCalls:
 
 
 def _outgoing(turn: Turn, now_ns: int) -> CallTuple:
-    """The call as the peer is told it: by our number, with the time that is left."""
+    """Returns a call as it is sent to a peer: with this node's turn number as its id, and the remaining timeout."""
     _, address, action, type_url, payload, _, extra = turn.call
     timeout_ms = ONE_WAY_TIMEOUT_MS if turn.is_one_way else max(1, (turn.deadline_ns - now_ns) // MS_NS)
     return turn.number, address, action, type_url, payload, timeout_ms, extra
 
 
 def _call_messages(peer: str, batch: list[Turn], now_ns: int) -> list[ToPeer]:
-    """The messages of a batch: one, unless names and metadata, which no batch is cut by, make it too large."""
+    """Encodes a batch, splitting it if it is too large. `_batches` does not count names and metadata."""
     payload = encode_calls([_outgoing(turn, now_ns) for turn in batch], ())
     if len(payload) > MESSAGE_BYTES_MAX and len(batch) > 1:
         half = len(batch) // 2
@@ -200,7 +200,7 @@ def _call_messages(peer: str, batch: list[Turn], now_ns: int) -> list[ToPeer]:
 
 
 def _batches(turns: Iterable[Turn]) -> Iterable[list[Turn]]:
-    """Cuts calls into messages; one above the soft size travels alone, so that its refusal hits nobody else."""
+    """Splits calls into batches. A call above the soft limit is sent alone, so its rejection affects no other call."""
     batch: list[Turn] = []
     size = 0
     for turn in turns:
@@ -215,7 +215,7 @@ def _batches(turns: Iterable[Turn]) -> Iterable[list[Turn]]:
 
 
 def reply_messages(peer: str, columns: ReplyColumns) -> list[ToPeer]:
-    """Replies to a peer, cut into messages likewise."""
+    """Encodes the replies to a peer as messages of limited size. An oversized reply is replaced by an error."""
     messages: list[ToPeer] = []
     part, size = ReplyColumns(), 0
 

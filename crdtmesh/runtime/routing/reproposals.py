@@ -1,10 +1,11 @@
-"""Plain writes of a register on whose value all voters had agreed meanwhile: they are made again, by agreement.
+"""Reproposals: a write without a ballot to a register that has become linearizable is repeated under a ballot.
 
-    n0 is cut off. At n1 a majority agrees on anna. n0 knows a plain register, and acknowledges bert.
+    n0 is partitioned. At n1, a majority confirms the value "anna" under a ballot.
+    n0 still sees a plain register, and acknowledges a write of "bert".
 
-Its write has no ballot, so anna stands when the cut heals. The next node to write the value under a ballot writes bert
-again first (`RegisterUpdates`). Here a node sees to it that this happens: the one that took the write at once, the
-others after a while, since that node may be gone.
+The write of "bert" has no ballot, so "anna" wins when the partition heals. To keep the acknowledged write from being
+lost, the next node that writes under a ballot first rewrites "bert" (`RegisterUpdates`). This module triggers such a
+write. The node that acknowledged "bert" does so at once, and the other nodes after a delay, in case that node is gone.
 """
 
 from typing import Final
@@ -21,25 +22,25 @@ from crdtmesh.runtime.turns.dispatch import Turns
 
 _SECOND_NS: Final = 1_000_000_000
 
-# Of one try, and until the next one.
+# The timeout of one attempt, and the interval between attempts.
 _ATTEMPT_NS: Final = 5 * _SECOND_NS
 
 _FALLBACK_DELAY_NS: Final = 10 * _SECOND_NS
 
 
 class Reproposals:
-    """The registers of one node that hold such writes."""
+    """Tracks the registers on this node that hold a write which needs a reproposal."""
 
     def __init__(self, kernel: Kernel, router: Router, turns: Turns) -> None:
         self._kernel = kernel
         self._replica = kernel.replica
         self._router = router
         self._turns = turns
-        # By entry: when to see to it.
+        # The time of the next attempt for each entry.
         self._due_ns: dict[EntryKey, int] = {}
 
     def changed(self, key: EntryKey, *, now_ns: int) -> None:
-        """An entry has changed. Complexity: O(1) for all but registers with concurrent values."""
+        """Schedules a reproposal if a changed entry needs one. Complexity: O(1), unless it has concurrent values."""
         if key.type_name != REGISTER_TYPE or key in self._due_ns:
             return
         entry = self._replica.written(key)
@@ -50,7 +51,7 @@ class Reproposals:
             self._kernel.timers.arm_by(TimedTask.REPEAT, due_ns)
 
     def tick(self, *, now_ns: int) -> None:
-        """Has the writes that are due made again, until nothing is left of them."""
+        """Starts the reproposals that are due. Each is retried until the entry has no write without a ballot left."""
         for key in [key for key, due_ns in self._due_ns.items() if due_ns <= now_ns]:
             entry = self._replica.written(key)
             if entry is None or unheard(entry.store) is None:
@@ -61,9 +62,9 @@ class Reproposals:
             call = (number, address_of(key.system, key.key), "", "", b"", 0, None)
             turn = self._kernel.live[number] = Turn(number, None, call, now_ns + _ATTEMPT_NS)
             turn.kind, turn.is_one_way = TurnKind.UPDATE, True
-            turn.update = Update(key, (), wants_value=False)  # it changes nothing but what it finds
+            turn.update = Update(key, (), wants_value=False)  # an empty update triggers the reproposal
             self._router.place_update(turn, turn.update, now_ns=now_ns)
 
     def next_ns(self) -> int | None:
-        """When `tick` is wanted."""
+        """Returns when `tick` should be called; None if no reproposal is pending."""
         return min(self._due_ns.values(), default=None)

@@ -1,10 +1,11 @@
-"""Router: sends a call to a host of this node, to a peer, or back with an error.
+"""Routes each call to a local host or a peer, or fails it.
 
-A call is admitted once (its number, its deadline, the bounds) and then placed; it is placed again when its place goes
-away before it was handed out: a host lost, a link down, a definition changed. A call that was handed out is never
-placed again, except when a peer says that it has no host and did nothing.
+A call is first *admitted*, which checks the limits and gives it a number and a deadline. It is then *placed*, which
+chooses its target. If the target disappears before the call is dispatched, because a host or link is lost or a
+definition changes, the call is placed again. A dispatched call is placed again only if a peer reports that it has no
+host and did not run the call.
 
-The module is long because each loss of a place is handled beside the rule by which the place was chosen.
+The module is long because each way of losing a target is handled next to the rule that chose the target.
 """
 
 from collections.abc import Collection, Iterable
@@ -43,22 +44,22 @@ from crdtmesh.runtime.turns.replies import Replies
 
 MS_NS: Final = 1_000_000
 
-# Of a call's metadata, what is for this node.
+# The metadata keys that the node itself validates and interprets on admission.
 _TERMS: Final = frozenset({WRITE_LEVEL_METADATA, READ_LEVEL_METADATA, OPERATION_METADATA, NODE_METADATA})
 
-# Answers to "which known name did you mean" that are kept, so that a client that calls a wrong name in a loop costs a
-# dictionary look-up each time: 256 messages of at most 1 kB.
+# Size of the cache of "unknown actor" messages, of at most 1 kB each. With the cache, a client that calls a wrong name
+# in a loop costs one dictionary lookup per call instead of a search for similar names.
 UNKNOWN_MESSAGES_MAX: Final = 256
 
 _RIGHTS_AWAITED: Final = "this node is about to take back rights of the counter that its last run held; try again"
 
 
 class Router:
-    """Admits calls, places them, and ends them when it is too late.
+    """Admits calls, places them, and fails them when their deadline passes.
 
     Attributes:
-        awaits_host: a host of this node's own is being started, and may declare actors that are unknown so far.
-        is_draining: no call is admitted any more, but those of the node itself.
+        awaits_host: the node is starting its own host, which may declare actors that are still unknown.
+        is_draining: the node is shutting down, and admits only its own calls.
     """
 
     def __init__(
@@ -93,7 +94,7 @@ class Router:
     # --- in
 
     def take(self, caller: Caller, calls: Iterable[CallTuple], *, now_ns: int) -> None:
-        """Takes calls of a caller, in order."""
+        """Admits and places a caller's calls, in order."""
         activations = self._lifecycle.activations
         for call in calls:
             turn = self.admit(caller, call, now_ns=now_ns)
@@ -107,7 +108,7 @@ class Router:
                 self._place(turn, now_ns)
 
     def admit(self, caller: Caller, call: CallTuple, *, now_ns: int) -> Turn | None:
-        """Makes a turn of a call; None when it was refused."""
+        """Creates the turn for a call. Returns None if the call was refused."""
         options = self._options
         call_id = call[0]
         is_refused = self.is_draining and not caller.is_node
@@ -144,7 +145,7 @@ class Router:
             self._replies.refuse(caller, call_id, ErrorCode.MAILBOX_FULL, message)
 
     def enqueue(self, activation: Activation, turn: Turn, *, now_ns: int) -> None:
-        """Puts a turn into an actor's mailbox, and hands out the turns that can go."""
+        """Passes a turn to an activation. Fails the turn if the mailbox is full or the call would deadlock."""
         count = len(activation.mailbox)
         if count >= self._options.mailbox_max and not (_is_refusal_silent(turn) and count < self._options.unheard_max):
             message = f"{count} calls wait for actor {activation.definition.address} (mailbox_max); call later"
@@ -159,7 +160,7 @@ class Router:
         self._turns.offer(activation, turn, now_ns=now_ns)
 
     def _waits_for(self, activation: Activation, extra: CallExtra) -> bool:
-        """Whether a turn in flight of this very activation waits for a call."""
+        """Returns True if a turn in flight of this activation is waiting for the call, which would deadlock."""
         run = self._kernel.replica.replica_id.hex()
         waiting = {each.partition("/")[2] for each in extra.metadata[WAITING_METADATA].split() if each.startswith(run)}
         return bool(waiting) and any(str(turn.number) in waiting for turn in activation.in_flight)
@@ -167,7 +168,7 @@ class Router:
     def take_update(
         self, caller: Caller, number: int, update: Update, *, left: tuple[DurableCall, ...] = (), now_ns: int
     ) -> None:
-        """Takes an update of a caller, and the calls that it leaves in a value that all voters agree on."""
+        """Admits and places an update. `left` holds outbox calls to write with a linearizable register's new value."""
         address = address_of(update.key.system, update.key.key)
         turn = self.admit(caller, (number, address, "", "", b"", update.timeout_ms, None), now_ns=now_ns)
         if turn is not None:
@@ -176,7 +177,7 @@ class Router:
             self.place_update(turn, update, now_ns=now_ns)
 
     def place_update(self, turn: Turn, update: Update, *, now_ns: int) -> None:
-        """Puts an update from outside into the queue of the actor that has this state, or has it applied at once."""
+        """Queues an update from the state API at the entry's activation, or applies it at once if none is needed."""
         activation = self._lifecycle.by_key.get(update.key)
         for other, _ in update.others:
             busy = self._lifecycle.by_key.get(other)
@@ -193,7 +194,7 @@ class Router:
                 return
             agreed.append(own)
         if agreed:
-            # In the queue of one that has no ballot yet; it is placed again as long as another one has none.
+            # Queue it at an activation that is not ready. The update is placed again until all of them are ready.
             activation = next((own for own in agreed if not own.is_ready(now_ns)), agreed[0])
         if activation is None:
             self._turns.own_work.apply(turn, update, None, now_ns=now_ns, wall_ms=self._kernel.wall_ms)
@@ -201,10 +202,11 @@ class Router:
             self.enqueue(activation, turn, now_ns=now_ns)
 
     def _defers_to_owner(self, turn: Turn, *, is_agreed: bool) -> bool:
-        """Sends a look at an actor's opaque state to the actor's owner; False where it is for this node to answer.
+        """Sends a request to confirm an opaque state to the actor's owner. Returns False if this node must serve it.
 
-        Readers look when nobody confirms a value, most often since an activation has just begun and not written yet. A
-        ballot that was taken here would overtake that one, and end a call whose caller did nothing wrong.
+        Readers make this request if a value is unconfirmed, usually because a new activation has not written yet.
+        Taking a ballot here would preempt that activation and fail its call. If the request came from a peer and this
+        node lacks the state, the request is failed.
         """
         caller, address = turn.caller, turn.call[1]
         if caller is not None and caller.peer is not None:
@@ -229,15 +231,15 @@ class Router:
         return True
 
     def await_rights(self, turn: Turn, now_ns: int) -> None:
-        """Has an update tried again that lacks rights which this node is about to take back."""
+        """Schedules a retry of an update that lacks bounded counter rights which this node is about to reclaim."""
         turn.activation = None
         if not self._unplaced.wait(turn, now_ns):
             self._replies.fail(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, _RIGHTS_AWAITED)
 
-    # --- places
+    # --- placement
 
     def _place(self, turn: Turn, now_ns: int) -> None:
-        """Finds the place of a turn that has none: here, at a peer, or nowhere."""
+        """Chooses a turn's target, and queues the turn there. If there is no target, the turn waits or fails."""
         if turn.call[2] in COMMANDS and turn.caller is not None and turn.caller.id is None:
             self._kernel.pass_on(Need.COMMAND, turn, now_ns)
             return
@@ -314,11 +316,11 @@ class Router:
         return offer is None or turn.call[2] not in offer.actions
 
     def _is_known(self, address: ActorAddress) -> bool:
-        """Whether a host here or another node offers an actor, or did."""
+        """Returns True if a live peer offers the actor, or a local host declares or once declared it."""
         return self._hosts.definition(address) is not None or self._remote_offers.offer(address) is not None
 
     def refuses_unknown(self, turn: Turn, address: ActorAddress) -> bool:
-        """Ends a turn of an actor that nobody knows, or that can't have this name or operation id; whether it did."""
+        """Fails a turn if its actor is unknown, or its name, node or operation id is invalid. Returns True if so."""
         if not self._is_known(address):
             if self.awaits_host:
                 message = (
@@ -338,7 +340,7 @@ class Router:
             self._replies.fail(turn, *problem)
             return True
         if turn.operation_id and turn.is_clients_own and not self._instances.has_state(address):
-            self._turns.own_work.refuse_id(turn)  # at another node it would pass for a kept call
+            self._turns.own_work.refuse_id(turn)  # a peer would mistake it for a durable call
             return True
         return False
 
@@ -348,7 +350,7 @@ class Router:
         self._replies.fail(turn, ErrorCode.LIMIT_REACHED, Outcome.NOT_APPLIED, message)
 
     def _schedule(self, turn: Turn, now_ns: int) -> None:
-        """Passes on a call that is to be made later. Clients are told if the actor has no such action."""
+        """Passes on a delayed call or a job for storage. A client's call fails if the actor lacks the action."""
         extra = turn.call[6]
         assert extra is not None
         if problem := problem_of(extra.scheduled_ms, extra.metadata, wall_ms=self._kernel.wall_ms):
@@ -359,7 +361,7 @@ class Router:
             self._kernel.pass_on(Need.SUBMIT if is_job else Need.LATER, turn, now_ns)
 
     def refuses_action(self, turn: Turn, reads: Collection[str] = READ_ACTIONS) -> bool:
-        """Ends a turn of an action that its actor, which is known, does not have; whether it did."""
+        """Fails a turn if its actor, which must be known, lacks the action. Returns True if the turn failed."""
         offer = self._hosts.definition(turn.call[1]) or self._remote_offers.offer(turn.call[1])
         assert offer is not None
         if turn.call[2] in offer.actions or turn.call[2] in reads:
@@ -372,7 +374,7 @@ class Router:
         return self._hosts.has_host(address) and self._placement.owns(address, self._remote_offers.nodes(address))
 
     def _where(self, turn: Turn, definition: ActorDefinition | None, *, has_local_host: bool, is_active: bool) -> Place:
-        """Decides the place; a call from a peer is run here or refused, since its view may be old, and so may ours."""
+        """Returns a turn's target. A call from a peer is never forwarded, because either node's view may be stale."""
         address = turn.call[1]
         offering = self._remote_offers.nodes(address)
         offer = definition or self._remote_offers.offer(address)
@@ -383,7 +385,7 @@ class Router:
         if is_routed and (turn.node or state is StateKind.MERGED or is_active or not has_local_host):
             return LOCAL if has_local_host else NOWHERE
         if state is StateKind.OPAQUE and turn.tried:
-            # The node that should run the actor says that another should: the views differ, and will agree in a moment.
+            # The presumed owner declined the call, so the nodes' views differ. Wait until they converge.
             return Place(Site.NOWHERE, turn.tried[-1])
         place = self._placement.where(
             address,
@@ -398,7 +400,7 @@ class Router:
         return NOWHERE if (is_routed and place.site is Site.PEER) or (is_guarded and place != LOCAL) else place
 
     def _is_not_at(self, node: str, address: ActorAddress) -> tuple[ErrorCode, Outcome, str] | None:
-        """Why an actor can't be called at a node of the caller's choice; None where it can."""
+        """Returns why an actor cannot be called at the node that the caller chose; None if it can."""
         offer = self._hosts.definition(address) or self._remote_offers.offer(address)
         if offer is not None and offer.state is StateKind.OPAQUE:
             message = f"actor {address} has an opaque state, which lives at one place; call it without naming a node"
@@ -413,21 +415,21 @@ class Router:
         return ErrorCode.NO_HOST, Outcome.NOT_APPLIED, message
 
     def _named(self, turn: Turn, *, has_local_host: bool) -> Place:
-        """The place of a turn whose caller has named the node."""
+        """Returns the target of a turn whose caller chose the node."""
         if turn.node == self._placement.node:
             return LOCAL if has_local_host else NOWHERE
         is_reachable = turn.node in self._routes.reachable and turn.node not in turn.tried
         return Place(Site.PEER if is_reachable else Site.NOWHERE, turn.node)
 
     def _decide_kind(self, turn: Turn, definition: ActorDefinition) -> bool:
-        """Notes whether the node or a handler runs a turn; False, and the turn has ended, if its action is unknown."""
+        """Sets `turn.kind` from its action. If the action is unknown, fails the turn and returns False."""
         action = turn.call[2]
         if action in definition.actions:
             turn.kind = TurnKind.HANDLER
         elif action in READ_ACTIONS and not definition.answers_reads:
             turn.kind = TurnKind.READ
         elif action == RESTORE and turn.caller is not None and turn.caller.id is None:
-            # Nodes only: a client's call by this name is one of an action that there is none of.
+            # Only nodes may restore. A client that calls this name gets "unknown action".
             turn.kind = TurnKind.RESTORE
         else:
             self._refuse_action(turn, definition.actions)
@@ -435,7 +437,7 @@ class Router:
         return True
 
     def _refuse_action(self, turn: Turn, actions: Iterable[str]) -> None:
-        # Spawn's words, which its SDKs' users know, and a hint.
+        # Uses Spawn's error text, which the users of its SDKs know, and adds a hint.
         action = turn.call[2]
         shown = action[:256] if action.isprintable() else ascii(action[:256])[1:-1]
         message = f"Action [{shown}] not found for Actor [{turn.call[1].name}]"
@@ -443,7 +445,7 @@ class Router:
         self._replies.fail(turn, ErrorCode.UNKNOWN_ACTION, Outcome.NOT_APPLIED, message)
 
     def _place_nowhere(self, turn: Turn, definition: ActorDefinition | None, owner: str, now_ns: int) -> None:
-        """No host within reach. The state is here all the same, so a read of it is answered."""
+        """Fails a turn that has no reachable host. A built-in read of a CRDT state is answered by this node instead."""
         address, action = turn.call[1], turn.call[2]
         type_name: str | None = None
         has_own_reads = False
@@ -466,14 +468,14 @@ class Router:
         self._replies.fail(turn, ErrorCode.NO_HOST, Outcome.NOT_APPLIED, message)
 
     def place_again(self, turns: Iterable[Turn], *, now_ns: int) -> None:
-        """Places turns whose place went away before they were handed out."""
+        """Places turns again that lost their target before they were dispatched."""
         for turn in turns:
             self.place_one_again(turn, now_ns)
 
     def place_one_again(self, turn: Turn, now_ns: int) -> None:
-        """Places one turn whose place went away before it was handed out."""
+        """Resets a turn that lost its target and places it again. Drops the turn if nobody needs it any more."""
         turn.phase = TurnPhase.QUEUED
-        if turn.activation is not None:  # it had a place, so it may wait for the next one as long as for the first
+        if turn.activation is not None:  # it had a target, so its time limit for finding one restarts
             turn.activation = None
             turn.place_until_ns = 0
         turn.peer = None
@@ -491,7 +493,7 @@ class Router:
     def _unknown(self, address: ActorAddress) -> str:
         message = self._unknown_messages.get(address)
         if message is None:
-            # Spawn's words, and a hint.
+            # Uses Spawn's error text, and adds a hint.
             message = f"Actor {address.name[:256]!r} not found on ActorSystem {address.system[:256]!r}"
             message += self._hint(address)
             if len(self._unknown_messages) >= UNKNOWN_MESSAGES_MAX:
@@ -500,7 +502,7 @@ class Router:
         return message
 
     def _hint(self, address: ActorAddress) -> str:
-        """The known name nearest to one that no actor has, as the end of a message."""
+        """Returns the suffix for an "unknown actor" message, which suggests a similar actor or system name."""
         known = [*self._hosts.names(address.system), *self._remote_offers.names(address.system)]
         if known:
             return hint(address.name, known)
@@ -508,36 +510,36 @@ class Router:
         return "; no actor of that system is known" + (f", did you mean system {nearest!r}?" if nearest else "")
 
     def names_changed(self) -> None:
-        """Forgets the messages about unknown actors: other actors are known than before."""
+        """Clears the cached "unknown actor" messages, because the set of known actors has changed."""
         self._unknown_messages.clear()
 
     def retry(self, *, now_ns: int) -> None:
-        """Tries calls that wait for a place."""
+        """Retries the placement of the waiting calls that are due."""
         self.place_again(self._unplaced.due(now_ns), now_ns=now_ns)
 
     def hurry(self, *, now_ns: int) -> None:
-        """Tries all calls that wait for a place, at once."""
+        """Makes the placement of all waiting calls due now."""
         self._unplaced.hurry(now_ns)
 
     def resume_tasks(self) -> None:
-        """Lets the activations go on whose next task has waited for a catch-up."""
+        """Resumes the activations whose next task has waited for a catch-up."""
         for activation in self.pins.take_waiting():
             self._turns.pump(activation, now_ns=self._kernel.now_ns)
         self._lifecycle.settle_drained(now_ns=self._kernel.now_ns)
 
     def next_retry_ns(self) -> int | None:
-        """When `retry` has something to do."""
+        """Returns when `retry` should be called; None if no call is waiting."""
         return self._unplaced.next_ns()
 
-    # --- too late
+    # --- deadlines and cancellation
 
     def expire(self, *, now_ns: int) -> None:
-        """Tells callers whose deadline has passed."""
+        """Reports a timeout for each call whose deadline has passed."""
         for turn in self._deadlines.due(now_ns):
-            if turn.deadline_ns > now_ns:  # its time began anew with its turn
+            if turn.deadline_ns > now_ns:  # its timeout restarted when it was dispatched
                 continue
             if not turn.is_due:
-                if turn.is_void:  # its caller was told, but its host may never answer
+                if turn.is_void:  # its caller has an error already, but its host may never answer
                     self._abandon(turn)
                 continue
             if turn.phase is TurnPhase.QUEUED:
@@ -557,13 +559,13 @@ class Router:
                 self._abandon(turn)
 
     def let_go(self, caller: Caller) -> None:
-        """The caller is gone; its calls that nobody waits for go on without it."""
+        """Detaches the one-way calls of a caller that has disconnected, so that they still run."""
         for turn in [turn for turn in caller.calls.values() if turn.is_one_way]:
             del caller.calls[turn.id]
             turn.caller = None
 
     def cancel(self, caller: Caller, ids: Iterable[int]) -> None:
-        """The caller no longer waits for these; ids that it has not in flight are ignored."""
+        """Cancels a caller's calls. Ids that are not in flight are ignored."""
         for call_id in ids:
             turn = caller.calls.pop(call_id, None)
             if turn is None:
@@ -582,7 +584,7 @@ class Router:
             turn.activation.mailbox.remove(turn)
 
     def _abandon(self, turn: Turn) -> None:
-        """Tells the host or the peer of a turn that its caller is gone. A host's answer is applied all the same."""
+        """Notifies a turn's host or peer that the caller has stopped waiting. A host's result is still applied."""
         if turn.phase is TurnPhase.HELD:
             self._kernel.pass_on(Need.UNROUTE, turn, self._kernel.now_ns)
         if turn.phase is not TurnPhase.DISPATCHED:
@@ -606,15 +608,16 @@ def _is_durable_effect(turn: Turn) -> bool:
 
 
 def _is_refusal_silent(turn: Turn) -> bool:
-    """Whether nobody would hear that a call is refused: it is an effect or a message, or was accepted before."""
+    """Returns True if no client would learn of a refusal: the call is an effect, a message, or already accepted."""
     return turn.is_one_way and (turn.caller is None or turn.caller.id is None or turn.place_until_ns > 0)
 
 
 def _may_wait(turn: Turn, place: Place) -> bool:
-    """Whether a call without a place may get one in a moment: its actor's node is known, or a host was there before.
+    """Returns True if a call that has no target should wait for one instead of failing.
 
-    The latter holds for calls that were accepted and that nobody waits for. A caller who waits is told, and decides; so
-    does the node that a call came from.
+    A call waits if the node that should run it is known. An accepted one-way call also waits for a host to return,
+    because nobody else would retry it. Any other caller or peer gets an error and decides for itself. A guarded task
+    never waits.
     """
     caller, extra = turn.caller, turn.call[6]
     if extra is not None and extra.guard is not None:
@@ -626,7 +629,7 @@ def _may_wait(turn: Turn, place: Place) -> bool:
 
 
 def _problem(extra: CallExtra) -> str | None:
-    """Why the level or the operation id of a call can't be used; to ignore either would be a false promise."""
+    """Returns why a call's level or operation id is invalid, or None. Ignoring either would break a guarantee."""
     for name in (WRITE_LEVEL_METADATA, READ_LEVEL_METADATA):
         try:
             level_in(extra.metadata, name)

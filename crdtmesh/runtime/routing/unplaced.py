@@ -1,12 +1,10 @@
-"""Queue of calls that have no place yet.
+"""The queue of calls that have no target yet.
 
-A call waits when the owner of its actor is known but out of reach, or does not see itself as the owner: views of the
-members differ for a moment, a link is being made, or the owner has died and the others don't know it yet. Nothing has
-run so far, so it is placed again and again, ever more seldom, until it has waited for `PLACE_WAIT_NS`; then its caller
-is told.
+A call waits here if its actor's owner is unreachable or does not consider itself the owner. This happens while views of
+the membership differ, while a link is being established, or until a failed owner is declared dead. The call has not
+run, so its placement is retried at growing intervals. After `PLACE_WAIT_NS` it fails.
 
-A call that needs rights of a bounded counter that this node is about to take back (`Kernel.awaited_rights`) waits here
-too.
+A call also waits here if it needs bounded counter rights that this node is about to reclaim (`Kernel.awaited_rights`).
 """
 
 from heapq import heappop, heappush
@@ -17,18 +15,19 @@ from crdtmesh.runtime.registry.phases import TimedTask, TurnPhase
 from crdtmesh.runtime.registry.records import Turn
 
 RETRY_NS: Final = 100_000_000
-"""A tenth of a second: a view is a gossip interval (0.2 s) behind, a link a round trip."""
+"""The shortest retry interval. Membership views lag by a gossip interval (0.2 s), and a link needs a round trip."""
 
 RETRY_PART: Final = 8
-"""A call that has waited for long is tried again after an eighth of that: thousands may wait for one dead node."""
+"""The retry interval grows to the time waited divided by this, because thousands of calls may wait for one node."""
 
 PLACE_WAIT_NS: Final = 30_000_000_000
-"""A node that died is declared dead after five seconds as a rule, and after 25 where nobody confirms the suspicion.
-Only then another one takes its actors over. Callers with less patience have a deadline that says so."""
+"""How long a call waits for a target. Another node takes over a failed node's actors only once it is declared dead,
+which usually takes 5 seconds, or 25 if no member confirms the suspicion. Callers can set a shorter deadline.
+"""
 
 
 class Unplaced:
-    """The calls that wait for a place."""
+    """The calls that wait for a target, ordered by the time of their next attempt."""
 
     def __init__(self, kernel: Kernel) -> None:
         self._timers = kernel.timers
@@ -36,12 +35,12 @@ class Unplaced:
         self._waiting: list[tuple[int, int]] = []
 
     def accept(self, turn: Turn, now_ns: int) -> None:
-        """A call that had a place has lost it; it may wait for another one from now on."""
+        """Starts the period during which a call may wait for a target, unless it has already started."""
         if not turn.place_until_ns:
             turn.place_until_ns = now_ns + PLACE_WAIT_NS
 
     def wait(self, turn: Turn, now_ns: int) -> bool:
-        """Has a call wait for its next try; False when it has waited for long enough."""
+        """Schedules the next placement attempt of a call. Returns False if the call has waited for too long."""
         self.accept(turn, now_ns)
         if now_ns >= turn.place_until_ns:
             return False
@@ -54,7 +53,7 @@ class Unplaced:
         return True
 
     def due(self, now_ns: int) -> list[Turn]:
-        """The calls whose next try is due; those that ended meanwhile are gone."""
+        """Removes and returns the calls whose next attempt is due, skipping calls that have ended."""
         turns = []
         while self._waiting and self._waiting[0][0] <= now_ns:
             turn = self._live.get(heappop(self._waiting)[1])
@@ -63,10 +62,10 @@ class Unplaced:
         return turns
 
     def hurry(self, now_ns: int) -> None:
-        """Makes the next try of all waiting calls due: the place or the rights that they wait for may have come."""
+        """Makes all waiting calls due now, because a target or the awaited rights may have become available."""
         self._waiting = sorted((now_ns, number) for _, number in self._waiting)
         self._timers.arm_by(TimedTask.RETRY, now_ns)
 
     def next_ns(self) -> int | None:
-        """When there is something to do."""
+        """Returns when the next attempt is due; None if no call is waiting."""
         return self._waiting[0][0] if self._waiting else None

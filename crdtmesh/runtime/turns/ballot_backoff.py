@@ -1,7 +1,8 @@
-"""Pauses of activations that outbid each other: each waits for a random time before it takes the next ballot.
+"""Randomized exponential backoff for ballot contention.
 
-A takes a ballot, then B a higher one before A's write is confirmed; then A again, before B's is. None of them ever
-counts. After a pause of its own one of them has the time for a write.
+A takes a ballot, and B takes a higher ballot before A's write is confirmed. Then A preempts B in the same way, and so
+on, and no write is ever confirmed. If each waits for a random time before its next ballot, one of them has time to
+finish a write.
 """
 
 from hashlib import blake2b
@@ -12,15 +13,15 @@ from crdtmesh.runtime.registry.phases import TimedTask
 from crdtmesh.runtime.registry.records import Activation
 from gossip.timers import Timers
 
-# A ballot and a write take two round trips and two syncs: some milliseconds in one place.
+# Base of the backoff. A ballot and a write take two round trips and two fsyncs, which is a few milliseconds on a LAN.
 _PAUSE_NS: Final = 4_000_000
 
-# Up to half a second: as long as ballots take across an ocean, or on slow disks.
+# Caps the backoff at half a second, which is how long a ballot can take across an ocean or on slow disks.
 _DOUBLINGS_MAX: Final = 7
 
 
 class BallotBackoff:
-    """Activations of one node that wait before they ask for a ballot."""
+    """The activations of this node that are backing off before they request a ballot."""
 
     def __init__(self, timers: Timers[TimedTask]) -> None:
         self._timers = timers
@@ -28,8 +29,8 @@ class BallotBackoff:
         self._last = 0
 
     def begin(self, activation: Activation, *, now_ns: int) -> None:
-        """Has an activation wait; the longer, the more often it was overtaken since a write of it counted."""
-        # Ballots are of one node each, so no two nodes draw the same times.
+        """Starts a backoff. Its upper bound doubles with each preemption since the activation's last confirmation."""
+        # The delay is a hash of the ballot. Each ballot belongs to one node, so nodes get independent delays.
         claim = activation.claim
         drawn = blake2b(claim.ballot_bytes + bytes([claim.preemptions & 0xFF]), digest_size=4).digest()
         longest_ns = _PAUSE_NS << min(claim.preemptions, _DOUBLINGS_MAX)
@@ -39,12 +40,12 @@ class BallotBackoff:
         self._timers.arm_by(TimedTask.RESUME, until_ns)
 
     def due(self, now_ns: int) -> list[Activation]:
-        """The activations whose pause is over."""
+        """Removes and returns the activations whose backoff has ended."""
         found = []
         while self._waiting and self._waiting[0][0] <= now_ns:
             found.append(heappop(self._waiting)[2])
         return found
 
     def next_ns(self) -> int | None:
-        """When there is something to do."""
+        """Returns when the next backoff ends; None if there is none."""
         return self._waiting[0][0] if self._waiting else None

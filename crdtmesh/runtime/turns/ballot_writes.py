@@ -1,4 +1,4 @@
-"""Writes of opaque states: each value with its stamp, and once more a value that an activation only found."""
+"""Writes an opaque state with its stamp and lineage, and rewrites an adopted state under the activation's ballot."""
 
 from collections.abc import Mapping, Sequence
 
@@ -32,17 +32,20 @@ def write_state(  # noqa: PLR0913 - options by name
     answer: Answer = NO_ANSWER,
     wall_ms: int,
 ) -> EventRun | None:
-    """Puts a state into the view, if one is open, and the entry of an activation.
+    """Writes an activation's opaque state to its entry, and to its view if one is open.
 
     Args:
-        replica: that holds the entry.
-        activation: whose state it is.
-        state: to be kept.
-        history: of the value that it replaces, with the calls that come with this one.
-        operation_id: under which it came about; empty for none.
-        until_ms: when it is over, in milliseconds since 1970, 0 for never; None: as the one that it replaces.
-        moved: calls that leave the value, and are put beside it.
-        answer: that is kept with the operation id.
+        replica: the replica that holds the entry.
+        activation: the writer.
+        state: the new state.
+        lineage: the lineage of the replaced value, plus the outbox calls and events of this write.
+        operation_id: the id to record with the write; empty for none.
+        until_ms: the expiry time in Unix milliseconds. 0 means never, and None keeps the current expiry time.
+        relayed: the outbox calls to remove from the value and store in companion entries.
+        answer: the result to store with the operation id.
+
+    Returns:
+        The replication events of the write.
 
     Raises:
         CrdtError, ReplicationError: nothing was changed.
@@ -64,7 +67,7 @@ def write_state(  # noqa: PLR0913 - options by name
                 beside.append((ids, note))
             operation_id = ""
     elif lineage.stamps:
-        lineage = lineage.following()  # an actor that has changed its level, say
+        lineage = lineage.following()  # for example, after the actor's write level was lowered
     if until_ms is not None:
         lineage = lineage._replace(until_ms=until_ms)
     if lineage.calls:
@@ -108,13 +111,16 @@ def write_state(  # noqa: PLR0913 - options by name
 
 
 def is_newest(activations: Mapping[EntryKey, Activation], activation: Activation, lineage: Lineage) -> bool:
-    """Whether nobody has gone on from an activation's last write: it may still write, even if it has just ended."""
+    """Returns True if an activation made the latest write and has no successor on this node.
+
+    Such an activation may still write, even if it has just ended.
+    """
     assert activation.key is not None
     return activations.get(activation.key, activation) is activation and lineage.stamp == activation.claim.stamp
 
 
 def write_calls_out(replica: Replica, activation: Activation, calls: Sequence[DurableCall], *, wall_ms: int) -> None:
-    """Writes the state as it is, with calls beside it that were inside.
+    """Rewrites the unchanged state, moving these outbox calls from the value to companion entries.
 
     Raises:
         CrdtError, ReplicationError: nothing was changed.
@@ -126,10 +132,13 @@ def write_calls_out(replica: Replica, activation: Activation, calls: Sequence[Du
 
 
 def write_adopted(replica: Replica, activation: Activation, *, wall_ms: int) -> None:
-    """Writes the state that an activation found under its own ballot, before it is shown to anybody.
+    """Rewrites the state that an activation loaded under its own ballot, before any reply reveals that state.
 
-        B finds at n0 a value that A wrote there, and tells it. C was promised a higher ballot by n1 and n2 meanwhile,
-        and never sees it: the value that B told is gone.
+    Does nothing if the activation has already written under this ballot. Without this write-back, a value that a caller
+    has seen could be lost:
+
+        B reads a value that A wrote only at n0, and returns it to a caller.
+        Meanwhile n1 and n2 have promised a higher ballot to C, which never sees that value.
 
     Raises:
         CrdtError, ReplicationError: nothing was changed.
@@ -147,7 +156,7 @@ def write_adopted(replica: Replica, activation: Activation, *, wall_ms: int) -> 
 def _write_again(
     replica: Replica, activation: Activation, entry: EntryView, *, relayed: Sequence[DurableCall] = (), wall_ms: int
 ) -> None:
-    """Writes the entry's present state under the ballot of an activation; its host's copy is as good as before."""
+    """Rewrites the entry's current state under the activation's ballot. A valid host copy stays valid."""
     kept = opaque.current(entry.store)
     is_host_equal = activation.view is None and activation.copy_version == entry.version
     activation.unconfirmed = write_state(

@@ -1,4 +1,4 @@
-"""Heap of deadlines: finds the next one in O(log n); a call that ends in time leaves its item there."""
+"""A heap of turn deadlines with lazy deletion, so that a call that ends in time costs no removal."""
 
 import heapq
 from collections.abc import Iterator, Mapping
@@ -8,10 +8,12 @@ from gossip.timers import NEVER_NS
 
 
 class Deadlines:
-    """A heap of (deadline, turn number); an ended turn stays until it comes up, or such turns are most of the heap.
+    """A heap of (deadline, turn number).
+
+    The item of a finished turn remains until it reaches the top, or until such items make up most of the heap.
 
     Attributes:
-        first_ns: none is due before; NEVER_NS while there are none.
+        first_ns: a lower bound for the next deadline; NEVER_NS if the heap is empty.
     """
 
     __slots__ = ("_heap", "_live", "first_ns")
@@ -22,7 +24,7 @@ class Deadlines:
         self.first_ns = NEVER_NS
 
     def add(self, deadline_ns: int, number: int) -> None:
-        """Adds a turn. Complexity: O(1) for deadlines that grow, O(log n) otherwise, amortised."""
+        """Adds a turn. Amortised complexity: O(1) if deadlines are added in ascending order, otherwise O(log n)."""
         heap = self._heap
         heapq.heappush(heap, (deadline_ns, number))
         self.first_ns = heap[0][0]
@@ -32,7 +34,7 @@ class Deadlines:
             heapq.heapify(heap)
 
     def due(self, now_ns: int) -> Iterator[Turn]:
-        """Takes out the turns whose deadline is at or before now."""
+        """Removes and yields the unfinished turns whose deadline is at or before `now_ns`."""
         heap = self._heap
         while heap and heap[0][0] <= now_ns:
             turn = self._live.get(heapq.heappop(heap)[1])
@@ -41,7 +43,7 @@ class Deadlines:
         self.first_ns = heap[0][0] if heap else NEVER_NS
 
     def next_ns(self) -> int:
-        """The next deadline of a turn that has not ended, else NEVER_NS. Complexity: O(log n) amortised."""
+        """Returns the next deadline of an unfinished turn, or NEVER_NS. Amortised complexity: O(log n)."""
         heap, live = self._heap, self._live
         if not live:
             heap.clear()

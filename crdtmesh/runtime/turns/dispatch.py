@@ -1,26 +1,26 @@
-"""Dispatch of turns to hosts, and the effect of their answers: the rules of one activation.
+"""Dispatches turns to hosts and handles their results, by the following rules for each activation.
 
-1. While no turn is in flight there is no view. The first turn opens it, and if the host's copy is not equal to it a
-   `StateUpdate` goes before the turn.
-2. Up to `window_max` turns may be in flight, as long as nobody else changed the entry. Once somebody did, the view is
-   *detached*: turns in flight finish on it, then it is closed, and the next turn sees the news. So a stream of calls
-   can't keep remote changes from the host for longer than a window.
-3. An answer's operations are computed against the view. The host has already applied them to its copy. If they are
-   refused, the copy is wrong from there on: the turns behind it in flight are void, their callers are told
-   `not_applied`, and when all were answered the host gets the whole state.
-4. A handler that failed leaves nothing, in its host's copy neither.
-5. Replies of an actor with a state wait for the commit (`replies`).
-6. A host that keeps no state has one turn of an actor at a time, and the whole state goes before each: a replicated one
-   as in rule 1, an opaque one from the activation's memory, which its answer replaces.
-7. Where an opaque state may have got old (`registry.records`), no turn is handed out, and no answer counts, before a
-   majority was asked again. A turn that ran while another node changed the state is refused: there is nothing to merge
-   it with.
-8. A turn with an operation id is handed out while no other one of this id is in flight, of an opaque actor while none
-   is, so that earlier effects under the id are applied by then. Its own effect is noted in the same event. An operation
-   that was done before is not handed out again.
+1. Turns run on a *view*, a snapshot of the state that is open only while turns are in flight. The first turn opens it.
+   If the host's copy of the state differs from the view, a `StateUpdate` is sent before the turn.
+2. Up to `window_max` turns are pipelined, as long as no other writer changes the entry. Such a change *detaches* the
+   view: the turns in flight finish on it, it is closed, and the next turn sees the change. A steady stream of calls
+   therefore hides remote changes from the host for at most one window.
+3. The operations of a result are computed against the view. The host has already applied them to its copy, so if the
+   node refuses them, that copy is wrong. The later turns in flight are then *void*, and their callers get
+   `not_applied`. Once the host has answered all of them, it gets the whole state.
+4. A handler that fails changes neither the state nor the host's copy.
+5. The replies of a stateful actor wait for the commit (`replies`).
+6. A host that caches no state gets one turn per actor at a time, each preceded by the whole state. A stored state is
+   sent as in rule 1. An unstored state comes from the activation's memory, and the result replaces it there.
+7. If the claim on an opaque state has expired (`registry.claims`), no turn is dispatched and no result is applied until
+   a majority has been asked again. A turn that ran while another node changed the state is refused, because opaque
+   states cannot be merged.
+8. A turn with an operation id waits until no turn with the same id is in flight; for an opaque state, until no turn at
+   all is in flight. Any earlier attempt has then been applied, and an operation that is already recorded is not
+   dispatched again. The id is recorded in the same replication event as the turn's changes.
 
-Driven by `runtime.Runtime`; leaves out where a call goes and when it is too late. The module is long because these
-rules depend on each other.
+`runtime.Runtime` drives this module, and `routing` handles placement and expired deadlines. The module is long because
+these rules depend on each other.
 """
 
 import itertools
@@ -60,13 +60,14 @@ from gossip.timers import NEVER_NS
 
 MS_NS: Final = 1_000_000
 
-# A larger opaque state is not kept beside its entry for the next turn: decoding one costs as much as copying it.
+# The largest opaque state that stays cached in `Activation.latest`. Decoding a larger state costs about as much as
+# copying it, so a cache would save little.
 _LATEST_BYTES_MAX: Final = 4_096
 
-# Hosts are told in whole milliseconds how much time a turn has.
+# Hosts get timeouts in whole milliseconds, so a host's deadline may be this much earlier than the node's.
 _ROUNDED_NS: Final = 1_000_000
 
-# Codes of a failed turn that speak of its host, and the outcome that each means for the turn's effect.
+# Error codes that report a problem with the host instead of the handler, and the outcome that each implies.
 _HOST_PROBLEMS: Final[Mapping[int, Outcome]] = MappingProxyType(
     {
         ErrorCode.NO_HOST: Outcome.NOT_APPLIED,
@@ -78,15 +79,15 @@ _HOST_PROBLEMS: Final[Mapping[int, Outcome]] = MappingProxyType(
 
 
 class Turns:
-    """Hands turns to hosts and applies their answers.
+    """Dispatches turns to hosts and applies their results.
 
     Attributes:
-        numbers: of turns, of this node's own choice.
-        drained: activations that were to end their turns in flight, and have; the runtime takes them.
-        answers_unasked: answers to turns that their host did not have; a broken host, or one that answers twice.
-        results: applies the answers of hosts.
-        overdue: when to look again at turns that nobody waits for and that their hosts have not ended; see `Lifecycle`.
-        own_work: the node's own reads, updates and loads of states.
+        numbers: the source of turn numbers.
+        drained: draining activations that have no turn in flight any more. `Lifecycle` ends them.
+        answers_unasked: number of results for turns that the host did not have, such as duplicates from a faulty host.
+        results: applies the results of hosts to the state.
+        overdue: when to abandon turns that have no caller and that their hosts have not finished; see `Lifecycle`.
+        own_work: the reads, updates and loads that the node performs itself.
     """
 
     def __init__(self, kernel: Kernel, replies: Replies, outbox: OutboxCalls, encode_state: StateEncoder) -> None:
@@ -104,7 +105,8 @@ class Turns:
         self._live = live
         self.results = Results(kernel, replies, outbox)
         self.own_work = StateAccess(kernel, replies, self.results, encode_state)
-        # By kind of turn, what begins the next one of a mailbox, or ends it; False when it is to wait.
+        # For each kind of turn, the function that starts or ends the first turn of a mailbox. It returns False if the
+        # turn must stay in the mailbox.
         self._begin: Final[Mapping[TurnKind, Callable[[Activation, Turn, int], bool]]] = {
             TurnKind.HANDLER: self._hand_out,
             TurnKind.OWN: self._hand_out,
@@ -120,7 +122,7 @@ class Turns:
     # --- to the host
 
     def offer(self, activation: Activation, turn: Turn, *, now_ns: int) -> None:
-        """Hands out a turn if nothing is before it and the rules allow it; else it waits in the mailbox."""
+        """Dispatches a turn at once if the mailbox is empty and the rules allow it. Otherwise queues the turn."""
         turn.activation = activation
         mailbox = activation.mailbox
         is_plain = turn.kind is TurnKind.HANDLER and not turn.operation_id and not turn.is_one_way
@@ -132,7 +134,7 @@ class Turns:
             self._dispatch(activation, turn, now_ns)
 
     def pump(self, activation: Activation, *, now_ns: int) -> None:
-        """Hands out as many turns of the mailbox as the rules allow now."""
+        """Starts as many turns from the mailbox as the rules allow now."""
         mailbox, in_flight = activation.mailbox, activation.in_flight
         if mailbox and not in_flight and activation.phase is Phase.ACTIVE and not activation.claim.is_fresh(now_ns):
             self._ask_again(activation, now_ns)
@@ -149,17 +151,17 @@ class Turns:
             mailbox.popleft()
 
     def _ask_again(self, activation: Activation, now_ns: int) -> None:
-        """Has an activation ask a majority before its next turn."""
+        """Makes an activation reload its state from a majority before its next turn."""
         activation.happen(LifecycleEvent.AGED)
         self.own_work.load(activation, now_ns=now_ns)
 
     def _hand_out(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
-        """Hands a handler's turn out, or ends it, if the rules allow it now; False when it is to wait."""
+        """Dispatches a handler's turn, or ends it without running it. Returns False if the turn must wait."""
         if not self._has_capacity(activation, now_ns):
             return False
         if activation.runs_apart and turn.kind is TurnKind.HANDLER:
             definition, host = activation.definition, activation.host
-            # Behind its first turn, if that is to make it ready.
+            # A turn in flight here is an internal turn, such as the init action, which must finish first.
             beside = host.apart.get((definition.address, turn.call[2]), ())
             if activation.in_flight or len(beside) >= definition.beside_max(turn.call[2]):
                 return False
@@ -181,13 +183,13 @@ class Turns:
         return True
 
     def _may_be_done(self, activation: Activation, turn: Turn) -> bool:
-        """Whether a turn in flight may do the same operation as this one (rule 8)."""
+        """Returns True if a turn in flight might perform the same operation as this turn (rule 8)."""
         if activation.definition.state is StateKind.OPAQUE:
             return True
         return any(each.operation_id == turn.operation_id for each in activation.in_flight)
 
     def _read(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
-        """Answers a read, or has it ride behind the turns before it."""
+        """Answers a read at once, or defers it until the turns that are now in flight have finished."""
         if activation.in_flight:
             turn.phase = TurnPhase.READ_PENDING
             activation.in_flight.append(turn)
@@ -198,7 +200,7 @@ class Turns:
     def _update(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
         if activation.in_flight:
             return False
-        if activation.claim.needs_reload:  # the update before it took the last number of the ballot
+        if activation.claim.needs_reload:  # for example, the previous update used the ballot's last write number
             self._ask_again(activation, now_ns)
             return False
         assert turn.update is not None
@@ -221,12 +223,12 @@ class Turns:
         return True
 
     def _end_activation(self, activation: Activation) -> None:
-        """Has an activation without turns in flight put out of memory."""
+        """Marks an activation that has no turn in flight for passivation."""
         activation.happen(LifecycleEvent.REDEFINED)
         self.drained.append(activation)
 
     def _queue_resolves(self, activation: Activation, now_ns: int) -> None:
-        """Puts a turn of the action `resolve` before the mailbox for each value that it may bring back."""
+        """Puts a turn of the action `resolve` at the front of the mailbox for each unresolved losing sibling."""
         assert activation.key is not None
         entry = self._replica.read(activation.key)
         if entry is None or entry.version == activation.resolved_version:
@@ -243,7 +245,7 @@ class Turns:
     def internal(
         self, definition: ActorDefinition, action: str, payload: OpaqueState, *, now_ns: int, place: int = 0
     ) -> Turn:
-        """A call by the node itself, on behalf of the actor; nobody waits for it."""
+        """Creates a turn in which the node calls an actor on that actor's behalf. The turn has no caller."""
         number = next(self.numbers)
         extra = CallExtra({FOLD_METADATA: str(place)} if place else {}, definition.address)
         call = (number, definition.address, action, payload.type_url or NOOP_URL, payload.data, 0, extra)
@@ -254,11 +256,11 @@ class Turns:
         return turn
 
     def watch(self, turn: Turn) -> None:
-        """Sees to it that a turn that nobody waits for does not go on for ever."""
+        """Schedules a turn that has no caller to be abandoned if its host does not finish it."""
         self.overdue.add(turn.deadline_ns + self._overdue_ns, turn.number)
 
     def _has_capacity(self, activation: Activation, now_ns: int) -> bool:
-        """Whether one more turn may be in flight (rules 2, 3 and 7)."""
+        """Returns True if the activation may have one more turn in flight (rules 2, 3 and 7)."""
         host = activation.host
         if activation.phase is not Phase.ACTIVE or len(activation.in_flight) >= host.window_max:
             return False
@@ -268,14 +270,14 @@ class Turns:
                 host.blocked.append(activation)
             return False
         view = activation.view
-        if view is None:  # `is_fresh`, which is asked for each call
+        if view is None:  # `is_fresh`, inlined because this runs for every call
             return activation.claim.fresh_until_ns > now_ns and not activation.claim.needs_reload
         if activation.archive is not None and activation.archive.is_large and activation.in_flight:
             return False
         return not view.is_detached and activation.copy_version != STALE
 
     def _prepare(self, activation: Activation, turn: Turn) -> bool:
-        """Sees to an open view that equals the host's copy; False, and the turn has ended, when that can't be."""
+        """Ensures that a view is open and the host's copy equals it. On error, fails the turn and returns False."""
         if activation.view is not None:
             return True
         assert activation.key is not None
@@ -305,7 +307,7 @@ class Turns:
         out.actions.append(action)
         out.type_urls.append(type_url)
         out.payloads.append(payload)
-        if turn.is_one_way:  # its time begins when those before it have ended, at the latest when theirs is over
+        if turn.is_one_way:  # its timeout starts after the earlier turns, so allow one timeout for each
             turn.deadline_ns = now_ns + self._one_way_ns * len(activation.in_flight)
             self.deadlines.add(turn.deadline_ns, turn.number)
         out.timeouts_ms.append((turn.deadline_ns - now_ns) // MS_NS or 1)
@@ -315,9 +317,9 @@ class Turns:
             out.states.append(StateUpdate(address, "", True, None, opaque=activation.memory))
 
     def hand_apart(self, definition: ActorDefinition, host: Host, turn: Turn, *, now_ns: int) -> None:
-        """Hands out a turn that goes on beside all others of its actor, which has no state, for as long as it takes.
+        """Dispatches a turn of a stateless actor that runs concurrently with the actor's other turns.
 
-        It has an activation of its own, which ends with it (`Host.apart`).
+        The turn gets a temporary activation, which ends with it (`Host.apart`). A one-way turn gets no deadline.
         """
         own = Activation(definition, host, now_ns=now_ns)
         own.happen(LifecycleEvent.BOUND)
@@ -333,7 +335,7 @@ class Turns:
             self.deadlines.add(turn.deadline_ns, turn.number)
 
     def columns(self, host: Host) -> TurnColumns:
-        """The turns and notices that are collected for a host."""
+        """Returns the batch of turns and notices that is being collected for a host."""
         out = host.out
         if out is None:
             out = host.out = TurnColumns()
@@ -341,7 +343,7 @@ class Turns:
         return out
 
     def take(self) -> list[tuple[HostId, TurnColumns]]:
-        """The turns and notices to be sent, by host, emptied."""
+        """Removes and returns the pending batch of each host."""
         dirty = self._dirty
         if not dirty:
             return []
@@ -363,7 +365,7 @@ class Turns:
     # --- from the host
 
     def answered(self, host: Host, answers: Iterable[tuple[int, str, bytes, Operations]], *, now_ns: int) -> None:
-        """Takes answers, in the host's order."""
+        """Handles the results of turns, in the order in which the host sent them."""
         live, replies = self._live, self._replies
         for number, type_url, payload, changes in answers:
             turn, operations = live.get(number), changes
@@ -406,7 +408,7 @@ class Turns:
             self._advance(activation, now_ns)
 
     def answered_late(self, activation: Activation, problem: tuple[ErrorCode, str] | None, *, now_ns: int) -> None:
-        """Takes the answers that waited for word of a majority; where there is none they count for nothing."""
+        """Handles the results that waited for a majority confirmation. If there is a `problem`, they are refused."""
         answers, activation.late_answers = activation.late_answers, ()
         if problem is None:
             self.answered(activation.host, answers, now_ns=now_ns)
@@ -423,7 +425,7 @@ class Turns:
             self._advance(activation, now_ns)
 
     def failed(self, host: Host, failures: Iterable[tuple[int, str, int]], *, now_ns: int) -> None:
-        """Takes turns that left nothing."""
+        """Handles the turns that a host reports as failed. They do not change the state."""
         for number, text, code in failures:
             turn = self._live.get(number)
             activation = None if turn is None else turn.activation
@@ -445,7 +447,7 @@ class Turns:
                 self.results.refuse(activation, turn, ErrorCode.INVALID_OPERATION, message)
             elif code == ErrorCode.UNKNOWN_ACTION:
                 self._replies.fail(turn, ErrorCode.UNKNOWN_ACTION, Outcome.NOT_APPLIED, message)
-            elif turn.deadline_ns <= now_ns + _ROUNDED_NS:  # its host came to it too late, and left it out
+            elif turn.deadline_ns <= now_ns + _ROUNDED_NS:  # the host skipped the expired turn
                 self._replies.fail(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, message)
             elif activation.key is None:
                 self._replies.fail(turn, ErrorCode.HANDLER_ERROR, Outcome.NOT_APPLIED, message)
@@ -458,7 +460,7 @@ class Turns:
             self._advance(activation, now_ns)
 
     def _leave(self, activation: Activation, turn: Turn) -> None:
-        """The host has answered: the turn is in flight no more."""
+        """Removes a turn that the host has answered from the turns in flight."""
         in_flight = activation.in_flight
         if in_flight[0] is turn:
             in_flight.popleft()
@@ -467,13 +469,13 @@ class Turns:
         activation.host.turn_count -= 1
 
     def _end(self, turn: Turn) -> None:
-        """Ends a turn that nobody waits for."""
+        """Ends a turn that has no caller."""
         assert turn.caller is None
         turn.phase = TurnPhase.DONE
         del self._live[turn.number]
 
     def _advance(self, activation: Activation, now_ns: int) -> None:
-        """After an answer: reads that rode behind it, then the next turns."""
+        """Continues after a result: answers the reads that were pending on it, then starts the next turns."""
         activation.used_ns = now_ns
         in_flight = activation.in_flight
         while in_flight and in_flight[0].phase is TurnPhase.READ_PENDING:
@@ -492,14 +494,14 @@ class Turns:
             self.pump(activation, now_ns=now_ns)
 
     def _queue_fold(self, activation: Activation, now_ns: int) -> None:
-        """Has the host fold events that are over: it asks for them, and answers with the state that they had led to."""
+        """Queues a turn in which the host folds expired history events into a base snapshot, if one is needed."""
         if (archive := activation.archive) is not None and archive.unfolded:
             turn = self.internal(activation.definition, FOLD_ACTION, NO_STATE, now_ns=now_ns, place=archive.unfolded)
             turn.activation, archive.unfolded = activation, 0
             activation.mailbox.append(turn)
 
     def unblock(self, host: Host, *, now_ns: int) -> None:
-        """Lets activations go on that waited for the host to have room."""
+        """Resumes the activations that waited because the host had too many turns in flight."""
         blocked = host.blocked
         for _ in range(len(blocked)):
             if host.turn_count >= self._host_turns_max:
@@ -515,13 +517,13 @@ class Turns:
         if turn.caller is None:
             self._end(turn)
         elif activation.claim.needs_reload:
-            turn.phase = TurnPhase.QUEUED  # the present state may be of a higher ballot
+            turn.phase = TurnPhase.QUEUED  # the current state may have a higher ballot, so reload first
             activation.mailbox.appendleft(turn)
         else:
             self.own_work.read_of(activation, turn, now_ns=now_ns, wall_ms=self._kernel.wall_ms)
 
     def close_view(self, activation: Activation) -> None:
-        """Ends the view, if one is open; the host's copy stays as it was in it."""
+        """Closes the view, if one is open, and records which version of the entry the host's copy now equals."""
         view = activation.view
         if view is not None:
             activation.view = None
@@ -536,6 +538,6 @@ class Turns:
 
 
 def _is_kept(turn: Turn) -> bool:
-    """Whether an accepted call may be lost with a host that had not begun with it, as its caller makes it again."""
+    """Returns True if the sender retries this one-way call, so it can be pipelined and lost with its host."""
     extra = turn.call[6]
     return extra is not None and (extra.is_kept or CONSUMER_METADATA in extra.metadata)

@@ -1,4 +1,4 @@
-"""What a write of an opaque state does for the actor's event history and, in a projection, for its offsets and rows."""
+"""Adds history events, and a projection's offsets and view rows, to the writes of an opaque state."""
 
 import json
 from collections.abc import Sequence
@@ -31,10 +31,10 @@ from crdtmesh.runtime.turns.ballot_writes import write_state
 # A base snapshot shares a write of 4 MiB with the state, and an entry of 4 MiB with the previous snapshot.
 BASE_BYTES_MAX: Final = 1_900_000
 
-# Room in a state's value for everything but the state and the events.
+# Space in a stored value for everything except the state and the events.
 _RESERVED_BYTES: Final = 32 * 1024
 
-# Of the metadata stored with one event, as JSON. gRPC allows a call about as much.
+# Size limit for the metadata of one event, as JSON. gRPC allows about as much metadata for a call.
 METADATA_BYTES_MAX: Final = 12 * 1024
 
 # Metadata that controls the source's call, and must not reach the call of a projection.
@@ -92,7 +92,7 @@ def record_turn(
         states: before and after the turn.
 
     Raises:
-        TailFull: the caller may try again.
+        TailFull: the caller may retry.
         CrdtError, ReplicationError: nothing was recorded.
     """
     before, after = states
@@ -147,7 +147,7 @@ def record_row(
     If this node cannot store the row, or earlier states have none, the table is marked as partial.
 
     Raises:
-        TailFull: the caller may try again.
+        TailFull: the caller may retry.
     """
     before, after = states
     key, definition, log = activation.key, activation.definition, lineage.rows
@@ -187,7 +187,7 @@ def skip_event(kernel: Kernel, activation: Activation, turn: Turn) -> None:
 
 
 def _archive_large_tail(kernel: Kernel, activation: Activation, lineage: Lineage, state: OpaqueState) -> Lineage:
-    """Archives the confirmed part of a large tail by a write of its own, if it could crowd out the turn's events."""
+    """Archives the confirmed part of a large tail in a separate write, if it could crowd out the turn's events."""
     tail = lineage.events
     archive = progress_of(kernel, activation, tail.life)
     archivable_bytes = sum([len(part) for _, part in tail.full_parts(archive.confirmed)])

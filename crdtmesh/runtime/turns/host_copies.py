@@ -1,6 +1,6 @@
-"""Updates of a host's copy of a state: the whole state, or the elements of a set that others touched.
+"""Updates a host's copy of a state, by sending either the whole state or the changed elements of a set.
 
-An opaque state always goes whole.
+An opaque state is always sent whole.
 """
 
 from collections.abc import Mapping, Sequence
@@ -22,25 +22,26 @@ from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.linearizable_registers import is_nothing
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 
-# Types whose value is a collection of the elements that `Touched` names. Of other types every change is sent whole.
+# Types that can be updated incrementally, because their value consists of the elements that `Touched` names. All other
+# types are sent whole after each change.
 SETS: Final[Mapping[str, ORSet]] = {OR_SET.name: OR_SET}
 
 _UNPREDICTABLE_TYPES: Final = frozenset({"BoundedCounter", "FWWRegister", "TwoPhaseSet", "Vote"})
-"""Types of which a host can't foresee the result of its operations: that takes the store, and it has only the value."""
+"""Types for which a host cannot predict an operation's result, because it has the value but not the CRDT metadata."""
 
 _REMOVING_OPERATIONS: Final = frozenset({"clear", "delete", "disable", "discard", "remove", "remove_binding", "reset"})
-"""Operations that may leave nothing under the key of a map."""
+"""Operations that may remove a key from a map by emptying its value."""
 
 
 def is_foreseen(type_name: str, operations: Sequence[Operation]) -> bool:
-    """Whether a host that did these operations to its copy has the state's present value."""
+    """Returns True if a host that applied these operations to its copy is sure to have the node's value."""
     if type_name in MIXED_MAPS:
         return all(_stays(each.arguments) for each in operations if each.name == "update")
     return not operations or type_name not in _UNPREDICTABLE_TYPES
 
 
 def _stays(arguments: Sequence[PlainValue]) -> bool:
-    """Whether an update of a map surely leaves something under its key: a copy can't tell an empty value from none."""
+    """Returns True if a map's key surely exists after this update. A copy cannot tell empty from absent."""
     kind, name, *rest = arguments[1:]
     if kind in MIXED_MAPS:
         return name == "update" and _stays(rest)
@@ -52,9 +53,10 @@ def _stays(arguments: Sequence[PlainValue]) -> bool:
 
 
 def bring_up_to_date(activation: Activation, view: Snapshot, replica: Replica) -> StateUpdate | None:
-    """The update that makes the host's copy equal to the view, noted in the activation; None when it is equal already.
+    """Returns the update that makes the host's copy equal to the view; None if it is already equal.
 
-    Complexity: O(state) for a whole state, in the time of C for a long one; O(touched) for a change of a set.
+    The activation records the copy as updated. Complexity: O(touched) for a change of a set, otherwise O(state). A
+    large state is only copied here, in C code, and converted later.
     """
     key = activation.key
     if activation.state is StateKind.OPAQUE or key is None:
@@ -80,13 +82,13 @@ def _opaque(activation: Activation, view: Snapshot) -> StateUpdate:
 
 
 def opaque_state(definition: ActorDefinition, entry: EntryView) -> OpaqueState:
-    """The opaque state in an entry; the actor's initial state as long as nothing was written."""
+    """Returns the opaque state in an entry, or the actor's initial state if the entry holds no state."""
     value = None if entry.is_hidden else opaque.current(entry.store)
     return definition.initial if is_nothing(value) else opaque.from_plain(value)
 
 
 def _is_larger(data_type: ORSet, view: Snapshot, count: int) -> bool:
-    """Whether the set has more than `count` elements, about: an element added twice at once has two dots."""
+    """Returns True if the set has more than `count` dots. Concurrent adds give one element several dots."""
     return sum(1 for _ in islice(data_type.dots(view.store), count + 1)) > count
 
 

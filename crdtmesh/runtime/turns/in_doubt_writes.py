@@ -1,25 +1,31 @@
-"""Fates of refused turns: whether a write counts whose activation was overtaken by another one.
+"""Resolves in-doubt writes: writes under a ballot that a majority did not confirm.
 
-A refusal does not say that a write is lost: the activation that came after may have gone on from it.
+A write is in doubt if the voters rejected it because another activation holds a higher ballot (the writer was
+preempted), or if they did not confirm it in time. Such a write is not necessarily lost, because the next activation may
+have adopted it:
 
-    A writes at n0. n1 has promised B a higher ballot, and refuses. B has asked n0 too, and goes on from A's write.
+    A writes at n0. n1 has promised a higher ballot to B and rejects the write.
+    B also read from n0 when it took its ballot, so B builds on A's write.
 
-So the node of A has a majority confirm the value that it has, and reads in its history whether A's write is part of
-it. If so the caller is told `ok`. It is told `not_applied` only by a value of a higher ballot than the write's:
+To find out, this node asks a majority to confirm the value that it now has, and looks for the write in the lineage of
+that value (`state_lineage`). The caller then gets one of three outcomes:
 
-    A writes x, and a majority is asked whether x counts. A writes y, which is refused. Then x is confirmed.
-    That x lacks y says nothing: B may still go on from y.
+- `ok` if the lineage includes the write. The turn's effects start only now. A call with an operation id is also `ok` if
+  another attempt took effect, and then gets the stored result.
+- `not_applied` if the lineage lacks the write and the confirmed value has a higher ballot than the write.
+- `unknown` if the deadline passes first, or if the lineage no longer reaches back to the write. A lost write is also
+  `unknown` if it has an operation id, because another attempt may still succeed, or if it changed other entries too.
 
-The caller is told `unknown` when its time is over before. The workflow of a turn begins after `ok` only.
+A confirmed value with the same ballot does not prove that a write is lost:
 
-A call that only looked has nothing to lose: a handler's is told to call again, and a read by the node is repeated.
+    A writes x and asks a majority to confirm it. A writes y, which is rejected. Then x is confirmed.
+    The lineage of x lacks y, but B may still adopt y.
 
-A call with an operation id is `ok`, too, when another try of it counts: then it has the answer that a repeat gets.
+The activation with the higher ballot may never write, which would leave the caller waiting until its deadline. So while
+no other activation has written, this node takes an even higher ballot and confirms its value under that.
 
-The activation that was promised the higher ballot may never write. So while none does, the activation here takes a
-higher one still, and confirms its value by that: a caller that has an hour would wait for as long.
-
-The node's own update of a value is done again when it does not count, and nobody hears of that.
+A read-only turn has nothing to lose: a handler's call fails with `not_applied`, and a read by the node is retried. A
+single-entry update by the node is also retried if its write was lost, without the caller noticing.
 """
 
 from collections.abc import Hashable, Mapping
@@ -40,22 +46,23 @@ from crdtmesh.runtime.turns.replies import Replies
 
 _SECOND_NS: Final = 1_000_000_000
 
-# The next value is looked at as soon as it comes. This is for answers that were lost.
+# Interval between confirmation requests. A new value is checked as soon as it arrives, so this matters only if
+# responses are lost or nobody writes.
 _RETRY_NS: Final = _SECOND_NS
 
-# For so long after its deadline a turn may still begin what it asked to be done next.
+# How long after its deadline a turn with effects stays in doubt. If it is confirmed by then, its effects still run.
 _WORKFLOW_GRACE_NS: Final = 600 * _SECOND_NS
 
 
-# The node's own updates and reads can be done again.
+# Turns that the node executes itself, and can therefore retry.
 _NODE_OPERATIONS: Final = (TurnKind.UPDATE, TurnKind.READ)
 
 
 class InDoubtWrites:
-    """Turns of one node whose writes were refused, by the entry that they wrote.
+    """The turns of this node whose writes are in doubt, grouped by entry.
 
     Attributes:
-        again: updates by the node that did not count; the runtime places them again.
+        again: the node's reads and updates that did not take effect. The runtime places them again.
     """
 
     def __init__(
@@ -68,7 +75,7 @@ class InDoubtWrites:
         self._replica = kernel.replica
         self._replies = replies
         self._turns: dict[EntryKey, list[Turn]] = {}
-        # The values that a majority is asked to confirm, by ticket; each entry has one question at a time.
+        # The values that a majority is being asked to confirm, by ticket. Each entry has at most one request in flight.
         self._asked: dict[Hashable, tuple[EntryKey, Lineage]] = {}
         self._busy: set[EntryKey] = set()
         self._last = 0
@@ -76,7 +83,7 @@ class InDoubtWrites:
         self.again: list[Turn] = []
 
     def take(self, *, now_ns: int) -> None:
-        """Takes over the turns that were refused since the last call."""
+        """Starts to resolve the turns that `Replies` has found to be in doubt since the last call."""
         in_doubt, self._replies.in_doubt = self._replies.in_doubt, []
         if not self._turns:
             self._next_ns = now_ns + _RETRY_NS
@@ -96,12 +103,12 @@ class InDoubtWrites:
             self._ask(turn.activation.key, now_ns)
 
     def changed(self, key: EntryKey, *, now_ns: int) -> None:
-        """An entry has another value: perhaps one that decides."""
+        """Handles a change of an entry: its new value may resolve the turns that are in doubt."""
         if key in self._turns:
             self._ask(key, now_ns)
 
     def fail_all(self) -> None:
-        """Nobody will know whether the writes that are under way count: this node joins another mesh."""
+        """Fails all unconfirmed writes as `unknown`. Used when this node joins another mesh, with other voters."""
         turns = [turn for turns in self._turns.values() for turn in turns]
         self._turns.clear()
         for turn in (*turns, *self._replies.take_stamped()):
@@ -109,7 +116,7 @@ class InDoubtWrites:
             self._replies.fail(turn, ErrorCode.TIMEOUT, Outcome.UNKNOWN, message)
 
     def _ask(self, key: EntryKey, now_ns: int) -> None:
-        """Has a majority confirm the value of an entry, under the ballot that it was written with."""
+        """Asks a majority to confirm an entry's value, under the ballot with which that value was written."""
         lineage = self._lineage(key)
         if key in self._busy or not lineage.stamps:
             return
@@ -126,7 +133,7 @@ class InDoubtWrites:
         return opaque.NO_LINEAGE if entry is None else opaque.lineage_in(entry.store)
 
     def answered(self, ticket: Hashable, *, is_confirmed: bool, now_ns: int) -> None:
-        """A majority has confirmed a value, or did not; tickets of others are ignored."""
+        """Handles the response to a confirmation request. Tickets of other components are ignored."""
         asked = self._asked.pop(ticket, None)
         if asked is None:
             return
@@ -137,11 +144,11 @@ class InDoubtWrites:
             turns = [turn for turn in turns if not self._resolve(turn, lineage)]
         if turns:
             self._turns[key] = turns
-            if self._lineage(key) != lineage:  # it changed while the question was on its way
+            if self._lineage(key) != lineage:  # it changed while the request was in flight
                 self._ask(key, now_ns)
 
     def _resolve(self, turn: Turn, lineage: Lineage) -> bool:
-        """Ends a turn if a value that a majority has confirmed decides the turn's fate; whether it does."""
+        """Resolves a turn against a value that a majority has confirmed. Returns False if it is still in doubt."""
         is_included = lineage.includes(turn.stamp) if turn.stamp else None
         if is_included:
             if any(call.name.startswith(self._outbox.turn_name(turn)) for call in lineage.calls):
@@ -169,13 +176,18 @@ class InDoubtWrites:
             message += "; it is no longer known whether the call took effect"
             self._replies.fail(turn, ErrorCode.PEER_LOST, Outcome.UNKNOWN, message)
         else:
-            # Another try under the same operation id may still count; of several entries the others have changed.
+            # Another attempt with the same operation id may still take effect, and a multi-entry update has already
+            # changed its other entries.
             outcome = Outcome.UNKNOWN if turn.operation_id or turn.others else Outcome.NOT_APPLIED
             self._replies.fail(turn, ErrorCode.PEER_LOST, outcome, message + ", without this call's write; call again")
         return True
 
     def _relay_here(self, turn: Turn, lineage: Lineage) -> bool:
-        """Has the calls that a turn left moved out, unless another activation is to do it."""
+        """Passes a confirmed turn to the outbox relay, which must relay its calls before the caller gets a reply.
+
+        Returns:
+            False if another activation has taken over. That activation relays the calls, and the turn stays in doubt.
+        """
         assert turn.activation is not None
         if not is_newest(self._activations, turn.activation, lineage):
             return False
@@ -184,7 +196,7 @@ class InDoubtWrites:
         return True
 
     def tick(self, *, now_ns: int) -> None:
-        """Asks again, and forgets turns that nobody waits for any more."""
+        """Repeats the confirmation requests, and drops turns that have neither a caller nor effects left to run."""
         self._next_ns = now_ns + _RETRY_NS
         for key, turns in list(self._turns.items()):
             waiting = []
@@ -204,5 +216,5 @@ class InDoubtWrites:
                 del self._turns[key]
 
     def next_ns(self) -> int | None:
-        """When `tick` is wanted."""
+        """Returns when `tick` should be called; None if no turn is in doubt."""
         return self._next_ns if self._turns else None

@@ -1,4 +1,4 @@
-"""Calls that have no reply yet, for people who ask about a node's present work."""
+"""Lists the calls that have no reply yet, so that operators can see what a node is doing."""
 
 from collections.abc import Iterable
 from typing import Final, NamedTuple
@@ -22,10 +22,10 @@ class OpenCall(NamedTuple):
 
     Attributes:
         actor: the actor that is called.
-        phase: "waiting" for its turn, "running" at a host, "passed on" to a node, or "confirming", until disks have it.
-        node: that it was passed on to; empty for none.
+        phase: "waiting" for its turn, "running" at a host, "passed on" to a peer, or "confirming" its write.
+        node: the peer to which it was forwarded; empty if it is local.
         cause: the call without its payload.
-        left_ms: until it is given up.
+        left_ms: the time until its deadline.
     """
 
     actor: ActorAddress
@@ -36,7 +36,7 @@ class OpenCall(NamedTuple):
 
 
 def open_calls(live: Iterable[Turn], count: int, *, now_ns: int) -> tuple[list[OpenCall], int]:
-    """The first ones, in the order in which they came, and how many there are; those of the node itself are left out.
+    """Returns the oldest `count` open calls and the total number, excluding the node's internal turns.
 
     Complexity: O(calls).
     """

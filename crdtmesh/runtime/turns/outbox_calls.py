@@ -64,10 +64,10 @@ class Publisher(Protocol):
 
 
 class OutboxCalls:
-    """The calls that turns ask to be made when they have had their effect.
+    """Builds the durable calls that a turn requests, so that they can be written atomically with its changes.
 
     Attributes:
-        are_kept: all nodes that could drop them understand calls that are kept in states.
+        are_kept: all nodes that could drop outbox calls support them.
         calls_named: returns the stored calls that have a caller's id, given the system and the id.
     """
 
@@ -79,7 +79,7 @@ class OutboxCalls:
         self.calls_named: Callable[[str, str], list[EntryKey]] = lambda system, call_id: []
 
     def take(self, turn: Turn, workflow: Workflow, state: EntryKey) -> Workflow | None:
-        """Notes in a turn the calls that are to be written with its state; the rest of its workflow, or None."""
+        """Moves a workflow's durable calls to `turn.outbox_calls`. Returns the remaining workflow; None if empty."""
         has_message = workflow.broadcast is not None and workflow.broadcast.is_kept
         if not self.are_kept or not (has_message or any(effect.scheduled_ms for effect in workflow.effects)):
             return workflow
@@ -128,7 +128,10 @@ class OutboxCalls:
         return ErrorCode.INVALID_OPERATION, _UPGRADE_NEEDED
 
     def note_answer(self, turn: Turn, type_url: str, payload: bytes, changes: Operations) -> None:
-        """Has the answer of a turn with an operation id kept with the turn's changes, unless another actor gives it."""
+        """Sets the result that is stored with a turn's operation id, so that a retry gets the same reply.
+
+        Only a marker is stored if the result is too large, or if another actor gives the reply.
+        """
         if turn.operation_id and self.are_kept and told_in(turn.operation_id) is None:
             workflow = changes.workflow if isinstance(changes, TurnEffects) else None
             is_own = workflow is None or workflow.route is None
@@ -165,13 +168,13 @@ class OutboxCalls:
         return DurableCall(at_ms, name, call)
 
     def called(self, turn: Turn, number: int, effect: Invocation, name: str = "") -> tuple[ActorAddress, CallExtra]:
-        """The actor that an effect of a turn calls, and the extras of the call.
+        """Returns the target actor and the call extras for one effect of a turn.
 
         Args:
-            turn: that asks for it.
-            number: of the effect, among those of the turn.
-            effect: as it was asked for.
-            name: of the call, if it is known already.
+            turn: the turn that requests the effect.
+            number: the index of the effect within the turn.
+            effect: the effect as requested.
+            name: the name of the durable call, if it has already been computed.
         """
         source, passed_on = turn.call[1], turn.call[6]
         named = effect.actor if effect.actor.system else effect.actor._replace(system=source.system)
@@ -187,14 +190,14 @@ class OutboxCalls:
         return actor, CallExtra(metadata, effect.caller or source, scheduled_ms=effect.scheduled_ms)
 
     def takes_ids(self, actor: ActorAddress) -> bool:
-        """Whether calls of an actor may have an operation id: older nodes take none for an actor without a state."""
+        """Returns True if calls of an actor may have an operation id. Older nodes refuse ids for stateless actors."""
         return self.are_kept or self._instances.has_state(actor)
 
     def _name(self, turn: Turn, number: int, effect: Invocation) -> str:
         return call_name(self.turn_name(turn), number, effect.actor, effect.action, effect.payload)
 
     def turn_name(self, turn: Turn) -> str:
-        """The prefix of the names of all calls that a turn leaves."""
+        """Returns the common prefix of the names of a turn's outbox calls."""
         return turn_name(turn.call[1], turn.operation_id or f"{self._kernel.replica.replica_id.hex()}/{turn.number}")
 
 

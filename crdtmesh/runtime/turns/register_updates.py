@@ -1,14 +1,14 @@
-"""Updates of agreed values by the node itself: each is a write under the ballot of an activation, in its queue.
+"""Updates of linearizable registers. The node runs each as a turn of an activation, and writes under its ballot.
 
-Beside the operations of a register there are two that only such a value has:
+In addition to `set` and `clear`, a linearizable register has two operations:
 
-    swap(value)                        writes, and tells the value before
-    compare_and_set(expected, value)   the same, if the value before is the expected one
+    swap(value)                        writes the value, and returns the previous value
+    compare_and_set(expected, value)   like swap, but writes only if the previous value equals `expected`
 
-A write first puts aside a value that another node had agreed on while it was alone, and that has lost: it is under the
-same key, in a map, as for the states of actors.
+A node that was the only voter of its own mesh may have confirmed a value that later lost. A write first saves such a
+value in a map under the same key, as for the losing siblings of an actor's state.
 
-A value told without a write is confirmed by a majority under the same ballot, since it may have got old.
+If an update returns a value without writing, a majority must confirm the ballot, because the value may be stale.
 """
 
 from collections.abc import Callable, Sequence
@@ -49,7 +49,7 @@ _OPERATIONS: Final = {**_PLAIN_OPERATIONS, _SWAP: ("value",), _COMPARE: ("expect
 
 
 def has_swap(operations: Sequence[Operation]) -> bool:
-    """Whether operations are for an agreed value alone, or make one of a register."""
+    """Returns True if the operations include `swap` or `compare_and_set`, which make a register linearizable."""
     for operation in operations:  # noqa: SIM110 - `any` costs each update three more function calls
         if operation.name in {_SWAP, _COMPARE}:
             return True
@@ -57,14 +57,14 @@ def has_swap(operations: Sequence[Operation]) -> bool:
 
 
 class _CurrentValue(NamedTuple):
-    """The value and history under a key, for a write that goes on from them."""
+    """The current value and lineage of a register, on which the next write builds."""
 
     found: RegisterValue
     lineage: Lineage
 
 
 class RegisterUpdates:
-    """Applies the updates that `State` makes to agreed values, and to other opaque states."""
+    """Applies updates from the `State` service to linearizable registers and other opaque states."""
 
     def __init__(self, kernel: Kernel, replies: Replies, encode_state: StateEncoder) -> None:
         self._kernel = kernel
@@ -73,7 +73,7 @@ class RegisterUpdates:
         self._encode_state = encode_state
 
     def apply(self, activation: Activation, turn: Turn, update: Update, *, now_ns: int, wall_ms: int) -> None:
-        """Applies an update of one entry; the activation has a ballot, and no turn of it is in flight."""
+        """Applies a single-entry update. The activation must have a ballot and no turn in flight."""
         assert activation.key is not None
         try:
             self._repropose(activation, wall_ms)
@@ -102,7 +102,7 @@ class RegisterUpdates:
                 if needs_truncation(self._kernel, activation, current.lineage):
                     turn.run = self._write(activation, found, current, wall_ms=wall_ms)
                     turn.has_written = True
-                elif not activation.claim.stamp:  # a found value is confirmed under its own ballot only
+                elif not activation.claim.stamp:  # an adopted value must be rewritten under this ballot
                     activation.unconfirmed = self._write(activation, found, current, wall_ms=wall_ms)
         except (CrdtError, ReplicationError) as error:
             code, message = refusal(error)
@@ -115,7 +115,7 @@ class RegisterUpdates:
         self._hold(activation, turn, kind, payload, now_ns=now_ns)
 
     def _repropose(self, activation: Activation, wall_ms: int) -> None:
-        """Writes a plain value again that was acknowledged where nobody had heard of the agreement yet."""
+        """Rewrites under the ballot a value that was acknowledged by a node that saw only a plain register."""
         assert activation.key is not None
         entry = self._replica.written(activation.key)
         cell = None if entry is None else unheard(entry.store)
@@ -130,11 +130,11 @@ class RegisterUpdates:
     def write_beside(
         self, activation: Activation, update: Update, operations: Sequence[Operation], *, wall_ms: int
     ) -> tuple[Operation, int]:
-        """The write of an actor's state in an update of several entries, and when the value is over; 0 for never.
+        """Returns the write of an opaque state within a multi-entry update, and its expiry time (0 for never).
 
         Raises:
-            InvalidOperation: it is none that an actor's state takes; or this is a value of `compare_and_set`, each of
-                which has its own order of writes.
+            InvalidOperation: an operation is not `set` or `clear`, or the entry holds a value of `compare_and_set`.
+                Each such value has its own order of writes, so it must be updated alone.
         """
         assert activation.key is not None
         current = self._current_value(activation.key)
@@ -154,14 +154,14 @@ class RegisterUpdates:
         return Operation("set", (state,)), until_ms
 
     def found(self, key: EntryKey, *, wall_ms: int) -> None:
-        """Makes an entry that holds nothing, if no node counts for its system yet.
+        """Creates an empty entry if the system has no voters yet.
 
-        Nodes begin to count for a system with its first entry, and a majority is asked before the first write.
+        Nodes become voters of a system with its first entry, and a ballot needs voters before the first real write.
 
-        A new node may be asked before it has heard which nodes count. The entry is there then, or on its way:
+        The entry must stay empty, because a new node may get a request before it has received the voter list:
 
-            d gets the push of a lock that is held, but not the voter list. Somebody asks d for the lock. If d wrote
-            anything that stays, it would take the place of the value that all voters had agreed on.
+            Node d receives the push of a held lock, but not the voter list. A client asks d for the lock.
+            If d wrote a lasting value, that value would replace the value that the voters had confirmed.
 
         Raises:
             CrdtError, ReplicationError: nothing was changed.
@@ -178,7 +178,7 @@ class RegisterUpdates:
         return _CurrentValue(found, opaque.lineage_of(kept))
 
     def _decide(self, update: Update, current: _CurrentValue, wall_ms: int) -> tuple[str, PlainValue]:
-        """Whether an update changes anything, and the value that it leaves."""
+        """Returns whether an update is a change, no change or a duplicate, and the resulting value."""
         before = current.found.value
         if update.operation_id and (
             current.lineage.has_done(update.operation_id, wall_ms=wall_ms)
@@ -222,7 +222,7 @@ class RegisterUpdates:
         )
 
     def _until_ms(self, update: Update, current: _CurrentValue, wall_ms: int) -> int:
-        """When the value is over; an update that is no swap makes it live longer, and never shorter."""
+        """Returns the expiry time after an update; 0 for never. Only a swap can shorten an existing expiry."""
         before_ms = 0 if current.found.value is None else current.lineage.until_ms
         if update.ttl_ms is None:
             return before_ms

@@ -1,8 +1,9 @@
-"""Callers and the replies to them, held until the commit that they depend on.
+"""Tracks callers, and holds each reply until the writes that it depends on are committed.
 
-A reply that could show uncommitted state is *held*: `seal` closes the held ones of a loop turn under one ticket, and
-the replica's `Committed` lets them go. That covers reads and failures of actors with a state; an actor without state
-has seen nothing that its own callers did not already get behind a commit, so its replies leave at once.
+A reply that could reveal uncommitted state is *held*. `seal` puts the held replies of one loop iteration under one
+commit ticket, and the replica's `Committed` event releases them. This includes the reads and failures of stateful
+actors. A stateless actor has seen only what its callers got after a commit, so its replies are sent at once, unless the
+turn stored outbox calls.
 """
 
 from collections.abc import Hashable, Iterable
@@ -18,22 +19,21 @@ from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Caller, Turn
 
-# Less than a majority may have what was acknowledged at these.
+# Levels at which a write can be acknowledged before a majority has it.
 _LOWER: Final = (LevelKind.LOCAL, LevelKind.TO)
 
 
 class Replies:
-    """Callers and the replies to them.
+    """Ends turns, and collects the replies for their callers.
 
-    Args of the constructor:
-        kernel: of the runtime; turns that end are taken out of it here.
+    Args:
+        kernel: the runtime's shared state. Turns that end are removed from its `live` table.
 
     Attributes:
-        carrying: turns whose reply may leave, but for kept calls in the state that they show; `durable.outbox_relay`
-            takes them.
-        flowing: turns whose reply may leave and that ask for more; `messaging.workflow_runner` takes them.
-        doubtful: turns whose write is under a ballot that was overtaken, or not confirmed in time; `InDoubtWrites`
-            takes them.
+        awaiting_relay: confirmed turns whose reply waits until the outbox calls in their state have been relayed.
+            `durable.outbox_relay` takes them.
+        flowing: confirmed turns that have a workflow to run. `messaging.workflow_runner` takes them.
+        in_doubt: turns whose write under a ballot was preempted or not confirmed in time. `InDoubtWrites` takes them.
     """
 
     def __init__(self, kernel: Kernel) -> None:
@@ -51,18 +51,18 @@ class Replies:
     # --- callers
 
     def caller(self, caller_id: CallerId) -> Caller:
-        """The record of a caller; made at its first call."""
+        """Returns the record of a caller, creating it on the first call."""
         caller = self._callers.get(caller_id)
         if caller is None:
             caller = self._callers[caller_id] = Caller(caller_id, None)
         return caller
 
     def known(self, caller_id: CallerId) -> Caller | None:
-        """The record of a caller that has called before."""
+        """Returns the record of a caller; None if it has not called yet."""
         return self._callers.get(caller_id)
 
     def forget(self, caller_id: CallerId) -> None:
-        """The caller is gone, and waits for nothing any more."""
+        """Drops the record and the unsent replies of a caller that has disconnected."""
         caller = self._callers.pop(caller_id, None)
         if caller is not None and caller.out is not None:
             caller.out = None
@@ -70,13 +70,13 @@ class Replies:
 
     @property
     def are_awaited(self) -> bool:
-        """Whether any call has no reply yet, or a reply that was not taken."""
+        """Whether a caller is still waiting for a reply, or the driver has yet to collect a reply."""
         return bool(self._dirty) or any(turn.caller is not None for turn in self._live.values())
 
-    # --- replies at once
+    # --- immediate replies
 
     def columns(self, caller: Caller) -> ReplyColumns:
-        """Where replies to this caller are collected."""
+        """Returns the batch of replies that is being collected for a caller."""
         out = caller.out
         if out is None:
             out = caller.out = ReplyColumns()
@@ -84,7 +84,7 @@ class Replies:
         return out
 
     def reply(self, turn: Turn, type_url: str, payload: bytes) -> None:
-        """Ends a turn well; its caller, if there is one, is told now, or by the turn's workflow."""
+        """Ends a turn successfully and replies to its caller, if any. If it has a workflow, the workflow replies."""
         if turn.workflow is not None:
             turn.phase, turn.type_url, turn.payload = TurnPhase.HELD, type_url, payload
             self.flowing.append(turn)
@@ -103,13 +103,13 @@ class Replies:
             out.payloads.append(payload)
 
     def fail(self, turn: Turn, code: ErrorCode, outcome: Outcome, message: str) -> None:
-        """Ends a turn badly; its caller, if there is one, is told now."""
+        """Ends a turn with an error, and reports the error to its caller, if any."""
         self._live.pop(turn.number, None)
         turn.phase = TurnPhase.DONE
         self.report_failure(turn, code, outcome, message)
 
     def report_failure(self, turn: Turn, code: ErrorCode, outcome: Outcome, message: str) -> None:
-        """Tells the caller, if there is one; the turn itself may go on."""
+        """Reports an error to the turn's caller, if any, without ending the turn."""
         caller = turn.caller
         if caller is not None:
             turn.caller = None
@@ -120,17 +120,17 @@ class Replies:
         """Fails a call that never became a turn; nothing was applied."""
         self.columns(caller).failures.append(CallFailure(call_id, code, Outcome.NOT_APPLIED, message))
 
-    # --- replies behind the commit
+    # --- replies that wait for a commit
 
     def hold(self, turn: Turn, type_url: str, payload: bytes) -> None:
-        """Ends a turn well; its caller is told behind the commit of all that it could have seen."""
+        """Holds a turn's reply until all writes that the turn could have seen are on the local disk."""
         turn.phase = TurnPhase.HELD
         turn.type_url = type_url
         turn.payload = payload
         self._open.append(turn)
 
     def hold_failure(self, turn: Turn, code: ErrorCode, message: str) -> None:
-        """Ends a turn that left nothing; the words may show state, so they wait too."""
+        """Holds the error of a turn that changed nothing. It waits for the commit, because it may reveal state."""
         turn.phase = TurnPhase.HELD
         turn.failure = CallFailure(turn.id, code, Outcome.NOT_APPLIED, message)
         self._open.append(turn)
@@ -138,14 +138,14 @@ class Replies:
     def hold_until_level(
         self, turn: Turn, key: EntryKey, level: Level, type_url: str, payload: bytes, *, now_ns: int
     ) -> None:
-        """Ends a turn that wrote; its caller is told when the write has reached a level."""
+        """Holds a turn's reply until the state of the entry has reached a consistency level."""
         turn.phase = TurnPhase.HELD
         turn.type_url = type_url
         turn.payload = payload
         timeout_ns = max(0, turn.deadline_ns - now_ns)
         ballots, activation = turn.ballots, turn.activation
         if activation is not None and activation.key is not None and not ballots:
-            # An activation without a ballot is overtaken as soon as a majority has promised one.
+            # An activation without a ballot is preempted as soon as a majority has promised any ballot.
             is_opaque = bool(turn.stamp) or (activation.asks_majority and activation.key == key)
             ballots = {activation.key: activation.claim.ballot} if is_opaque else ballots
         self._replica.acknowledge(
@@ -160,7 +160,7 @@ class Replies:
         )
 
     def hold_seen(self, activation: Activation, turn: Turn, type_url: str, payload: bytes, *, now_ns: int) -> None:
-        """Holds a reply behind the level of the turn's write, or of an opaque state that it saw."""
+        """Holds a reply until the turn's write, or the opaque state that it read, has reached the write level."""
         level = turn.write_level or activation.write_level
         is_agreed = activation.claim.is_agreed
         if is_agreed:
@@ -187,15 +187,17 @@ class Replies:
                 self.hold_read_only(activation, turn, type_url, payload, now_ns=now_ns)
                 return
         elif is_agreed and turn.run is not None:
-            # The call does not wait for a majority; those after it do.
+            # This call does not wait for a majority, but subsequent calls that see its write must.
             activation.unconfirmed, turn.run = turn.run, None
         self.hold(turn, type_url, payload)
 
     def hold_read_only(self, activation: Activation, turn: Turn, type_url: str, payload: bytes, *, now_ns: int) -> None:
-        """Ends a turn that changed nothing; its caller is told when a majority has confirmed the state that it saw.
+        """Holds the reply of a read-only turn until a majority has confirmed the state that it read.
 
-        n3 has an actor and is cut off, and n2 takes it over and writes. The cut heals, and n3 is asked before it hears
-        of that: it would show less than the caller of n2 was told.
+        This prevents a stale read:
+
+            n3 runs an actor and is partitioned. n2 takes over the actor and acknowledges a write.
+            The partition heals, and n3 gets a call before it receives that write.
         """
         assert activation.key is not None
         turn.stamp, turn.read_check_ns = activation.claim.stamp, now_ns
@@ -204,7 +206,7 @@ class Replies:
     def hold_seen_failure(
         self, activation: Activation, turn: Turn, code: ErrorCode, message: str, *, now_ns: int
     ) -> None:
-        """Ends a turn that left nothing; its words may show the state, so they wait as a reply does."""
+        """Holds the error of a turn that changed nothing like a reply, because the message may reveal state."""
         if not activation.claim.is_agreed:
             self.hold_failure(turn, code, message)
             return
@@ -212,14 +214,14 @@ class Replies:
         self.hold_seen(activation, turn, "", b"", now_ns=now_ns)
 
     def ticket(self, turn: Turn) -> Hashable:
-        """A ticket of the replica for one turn alone."""
+        """Returns a new commit ticket that holds only this turn."""
         self._ticket += 1
         ticket = ("runtime", self._ticket)
         self._held[ticket] = [turn]
         return ticket
 
     def level_timeout(self, ticket: Hashable, acks: int, needed: int, *, is_preempted: bool) -> None:
-        """The level of a ticket was not reached; tickets of others are ignored."""
+        """Handles a ticket whose level was not reached. Tickets of other components are ignored."""
         for turn in self._held.pop(ticket, ()):
             if is_preempted:
                 if turn.activation is not None:
@@ -240,15 +242,15 @@ class Replies:
                 if turn.stamp:
                     self.in_doubt.append(turn)
                 else:
-                    self.reply(turn, turn.type_url, turn.payload)  # the state stays, so what it asked for next is due
+                    self.reply(turn, turn.type_url, turn.payload)  # the write remains, so its effects must run
 
     @property
     def are_open(self) -> bool:
-        """Whether `seal` has something to do."""
+        """Whether any held reply has no ticket yet, so that `seal` must be called."""
         return bool(self._open)
 
     def seal(self) -> None:
-        """Puts the open turns behind one ticket of the replica. Complexity: O(1)."""
+        """Puts all held replies that have no ticket under one new commit ticket. Complexity: O(1)."""
         if self._open:
             self._ticket += 1
             ticket = ("runtime", self._ticket)
@@ -257,16 +259,16 @@ class Replies:
             self._replica.barrier(ticket)
 
     def take_held(self, ticket: Hashable) -> list[Turn]:
-        """The turns behind a ticket, which are the taker's to end."""
+        """Removes and returns the turns that wait for a ticket. The caller of this method must end them."""
         return self._held.pop(ticket, [])
 
     def take_stamped(self) -> list[Turn]:
-        """The turns that wait for a majority to confirm a write under a ballot, which are the taker's to end."""
+        """Removes and returns the turns that wait for confirmation under a ballot. They must then be ended."""
         found = [ticket for ticket, turns in self._held.items() if any(turn.stamp or turn.ballots for turn in turns)]
         return [turn for ticket in found for turn in self._held.pop(ticket)]
 
     def committed(self, ticket: Hashable) -> None:
-        """Lets the replies behind a ticket go; tickets of others are ignored."""
+        """Releases the replies that waited for a ticket. Tickets of other components are ignored."""
         for turn in self._held.pop(ticket, ()):
             activation = turn.activation
             for shown in turn.shown:
@@ -276,12 +278,12 @@ class Replies:
                 activation.claim.preemptions = 0
                 activation.claim.confirm(activation.claim.write_sent_ns)
             elif turn.read_check_ns and activation is not None:
-                activation.claim.preemptions = 0  # a majority has what it found, under its ballot
+                activation.claim.preemptions = 0  # a majority has the state under this ballot
                 activation.claim.confirm(turn.read_check_ns)
             self.end_held(turn)
 
     def end_held(self, turn: Turn) -> None:
-        """Lets a held reply go, be it good or bad; one that shows kept calls goes once these were moved out."""
+        """Sends a held reply or error. If its state still embeds outbox calls, they are relayed first."""
         if turn.carried:
             self.awaiting_relay.append(turn)
             return
@@ -292,19 +294,19 @@ class Replies:
             self.fail(turn, failure.code, failure.outcome, failure.message)
 
     def commit_failed(self, ticket: Hashable, reason: str) -> None:
-        """The writes that a ticket waited for will never be on disk; tickets of others are ignored."""
+        """Fails the turns whose writes will never reach the disk. Tickets of other components are ignored."""
         message = f"the node's disk failed: {reason:.200}"
         for turn in self._held.pop(ticket, ()):
             outcome = Outcome.UNKNOWN if turn.has_written else Outcome.NOT_APPLIED
             if turn.kind is TurnKind.HANDLER and turn.failure is None:
-                # The handler ran; its effects outside its state are not ours to deny.
+                # The handler ran and may have had external side effects, so `not_applied` could be false.
                 outcome = Outcome.UNKNOWN
             self.fail(turn, ErrorCode.STORAGE_FAILED, outcome, message)
 
     # --- out
 
     def take(self) -> Iterable[tuple[Caller, ReplyColumns]]:
-        """Replies by caller, emptied."""
+        """Removes and returns the pending replies of each caller."""
         dirty = self._dirty
         if not dirty:
             return ()

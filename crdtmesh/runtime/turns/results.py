@@ -1,7 +1,7 @@
-"""Results of turns: applies a host's answer to the actor's state.
+"""Applies the result of a turn to the actor's state.
 
-Operations go into the view and the entry of a replicated state, a new value into the register of an opaque one. The
-state of an actor that keeps nothing goes into the activation's memory.
+For a CRDT state, the result's operations are applied to the view and the entry. For an opaque state, the new value is
+written to the register. If the actor has no stored state, the new value stays in the activation's memory.
 """
 
 from collections.abc import Sequence
@@ -44,18 +44,18 @@ from crdtmesh.runtime.turns.task_pins import TaskPins
 from crdtmesh.runtime.workflow import Workflow
 
 _UNDONE: Final = "an earlier turn of the actor was refused, so this turn was undone; call again"
-"""Why a turn that had nothing wrong with it left nothing."""
+"""The error for a valid turn that was voided because an earlier turn was refused."""
 
 
 class Cause:
-    """Why a state changed: a call, without its payload.
+    """The call that caused a state change, without its payload.
 
-    One is made for each turn that writes, so it is no named tuple, which takes longer to make.
+    This is a plain class because each writing turn creates one, and a named tuple is slower to construct.
 
     Attributes:
-        caller: the caller that waits for the call; None when none does.
-        call: the caller's number for it.
-        action: of the actor; empty for an update from outside.
+        caller: the caller that waits for the call; None if nobody waits.
+        call: the caller's id for the call.
+        action: the name of the action; empty for an update through the state API.
         extra: as in `messages.Call`.
     """
 
@@ -69,16 +69,16 @@ class Cause:
 
 
 def cause_of(turn: Turn) -> Cause:
-    """The cause that is told with the changes that a turn makes."""
+    """Returns the cause that is reported with a turn's changes."""
     call = turn.call
     return Cause(turn.caller, call[0], call[2] if turn.update is None else "", call[6])
 
 
 class Results:
-    """Applies the answers of hosts.
+    """Applies the results that hosts return.
 
     Attributes:
-        left: finds the calls that turns leave.
+        outbox: builds the outbox calls of turns.
         pins: keeps opaque states from applying a durable task twice.
     """
 
@@ -90,7 +90,7 @@ class Results:
         self._replies = replies
 
     def long_update(self, turn: Turn, changes: Operations) -> Update | None:
-        """A turn's update of a replicated state, if that takes long to apply; else None."""
+        """Returns a turn's update of a CRDT state if it is large enough to be offloaded; otherwise None."""
         activation = turn.activation
         if not changes or activation is None or activation.view is None or activation.state is not StateKind.MERGED:
             return None
@@ -107,7 +107,7 @@ class Results:
         return turn.large_update
 
     def apply(self, activation: Activation, turn: Turn, operations: Operations, *, wall_ms: int) -> bool:
-        """Puts a turn's operations into view and entry; False, and the turn has ended, when they are refused."""
+        """Applies a turn's changes to the view and the entry. If they are refused, fails the turn and returns False."""
         recent = self._replica.recent
         recent.cause = cause_of(turn)
         try:
@@ -145,7 +145,7 @@ class Results:
         return True
 
     def _replace(self, activation: Activation, turn: Turn, changes: Operations, wall_ms: int) -> bool:
-        """Puts the opaque state that a turn left into view and entry, and puts aside states it supersedes unseen."""
+        """Writes the opaque state that a turn returned, and saves the losing siblings that the write supersedes."""
         key, view, definition = activation.key, activation.view, activation.definition
         assert key is not None
         assert view is not None
@@ -162,7 +162,7 @@ class Results:
             emitted = state_events(self._kernel, activation, turn, (before, after))
         beginning = None if effects is None or turn.kind is not TurnKind.OWN else effects.beginning
         losers = opaque.losers(view.store)
-        # A turn that was shown what lost has decided, even if it leaves things as they are.
+        # A `resolve` turn has settled the conflict, so it must write even if the state is unchanged.
         is_noted = bool(turn.operation_id)
         has_resolved = bool(losers) and turn.kind is TurnKind.OWN and turn.call[2] == RESOLVE_ACTION
         if after == before and not (is_noted or has_resolved or turn.outbox_calls or emitted or beginning):
@@ -228,9 +228,9 @@ class Results:
         return lineage._replace(pins=self.pins.updated(activation.key, extra.guard, lineage.pins, written))
 
     def _revise(self, activation: Activation, is_written: bool, before: OpaqueState, wall_ms: int) -> None:
-        """Keeps the state that a turn replaces, if it is time for a revision and a turn had left it."""
+        """Saves the state that a turn replaces as a revision, if a revision is due and the state had been written."""
         interval_ms, due_ms = activation.definition.revision_interval_ms, activation.revised_ms
-        # A clock that was set back must not put it off for as long as that.
+        # The lower bound keeps a clock that was set back from postponing the next revision.
         if due_ms - interval_ms <= wall_ms < due_ms:
             return
         activation.revised_ms = wall_ms + interval_ms
@@ -283,19 +283,19 @@ class Results:
     def show(
         self, activation: Activation, turn: Turn, type_url: str, payload: bytes, *, now_ns: int, wall_ms: int
     ) -> None:
-        """Holds the reply of a turn until the state that it shows is confirmed."""
+        """Holds a turn's reply until the state that it reveals is confirmed."""
         if not activation.claim.is_agreed or self._write_adopted(activation, turn, wall_ms):
             self._replies.hold_seen(activation, turn, type_url, payload, now_ns=now_ns)
 
     def show_failure(
         self, activation: Activation, turn: Turn, code: ErrorCode, message: str, *, now_ns: int, wall_ms: int
     ) -> None:
-        """Holds the words of a turn that failed until the state that they may show is confirmed."""
+        """Holds a turn's error until the state that its message may reveal is confirmed."""
         if not activation.claim.is_agreed or self._write_adopted(activation, turn, wall_ms):
             self._replies.hold_seen_failure(activation, turn, code, message, now_ns=now_ns)
 
     def _write_adopted(self, activation: Activation, turn: Turn, wall_ms: int) -> bool:
-        """Writes the state that an activation found, if need be; False, and the turn has ended, when refused."""
+        """Rewrites an adopted state under the ballot, if needed. On error, fails the turn and returns False."""
         if activation.claim.write_count:
             return True
         try:
@@ -307,16 +307,17 @@ class Results:
         return True
 
     def refuse_preempted(self, activation: Activation, turn: Turn) -> None:
-        """Ends a turn that ran while the state was changed elsewhere: there is nothing to merge its own with."""
+        """Fails a turn that ran while another node changed the opaque state, since the two cannot be merged."""
         message = (
             f"actor {activation.definition.address} was taken over by another node while this call ran; call again"
         )
         self.refuse(activation, turn, ErrorCode.PEER_LOST, message)
 
     def refuse(self, activation: Activation, turn: Turn, code: ErrorCode, message: str) -> None:
-        """Rule 3: ends a turn, and voids those behind it.
+        """Fails a turn and voids the later turns in flight (rule 3 in `dispatch`).
 
-        Of an operation that is repeated nobody knows here whether the first try counts: it may, at another node.
+        After a preemption or timeout, the outcome of a turn with an operation id is `unknown`, because an earlier
+        attempt may have taken effect at another node.
         """
         replies = self._replies
         is_unsure = bool(turn.operation_id) and code in {ErrorCode.PEER_LOST, ErrorCode.TIMEOUT}
@@ -324,7 +325,7 @@ class Results:
         self._void_later(activation)
 
     def _void_later(self, activation: Activation) -> None:
-        """Voids the turns in flight, which ran on the state that a refused turn left in its host."""
+        """Voids the turns in flight, which ran on a host copy that includes a refused turn's changes."""
         replies = self._replies
         activation.forget_copy()
         for later in activation.in_flight:
@@ -344,7 +345,7 @@ def _decode(activation: Activation, view: Snapshot) -> tuple[int, OpaqueState, L
 
 
 def _update_of(view: Snapshot, turn: Turn, operations: Sequence[Operation]) -> Update:
-    """A turn's update of a replicated state."""
+    """Builds a turn's update of a CRDT state."""
     key = view.key
     beside = parts_beside(key, turn.outbox_calls) if turn.outbox_calls else ()
     update = Update(key, operations, operation_id=turn.operation_id, view=view, beside=beside, answer=turn.answer)
@@ -354,12 +355,12 @@ def _update_of(view: Snapshot, turn: Turn, operations: Sequence[Operation]) -> U
 
 
 def _unreadable(changes: Operations) -> str:
-    """Why an answer can't be read; empty when it can."""
+    """Returns why a host's result could not be parsed; empty if it was parsed."""
     return str(changes) if isinstance(changes, InvalidOperation) else ""
 
 
 def refusal(error: CrdtError | ReplicationError) -> tuple[ErrorCode, str]:
-    """The code and the words for an update that the replica refused."""
+    """Returns the error code and message for an update that the replica refused."""
     if isinstance(error, StorageFailed | ReplicaIdLost):
         return ErrorCode.STORAGE_FAILED, str(error)
     message = str(error)

@@ -1,9 +1,9 @@
-"""Revisions: earlier states of an actor with the tag `crdtmesh.revisions`, from which it can start again.
+"""Revisions: earlier states to which an actor with the tag `crdtmesh.revisions` can be restored.
 
-A revision is a state that stood when a later turn replaced it, at most one for each snapshot interval of the actor:
-the snapshot that Spawn would have saved. Revisions are numbered from 1, the newest state of all has no number yet. They
-are kept beside the losers, under the key of the state, in a map from their number to their value; the oldest goes when
-there are as many as the actor wants.
+When a turn replaces the state, the old state is saved as a revision, at most once per snapshot interval of the actor.
+This corresponds to the snapshot that Spawn would have saved. Revisions are numbered from 1, and the current state has
+no number. They are stored by number in the same map as the losing siblings, under the key of the state. When the
+actor's limit is reached, the oldest revision is removed.
 """
 
 from collections.abc import Mapping
@@ -14,42 +14,42 @@ from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 
 NUMBER_DIGITS_MAX: Final = 20
-"""A revision is a 63-bit number, in fewer digits than this."""
+"""A revision number has 63 bits, and therefore fewer decimal digits than this."""
 
 _PREFIX: Final = "revision "
 
 
 def keep(kept: Any, state: OpaqueState, most: int) -> list[Operation]:
-    """The operations that make this state the latest revision, and remove the oldest beyond `most`."""
+    """Returns the operations that add this state as the latest revision, and retain at most `most` revisions."""
     numbers = _numbers(kept)
     put = Operation("put", (f"{_PREFIX}{max(numbers, default=0) + 1}", opaque.to_plain(state)))
     return [put, *(Operation("remove", (f"{_PREFIX}{number}",)) for number in numbers[: len(numbers) + 1 - most])]
 
 
 def number_in(payload: bytes) -> int:
-    """The number of a revision, in digits; 0, which none has, for anything else."""
+    """Parses a decimal revision number. Returns 0, which no revision has, for invalid input."""
     return int(payload) if payload.isdigit() and len(payload) < NUMBER_DIGITS_MAX else 0
 
 
 def all_of(kept: Any) -> list[tuple[int, OpaqueState]]:
-    """All that are kept, by number."""
+    """Returns all stored revisions with their numbers, oldest first."""
     return [(number, opaque.from_plain(kept[f"{_PREFIX}{number}"])) for number in _numbers(kept)]
 
 
 def find(kept: Any, number: int) -> OpaqueState | None:
-    """The state of that number; None when it is not kept."""
+    """Returns the revision with this number; None if it is not stored."""
     name = f"{_PREFIX}{number}"
     return opaque.from_plain(kept[name]) if isinstance(kept, Mapping) and name in kept else None
 
 
 def oldest(kept: Mapping[str, Any]) -> str:
-    """The name of the oldest revision; empty when there is none."""
+    """Returns the map key of the oldest revision; empty if there is none."""
     numbers = _numbers(kept)
     return f"{_PREFIX}{numbers[0]}" if numbers else ""
 
 
 def missing(kept: Any, number: int, most: int) -> str:
-    """Why a revision is not there, and which revisions could be asked for."""
+    """Returns the error message for a missing revision, which says which revisions exist."""
     numbers = _numbers(kept)
     if numbers:
         return f"revision {number} is not kept; the available revisions are {numbers[0]} to {numbers[-1]}"
@@ -62,5 +62,5 @@ def _numbers(kept: Any) -> list[int]:
     if not isinstance(kept, Mapping):
         return []
     digits = [name.removeprefix(_PREFIX) for name in kept if name.startswith(_PREFIX)]
-    # Anybody may write into the map; names that are not revisions are left alone.
+    # Any client can write to the map, so keys that are not revisions are ignored.
     return sorted(int(text) for text in digits if text.isdecimal() and text.isascii() and len(text) < NUMBER_DIGITS_MAX)

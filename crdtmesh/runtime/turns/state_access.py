@@ -1,4 +1,4 @@
-"""State access by the node itself: read actions, operations from outside, and loading from a majority."""
+"""State access by the node itself: read actions, updates through the state API, and loading from a majority."""
 
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from functools import partial
@@ -38,7 +38,7 @@ from crdtmesh.runtime.turns.task_pins import Admission
 
 __all__ = ["StateAccess", "StateEncoder"]
 
-# The answer of a read action when there is no state.
+# The reply to a read action if the actor has no state yet.
 NOTHING_SHOWN: Final = (NO_PAYLOAD, b"")
 
 _UNREADABLE: Final = "the state could not be encoded; the node's log says why"
@@ -48,19 +48,20 @@ _NO_BALLOT: Final = (
     "an actor that writes without a majority has no ballots"
 )
 
-# Five seconds: a majority that is there answers within a round trip, and calls that wait have a minute.
+# Timeout for loading a state. A reachable majority responds within a round trip, and the waiting calls have a default
+# timeout of one minute.
 LOAD_TIMEOUT_NS: Final = 5_000_000_000
 
 
 class StateAccess:
-    """Reads, updates and loads of one node.
+    """The reads, updates and loads that this node performs without a host.
 
     Attributes:
-        activations: those whose state is an entry, by the entry.
-        displaced: updates of several entries of which one is not ready; the life cycle takes them.
-        loads: activations that wait for their state, by the ticket of the read; the runtime takes them.
-        has_ballots: all voters compare ballots, so that activations write under one.
-        pauses: activations that wait before they ask.
+        activations: the activations that have a stored state, by entry key.
+        displaced: multi-entry updates for which an activation is not ready. `Lifecycle` places them again.
+        loads: the activations that are loading their state, by ticket. The runtime removes them on completion.
+        has_ballots: all voters support ballots, so activations write under a ballot.
+        pauses: the activations that are backing off before they request a ballot.
     """
 
     def __init__(self, kernel: Kernel, replies: Replies, results: Results, encode_state: StateEncoder) -> None:
@@ -79,7 +80,7 @@ class StateAccess:
         self.pauses = BallotBackoff(kernel.timers)
 
     def load(self, activation: Activation, *, now_ns: int) -> bool:
-        """Begins to ask a majority for an opaque state; False when it may be taken as it is here."""
+        """Starts to load an opaque state from a majority. Returns False if the local state can be used as it is."""
         if activation.key is None or not activation.asks_majority:
             return False
         if activation.claim.preemptions:
@@ -89,14 +90,15 @@ class StateAccess:
         return True
 
     def ask(self, activation: Activation, *, now_ns: int) -> None:
-        """Asks a majority for a ballot, and for the state."""
+        """Requests a promise and the current state from a majority (the prepare phase of Paxos)."""
         assert activation.key is not None
         activation.claim.asked_ns = now_ns
         self._loads += 1
         ticket = ("load", self._loads)
         self.loads[ticket] = activation
         found = self._ballot(activation.key)
-        # Also while a voter can't: a value written under a ballot hides a value written without one.
+        # If the value has a ballot, take one even if some voter lacks support for ballots, because a value with a
+        # ballot hides any value without one.
         takes_ballot = self.has_ballots or found > NO_BALLOT
         ballot = activation.claim.ballot if activation.claim.write_count < WRITES_MAX else NO_BALLOT
         self._replica.prepare(
@@ -109,7 +111,7 @@ class StateAccess:
         )
 
     def loaded(self, activation: Activation, ballot: Ballot | None, *, now_ns: int) -> bool:
-        """Takes the ballot that a majority has promised; False, and asks again, when the state has a higher one."""
+        """Accepts a promised ballot. If the stored state has a higher ballot, loads again and returns False."""
         if ballot is None:
             return True
         assert activation.key is not None
@@ -131,7 +133,7 @@ class StateAccess:
         return opaque.NO_LINEAGE if entry is None else opaque.lineage_in(entry.store)
 
     def read_of(self, activation: Activation, turn: Turn, *, now_ns: int, wall_ms: int) -> None:
-        """Answers a read action with the state of an actor that is in memory."""
+        """Answers a read action of an active actor with its state."""
         definition, key = activation.definition, activation.key
         if definition.state is StateKind.MERGED:
             assert key is not None
@@ -144,7 +146,7 @@ class StateAccess:
             self._results.show(activation, turn, state.type_url, state.data, now_ns=now_ns, wall_ms=wall_ms)
 
     def read(self, turn: Turn, key: EntryKey, *, now_ns: int) -> None:
-        """Answers a read action with a replicated state: as it is here now, or as the level has it that it asks for."""
+        """Answers a read action with a CRDT state, read locally or at the level that the call requests."""
         level = None if (extra := turn.call[6]) is None else level_in(extra.metadata, READ_LEVEL_METADATA)
         if level is None or level.is_local:
             self._show(turn, self._replica.read(key), self._replies.hold)
@@ -155,12 +157,12 @@ class StateAccess:
             self._replica.read_at(key, level=level, ticket=ticket, timeout_ns=timeout_ns, now_ns=now_ns)
 
     def read_done(self, read: ReadAt) -> None:
-        """A read at a level has its answer."""
+        """Answers the turns that waited for a read above the level `local`."""
         for turn in self._replies.take_held(read.ticket):
             self._show(turn, read.view, self._replies.reply)
 
     def _show(self, turn: Turn, entry: EntryView | None, answer: Callable[[Turn, str, bytes], None]) -> None:
-        """Answers with the present value of an entry; the value of a long one is written in a thread."""
+        """Answers with the current value of an entry. A large value is encoded in a worker thread."""
         if entry is None:
             answer(turn, *NOTHING_SHOWN)
         elif self._replica.is_long(entry):
@@ -180,7 +182,7 @@ class StateAccess:
         return self._encode_state(entry.key.type_name, entry.value())
 
     def apply(self, turn: Turn, update: Update, activation: Activation | None, *, now_ns: int, wall_ms: int) -> None:
-        """Applies an update from outside; the actor of its entry, if it is in memory, has no turn in flight."""
+        """Applies an update from the state API. If the entry has an activation, that must have no turn in flight."""
         key = update.key
         self._replica.recent.cause = cause_of(turn)
         try:
@@ -217,7 +219,7 @@ class StateAccess:
         entry, type_url = result.entry, STATE_UNCHANGED
         if result.event is not None:
             type_url, turn.run, turn.has_written = STATE_CHANGED, result.event, True
-            if update.is_batch:  # actors in memory hear of it by the replica's events
+            if update.is_batch:  # activations learn of it from the replica's events
                 self._record_written(agreed, turn, (entry, *result.others))
             elif activation is not None:
                 activation.account(result.touched, entry.version)
@@ -226,14 +228,18 @@ class StateAccess:
         self._hold(turn, key, level, type_url, payload, now_ns=now_ns)
 
     def has_done(self, activation: Activation, turn: Turn, *, now_ns: int, wall_ms: int) -> bool:
-        """Ends a turn that was done before under its operation id, with the answer that is kept; whether it ended."""
+        """Deduplicates a turn by its operation id. Returns True if the turn was ended and must not be dispatched.
+
+        A duplicate gets the stored result. A client's call of a stateless actor is refused, because no id can be
+        stored.
+        """
         key = activation.key
         if (delivery := told_in(turn.operation_id)) is not None:
             return self._screen_delivery(activation, turn, delivery, now_ns=now_ns, wall_ms=wall_ms)
         if key is None:
             if turn.is_clients_own:
                 self.refuse_id(turn)
-            return turn.is_clients_own  # others see their ids, and keep none
+            return turn.is_clients_own  # other calls run; the handler sees the id, which is not stored
         if activation.claim.is_agreed and self._lineage(key).has_done(turn.operation_id, wall_ms=wall_ms):
             self._results.show(activation, turn, *self._answer(turn, key, wall_ms), now_ns=now_ns, wall_ms=wall_ms)
             return True
@@ -258,7 +264,11 @@ class StateAccess:
     def _screen_delivery(
         self, activation: Activation, turn: Turn, delivery: EventDelivery, *, now_ns: int, wall_ms: int
     ) -> bool:
-        """Ends a turn that tells a follower an event, unless that is the one which comes next; whether it ended."""
+        """Checks the delivery of an event against a projection's offset. Returns False if the handler should run.
+
+        Otherwise the turn is ended: a duplicate is acknowledged, an event that is out of order is refused, and an event
+        that is marked to be skipped only advances the offset.
+        """
         if activation.key is None or not activation.claim.is_agreed:
             message = f"actor {activation.definition.address} needs an opaque state at level majority to follow events"
             self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message)
@@ -284,18 +294,19 @@ class StateAccess:
         return True
 
     def _answer(self, turn: Turn, key: EntryKey, wall_ms: int) -> tuple[str, bytes]:
-        """The earlier answer to a turn that is repeated."""
+        """Returns the stored result of an earlier attempt with the turn's operation id."""
         return self._replica.answer_to(key, turn.operation_id, wall_ms=wall_ms)[:2]
 
     def refuse_id(self, turn: Turn) -> None:
-        """Ends a client's call with an operation id to an actor that can't keep it."""
+        """Fails a client's call that has an operation id, because the actor has no state in which to store the id."""
         message = f"actor {turn.call[1]} has no state, so it keeps no operation ids; call without one"
         self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message)
 
     def restore(self, turn: Turn, activation: Activation, *, now_ns: int, wall_ms: int) -> bool:
-        """Puts a revision in the place of an opaque state, which becomes one itself; whether it did.
+        """Replaces an opaque state by a revision, and saves the replaced state as a new revision.
 
-        Otherwise the turn has failed, and the state is unchanged.
+        Returns:
+            True on success. Otherwise the turn has failed, and the state is unchanged.
         """
         definition, key = activation.definition, activation.key
         if key is None or definition.state is not StateKind.OPAQUE:
@@ -329,14 +340,14 @@ class StateAccess:
     def _hold(
         self, turn: Turn, key: EntryKey, level: Level | None, type_url: str, payload: bytes, *, now_ns: int
     ) -> None:
-        """Ends a turn well, behind the level of the write that it made or repeated."""
+        """Holds a turn's reply until its write, or the earlier write that it duplicates, has reached the level."""
         if level is None or level.is_local:
             self._replies.hold(turn, type_url, payload)
         else:
             self._replies.hold_until_level(turn, key, level, type_url, payload, now_ns=now_ns)
 
     def _as_written(self, update: Update, agreed: Mapping[EntryKey | None, Activation], wall_ms: int) -> Update:
-        """An update with its operations on opaque states turned into writes: those have a history of their writes."""
+        """Returns the update with its operations on opaque states converted to writes that carry a lineage."""
         parts: list[Part] = []
         inside: list[EntryKey] = []
         for key, operations in update.parts:
@@ -349,7 +360,7 @@ class StateAccess:
         return update.doing(parts, inside)
 
     def agreed_keys(self, update: Update) -> list[EntryKey]:
-        """The entries of an update from outside whose values all voters agree on, or will."""
+        """Returns the entries of an update that are written under ballots, or that the update makes linearizable."""
         if not update.others and update.key.type_name != OPAQUE_TYPE:
             return []
         return [
@@ -359,17 +370,17 @@ class StateAccess:
         ]
 
     def _owners(self, update: Update) -> list[Activation]:
-        """The activations of these entries."""
+        """Returns the existing activations of the update's `agreed_keys`."""
         return [self.activations[each] for each in self.agreed_keys(update) if each in self.activations]
 
     def found(self, key: EntryKey, *, wall_ms: int) -> None:
-        """Sees to it that there are voters for a system; see `RegisterUpdates.found`."""
+        """Ensures that the entry's system has voters; see `RegisterUpdates.found`."""
         self._registers.found(key, wall_ms=wall_ms)
 
     def _record_written(
         self, agreed: Mapping[EntryKey | None, Activation], turn: Turn, entries: Sequence[EntryView]
     ) -> None:
-        """An update of several entries has written the states of these activations, under their ballots."""
+        """Records that a multi-entry update wrote the states of these activations under their ballots."""
         turn.ballots = {entry.key: agreed[entry.key].claim.ballot for entry in entries if entry.key in agreed}
         for entry in entries:
             if (activation := agreed.get(entry.key)) is not None:
@@ -380,7 +391,7 @@ class StateAccess:
                     turn.stamp = activation.claim.stamp
 
     def _stamped(self, key: EntryKey, operations: Sequence[Operation]) -> Sequence[Operation]:
-        """Operations without a ballot: a new opaque state takes over the history, or an old one would hide it."""
+        """Makes writes without a ballot inherit the lineage, because otherwise the old value would hide them."""
         if key.type_name != OPAQUE_TYPE or not (lineage := self._lineage(key)).stamps:
             return operations
         following = lineage.following()

@@ -1,4 +1,4 @@
-"""Losers and revisions of an opaque state, kept under its key in the room that one entry has."""
+"""Stores the losing siblings and revisions of an opaque state in one map entry, within that entry's size limit."""
 
 from collections.abc import Mapping, Sequence
 
@@ -10,15 +10,15 @@ from crdtmesh.runtime.turns import revisions
 
 
 def save_superseded(replica: Replica, key: EntryKey, operations: Sequence[Operation], *, wall_ms: int) -> None:
-    """Updates the map that keeps them; where the entry is full the oldest in it give way, revisions before losers.
+    """Updates the map of superseded states. If it is full, evicts the oldest revisions, then the oldest siblings.
 
     Raises:
-        CrdtError, ReplicationError: the replica refused, for another reason than size.
+        CrdtError, ReplicationError: the replica refused the update, and eviction could not help.
     """
     try:
         replica.update(key, operations, ticket=None, wall_ms=wall_ms)
     except LimitExceeded:
-        # One after the other, since together they may be more than an entry holds.
+        # Apply the operations one by one, because together they may exceed the size of an entry.
         for operation in operations:
             _apply_evicting(replica, key, operation, wall_ms)
 
@@ -38,7 +38,7 @@ def _apply_evicting(replica: Replica, key: EntryKey, operation: Operation, wall_
 
 
 def _oldest(kept: object) -> str | None:
-    """The name of the state that goes first. Losers are named by their stamps, whose texts sort by their times."""
+    """Returns the map key to evict next. The key of a losing sibling starts with its time, so keys sort by age."""
     if not isinstance(kept, Mapping) or not kept:
         return None
     return revisions.oldest(kept) or min(kept)

@@ -11,8 +11,8 @@ longer. So a turn also *pins* its task in the value that it writes:
 
     "crdtmesh.pins": mark (8 bytes), then for each task the second when it was pinned (4) and a hash of its key (8)
 
-A node that stops between a removal and the next write leaves an *orphan* pin. Orphans are dropped when the mesh has
-been whole for `ORPHAN_S` and the actor has no other open task, because every copy of their tasks is gone by then.
+A node that stops between a removal and the next write leaves an *orphan* pin. Orphans are dropped once all voters
+have been linked for `ORPHAN_S` and the actor has no other open task, because all copies of their tasks are then gone.
 """
 
 import enum
@@ -28,7 +28,7 @@ from crdtmesh.runtime.registry.records import Activation
 ORPHAN_S: Final = 600
 
 PINS_MAX: Final = 4_096
-"""Per state; the oldest pins give way. A node leaves at most a few hundred orphans when it stops."""
+"""Pins per state; beyond this, the oldest are dropped. A node leaves at most a few hundred orphans when it stops."""
 
 STATES_MAX: Final = 65_536
 """States whose marks and released pins a node remembers. Forgetting one costs a catch-up, and leaves orphans."""
@@ -87,7 +87,7 @@ class TaskPins:
         return Admission.RUN if guard.is_open() else Admission.DROP
 
     def take_waiting(self) -> list[Activation]:
-        """Returns the activations that were told to wait, to be asked again."""
+        """Removes and returns the activations that got `Admission.WAIT`, so that they can be checked again."""
         waiting, self._waiting = self._waiting, {}
         return list(waiting)
 
@@ -99,7 +99,7 @@ class TaskPins:
         """Returns the pins for the write of a task's turn, which `admission` has let run.
 
         Args:
-            stamp: of that write; the new mark is derived from it.
+            stamp: the stamp of that write; the new mark is derived from it.
         """
         known, now_s = self._of(state), self._kernel.wall_ms // 1_000
         mark = pins[:_MARK_BYTES] or _NO_MARK
