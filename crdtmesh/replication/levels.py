@@ -22,11 +22,11 @@ from crdtmesh.common.levels import (
 from crdtmesh.replication.outputs import EntryKey
 
 __all__ = [
-    "ABSTAINING_KEY",
     "FOUNDED_KEY",
     "LOCAL",
     "MAJORITY",
     "MESH_SYSTEM",
+    "NON_VOTERS_KEY",
     "READ_LEVEL_METADATA",
     "REMOVAL_KEY",
     "VOTERS_PREFIX",
@@ -43,7 +43,7 @@ __all__ = [
 VOTERS_PREFIX: Final = "voters/"
 VOTERS_TYPE: Final = "ORSet"
 
-ABSTAINING_KEY: Final = EntryKey(MESH_SYSTEM, "abstaining\x1f", VOTERS_TYPE)
+NON_VOTERS_KEY: Final = EntryKey(MESH_SYSTEM, "abstaining\x1f", VOTERS_TYPE)
 """The entry that lists the non-voters: nodes that replicate all state but never vote."""
 
 REMOVAL_KEY: Final = EntryKey(MESH_SYSTEM, "removal\x1f", "LWWRegister")

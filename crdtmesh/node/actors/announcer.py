@@ -10,7 +10,7 @@ from typing import Final
 from crdtmesh.engine.engine import Engine
 from crdtmesh.observability import logs
 from crdtmesh.replication.errors import ReplicationError
-from crdtmesh.replication.levels import ABSTAINING_KEY, VOTERS_PREFIX
+from crdtmesh.replication.levels import NON_VOTERS_KEY, VOTERS_PREFIX
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.abilities import Ability
 from crdtmesh.runtime.announcements import Announcements, announcement, entry_key, is_entry_key
@@ -111,7 +111,7 @@ class Announcer:
         voters = {name for system in lists for name in replica.voters(system)}
         self.awaits = self.announcements.without_ballots(voters - {self._node})
         self._engine.runtime.use_ballots(has_ballots=not self.awaits)
-        view = replica.read(ABSTAINING_KEY)
+        view = replica.read(NON_VOTERS_KEY)
         non_voters = [] if view is None else [str(name) for name in view.value()]  # type: ignore[union-attr]
         self.forgetful = self.announcements.without(Ability.CALLS, voters, non_voters)
         self.idle = self.announcements.without(Ability.WORK, voters, non_voters)

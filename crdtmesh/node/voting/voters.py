@@ -21,7 +21,7 @@ from typing import Final
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.observability import logs
 from crdtmesh.replication.errors import ReplicationError
-from crdtmesh.replication.levels import ABSTAINING_KEY, MESH_SYSTEM, VOTERS_PREFIX, voters_key
+from crdtmesh.replication.levels import MESH_SYSTEM, NON_VOTERS_KEY, VOTERS_PREFIX, voters_key
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 
@@ -71,14 +71,14 @@ class Voters:
         return {*peers} - {*self.of(MESH_SYSTEM)} - self._non_voters()
 
     def _non_voters(self) -> set[str]:
-        view = self._replica.read(ABSTAINING_KEY)
+        view = self._replica.read(NON_VOTERS_KEY)
         return set() if view is None else {*view.value()}  # type: ignore[misc]
 
     def _update_non_voters(self) -> None:
         """Updates the non-voter list to match `votes`, and withdraws a non-voter if other voters exist."""
         is_non_voter = self.node in self._non_voters()
         if is_non_voter == self._votes:
-            self._update(ABSTAINING_KEY, "remove" if self._votes else "add", self.node)
+            self._update(NON_VOTERS_KEY, "remove" if self._votes else "add", self.node)
         if not self._votes and set(self.of(MESH_SYSTEM)) > {self.node}:
             self.withdraw()
 
@@ -133,7 +133,7 @@ class Voters:
         """
         listed = self.systems_of(node)
         if node in self._replica.voter_list().awaited:
-            self._update(ABSTAINING_KEY, "add", node)
+            self._update(NON_VOTERS_KEY, "add", node)
         for system in sorted(listed, key=lambda system: system == MESH_SYSTEM):
             self._update(voters_key(system), "remove", node)
         return listed
@@ -149,7 +149,7 @@ class Voters:
         return [view.key.key.removeprefix(VOTERS_PREFIX) for view in self._replica.entries(MESH_SYSTEM, VOTERS_PREFIX)]
 
     def _follow(self) -> None:
-        versions = self._version_of(voters_key(MESH_SYSTEM)), self._version_of(ABSTAINING_KEY)
+        versions = self._version_of(voters_key(MESH_SYSTEM)), self._version_of(NON_VOTERS_KEY)
         if versions == self._versions:
             return
         was_listed, self._versions = self._is_listed, versions

@@ -147,7 +147,7 @@ class Polls:
             most_ms = self._voters_ms(poll.system, poll.began_ms)
             for key, since_ms in held.entries.items():
                 if most_ms < since_ms <= poll.began_ms:
-                    self._expiry.live_on(key)
+                    self._expiry.unhide(key)
         if not is_whole or any(since_ms <= poll.began_ms for since_ms in held.entries.values()):
             self._wait(held, poll.began_ms)
         self._want_tick(held)

@@ -3,7 +3,7 @@
 import hashlib
 
 from crdtmesh.replication.kernel import Kernel
-from crdtmesh.replication.levels import ABSTAINING_KEY, MESH_SYSTEM, Level, needed, voters_key
+from crdtmesh.replication.levels import MESH_SYSTEM, NON_VOTERS_KEY, Level, needed, voters_key
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entry import EntryView
 
@@ -35,7 +35,7 @@ class VoterLists:
 
     def non_voters(self) -> frozenset[str]:
         """Returns the non-voters: nodes that replicate all state but never vote."""
-        return _names(self._kernel.systems.read(ABSTAINING_KEY))
+        return _names(self._kernel.systems.read(NON_VOTERS_KEY))
 
     def everyone(self) -> frozenset[str]:
         """All voters of all systems. Complexity: O(systems); only lists that have changed are read."""

@@ -205,7 +205,7 @@ class Expiry:
         if was_ahead:
             for key, expires_ms in list(self._due.items()):
                 if expires_ms > wall_ms:
-                    self.live_on(key)
+                    self.unhide(key)
                     self.enqueue(key, expires_ms)
 
     def enqueue(self, key: EntryKey, due_ms: int) -> None:
@@ -263,7 +263,7 @@ class Expiry:
             entry.version += 1
             self._changed(Changed(key, WHOLE, False, entry.version, is_expired=is_expired))
 
-    def live_on(self, key: EntryKey) -> None:
+    def unhide(self, key: EntryKey) -> None:
         """Unhides an entry that had expired only according to this node's clock."""
         if self._stated_ms(key) != GONE_MS:
             self._show(key)

@@ -8,7 +8,7 @@ import pytest
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.node.actors.announcer import CONTRADICTIONS_MAX, Announcer
-from crdtmesh.replication.levels import ABSTAINING_KEY, voters_key
+from crdtmesh.replication.levels import NON_VOTERS_KEY, voters_key
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.abilities import ABILITIES, Ability
 from crdtmesh.runtime.address import ActorAddress
@@ -167,7 +167,7 @@ async def test_voter_that_is_away_and_never_said_that_it_compares_ballots_is_wai
 async def test_calls_are_kept_in_states_once_all_that_offer_actors_understand_it(bench: Bench) -> None:
     said: Any = announcement(OTHER, [CART]).arguments[0]
     older = {name: value for name, value in said.items() if name != "calls"}
-    bench.engine.replica.update(ABSTAINING_KEY, [Operation("add", ("laptop",))], ticket=None, wall_ms=500)
+    bench.engine.replica.update(NON_VOTERS_KEY, [Operation("add", ("laptop",))], ticket=None, wall_ms=500)
     bench.engine.replica.update(entry_key("laptop"), [Operation("set", (older,))], ticket=None, wall_ms=500)
     announcer = _announcer(bench)
     _voters(bench, announcer, "a")

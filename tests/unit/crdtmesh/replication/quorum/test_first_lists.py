@@ -3,7 +3,7 @@
 import pytest
 
 from crdtmesh.node.voting.voters import Voters
-from crdtmesh.replication.levels import ABSTAINING_KEY, voters_key
+from crdtmesh.replication.levels import NON_VOTERS_KEY, voters_key
 from crdtmesh.replication.messages import Kind
 from crdtmesh.replication.options import ReplicationOptions
 from tests.unit.crdtmesh.replication.mesh import LIST, Mesh, add, kind_of, remove
@@ -92,13 +92,13 @@ def test_operator_lets_new_nodes_bootstrap_without_a_mesh_that_is_gone() -> None
     assert set("de") == voters.everyone()
     assert all(acknowledges(mesh, name) for name in "de")
 
-    assert ("a", "b", "c") == mesh.value("e", ABSTAINING_KEY)
+    assert ("a", "b", "c") == mesh.value("e", NON_VOTERS_KEY)
     link(mesh, "de", "abc")  # they are back all the same
     work(mesh)
     for name in "abc":
         Voters(name, mesh[name].replica, wall_ms=lambda: mesh.wall_ms).changed("_mesh")
     work(mesh)
-    assert [None] * 5 == mesh.values(ABSTAINING_KEY)
+    assert [None] * 5 == mesh.values(NON_VOTERS_KEY)
     assert all(acknowledges(mesh, name) for name in "abcde")
 
 
