@@ -46,7 +46,7 @@ CLIENT_VARIABLES: Final = frozenset(
 )
 
 # Secrets are not settings. The node reads them when it opens its store.
-PASSWORD_VARIABLE: Final = "CRDTMESH_STORE_PASSWORD"  # noqa: S105  # the name of a variable
+PASSWORD_VARIABLE: Final = "CRDTMESH_STORE_PASSWORD"  # noqa: S105 - the name of a variable
 KEY_VARIABLES: Final = ("CRDTMESH_STORAGE_KEY", "SPAWN_STATESTORE_KEY")
 
 # Spawn's variables that have the same meaning here. `PROXY_UDS_ADDRESS` applies only with `PROXY_UDS_ENABLED`. The

@@ -79,7 +79,7 @@ async def _await_voter_status(voters: Voters, peers: Collection[str]) -> None:
     """
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(RESPONSE_TIMEOUT_S):
-            while voters.undeclared(peers):  # noqa: ASYNC110  # a repair emits no event to wait for
+            while voters.undeclared(peers):  # noqa: ASYNC110 - a repair emits no event to wait for
                 await asyncio.sleep(REPAIR_PERIOD_S)
 
 

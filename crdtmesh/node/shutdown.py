@@ -48,7 +48,7 @@ class GracePeriod:
         return max(0.0, self._until_s - time.monotonic())
 
     async def _wait(self, stage: Coroutine[Any, Any, None], timeout_s: float) -> bool:
-        # The task takes its first step before this one continues, so a stage begins even if it has no time.
+        # The new task runs before this coroutine resumes, so a stage starts even if its timeout is zero.
         work, cut = asyncio.create_task(stage), asyncio.create_task(self._is_cut.wait())
         try:
             await asyncio.wait((work, cut), timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)

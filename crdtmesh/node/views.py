@@ -204,7 +204,7 @@ async def system_views(replica: Replica, *, digests: bool) -> list[SystemStatus]
 
 async def _digest(replica: Replica, system: str) -> str:
     digest = b""
-    for digest in replica.digesting(system):  # noqa: B007  # the last value is the digest
+    for digest in replica.digesting(system):  # noqa: B007 - the last value is the digest
         await asyncio.sleep(0)
     return digest.hex()
 

@@ -65,7 +65,7 @@ async def run(folder: Path, *, seconds: float, seed: int, say: Callable[[str], N
         StartError: a node did not start, or the nodes did not find each other.
     """
     say(f"starting {NODES} nodes on this machine")
-    mesh = Supervisor(folder, NODES, random.Random(seed))  # noqa: S311  # only chooses the calls of the load
+    mesh = Supervisor(folder, NODES, random.Random(seed))  # noqa: S311 - only chooses the calls of the load
     async with mesh.started():
         say("all nodes are linked")
         await mesh.load.switch(is_on=True)

@@ -51,7 +51,7 @@ async def _run(folder: Path, size: int, port: int, *, is_opened: bool) -> None:
     click.echo(f"starting {size} nodes on this machine", err=True)
     if importlib.util.find_spec("pycrdt") is None:
         click.echo("the web UI's text boxes need another package: pip install 'crdtmesh[text]'", err=True)
-    supervisor = Supervisor(folder, size, random.Random())  # noqa: S311  # only chooses the calls of the load
+    supervisor = Supervisor(folder, size, random.Random())  # noqa: S311 - only chooses the calls of the load
     async with supervisor.running(port) as address:
         click.echo(f"the mesh's page: {address}   (Ctrl-C ends it)")
         open_page(address, is_wanted=is_opened)

@@ -35,7 +35,7 @@ TOLD_AFTER_S: Final = 1.0
 # Invalid JSON up to this length is quoted whole. Of longer JSON, only the part around the error is quoted.
 _SHOWN_WHOLE: Final = 64
 
-# Quotes that word processors and web pages put in place of those of JSON and of the shell.
+# Typographic quotes, which word processors and web pages substitute for the quotes of JSON and the shell.
 _TYPOGRAPHIC: Final = "\u201c\u201d\u201e\u201f\u2018\u2019\u201a\u00ab\u00bb"
 
 _NEGATIVE: Final = re.compile(r"-[\d.].*")
@@ -178,7 +178,7 @@ def ttl_s(text: str | None) -> float | None:
 async def _call(
     function: Callable[..., Awaitable[None]], address: str, timeout_s: float, output: str, arguments: dict[str, Any]
 ) -> None:
-    # gRPC logs each attempt, which would hide the one line that names the cause.
+    # gRPC logs each connection attempt, which would bury our own error message.
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
     from crdtmesh.crdts.errors import CrdtError
     from crdtmesh.sdk.client.client import Client

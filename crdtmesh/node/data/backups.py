@@ -134,12 +134,12 @@ def restore(file: Path, directory: Path, *, node: str, cluster: str, keys: Stora
 def restore_database(
     file: Path, options: SqlOptions, directory: Path, *, replaces: bool = False
 ) -> tuple[Copied, Path | None]:
-    """Makes a node's store in a database from a backup; raises as `restore` and `write_database_copy` do.
+    """Creates a node's store in a database from a backup; raises as `restore` and `write_database_copy` do.
 
-    A store in the node's directory is renamed afterwards, because the node would go on using it.
+    A store in the node's directory is renamed afterwards, because the node would otherwise keep using it.
 
     Returns:
-        What was copied, and the new name of the directory's store, if it had one.
+        A summary of the copy, and the new name of the directory's store if there was such a store.
     """
     path, moved = directory / DATABASE_NAME, directory / MOVED_NAME
     with contextlib.ExitStack() as stack:

@@ -36,7 +36,7 @@ def guess_address(version: int) -> str:
     found = _from_route(version) or _on_an_interface(version, addresses())
     if found is not None:
         return found
-    other, bind = (6, "::") if version == 4 else (4, "0.0.0.0")  # noqa: S104  # only used in a message
+    other, bind = (6, "::") if version == 4 else (4, "0.0.0.0")  # noqa: S104 - only used in a message
     message = f"advertise: no network found to guess an IPv{version} address from; set it by {how_to_set('advertise')}"
     if _on_an_interface(other, addresses()) is not None:
         message += f"; this machine's network speaks IPv{other}: to use that, set bind to {bind}"

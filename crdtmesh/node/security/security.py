@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 
 _LOG: Final = logging.getLogger(__name__)
 
-# A month: long enough for a holiday, and a twelfth of what `certs issue` gives.
+# A month outlasts a holiday, and is a twelfth of the default validity of a certificate.
 EXPIRY_WARNING_DAYS: Final = 30
 
 # Checking four files takes about 20 us.

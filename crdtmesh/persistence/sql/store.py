@@ -174,7 +174,7 @@ class _SqlBackend:
     def snapshot(self) -> Iterator[StoreRows]:
         with refusing(self._options.url), contextlib.closing(self._options.connect()) as connection:
             connection.begin_snapshot()
-            # Behind one address, a second connection may reach another server.
+            # The address may belong to a proxy or a failover pair, so a second connection may reach another server.
             if not leases.select(connection, "id = %s AND holder = %s", self.store, self._holder):
                 raise StoreFailed("the store was taken or set back while it was opened")
             yield StoreRows(connection, self.store)
