@@ -45,7 +45,7 @@ class Removal:
         After a failure, some entries may already be removed. Calling again removes the rest.
         """
         actor = self._engine.runtime.instances.resolve(named)
-        is_projection = bool(self._engine.runtime.projections.followings.tracks.active(actor))
+        is_projection = bool(self._engine.runtime.projections.sources.tracks.active(actor))
         found = await self._remove_state(actor, is_projection=is_projection)
         if is_projection and not isinstance(found, CallFailure):
             removed = await self._remove([tracks_key(actor)])

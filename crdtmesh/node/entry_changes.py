@@ -46,7 +46,7 @@ async def changes_of(engine: Engine, key: EntryKey, count: int, *, system: str) 
                 caller="" if cause is None else engine.caller_names.of(cause),
             )
         )
-    aside = replica.read(named._replace(type_name=opaque.LOSERS_TYPE))
+    aside = replica.read(named._replace(type_name=opaque.SIBLINGS_TYPE))
     kept: Any = None if aside is None else aside.value()
     found = ChangesView(key=named, changes=changes, revisions=revisions.all_of(kept))
     await engine.committed()

@@ -261,7 +261,7 @@ class ActorDefinition:
         """Returns the retry policy that an action declares, or None."""
         return dict(self.retries).get(action)
 
-    def beside_max(self, action: str) -> int:
+    def concurrency_limit(self, action: str) -> int:
         """Returns how many turns of an action one host may run concurrently, as jobs or in a TASK actor."""
         return dict(self.limits).get(action, JOB_CONCURRENCY_DEFAULT)
 

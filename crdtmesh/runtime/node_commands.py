@@ -71,8 +71,8 @@ class Commands:
         self._conflicts = conflicts
         self._take: Final[Mapping[str, Callable[[Turn, ActorAddress, int], None]]] = {
             STOP: self._stop_here,
-            MESSAGE: workflows.message_came,
-            CONFLICT: self._conflict_came,
+            MESSAGE: workflows.message_received,
+            CONFLICT: self._conflict_received,
             CALLS: calls.asked,
             SUBSCRIBED: publishing.confirm,
             CONFIRM: self._confirm_here,
@@ -98,7 +98,7 @@ class Commands:
         awaited = len(nodes) + 1
         has_stopped = False
 
-        def told(node: str, answer: CallFailure | str) -> None:
+        def finished(node: str, answer: CallFailure | str) -> None:
             nonlocal awaited, has_stopped
             awaited -= 1
             if isinstance(answer, CallFailure):
@@ -109,8 +109,8 @@ class Commands:
                 self._stopped(turn, failures, has_stopped=has_stopped)
 
         for name in nodes:
-            self._workflows.ask(name, address, STOP, now_ns=now_ns, done=partial(told, name))
-        here = partial(told, "this node")
+            self._workflows.ask(name, address, STOP, now_ns=now_ns, done=partial(finished, name))
+        here = partial(finished, "this node")
         self._workflows.call(address, STOP, "", b"", CallExtra({}, None), now_ns=now_ns, done=here)
 
     def _stopped(self, turn: Turn, failures: list[str], *, has_stopped: bool) -> None:
@@ -138,14 +138,14 @@ class Commands:
             return
         turn.phase = TurnPhase.HELD
 
-        def told(answer: CallFailure | str) -> None:
+        def finished(answer: CallFailure | str) -> None:
             if isinstance(answer, CallFailure):
                 self._replies.fail(turn, answer.code, answer.outcome, answer.message)
             else:
                 self._replies.reply(turn, answer, b"")
 
         extra = CallExtra({}, None)
-        self._workflows.call(actor, RESTORE, "", str(revision).encode(), extra, now_ns=now_ns, done=told)
+        self._workflows.call(actor, RESTORE, "", str(revision).encode(), extra, now_ns=now_ns, done=finished)
 
     def _confirm_here(self, turn: Turn, actor: ActorAddress, now_ns: int) -> None:
         """Confirms an opaque state for a reader on another node, after the calls in the actor's mailbox."""
@@ -155,14 +155,14 @@ class Commands:
 
     # --- definitions
 
-    def _conflict_came(self, turn: Turn, actor: ActorAddress, now_ns: int) -> None:
+    def _conflict_received(self, turn: Turn, actor: ActorAddress, now_ns: int) -> None:
         """Notifies local hosts that a host on another node has declared their actor differently."""
         self._conflicts.report(actor, turn.call[4].decode(errors="replace")[:CONFLICT_CHARS_MAX])
         self._replies.reply(turn, "", b"")
 
-    def tell_conflict(self, conflict: DefinitionConflict, *, now_ns: int) -> None:
+    def report_conflict(self, conflict: DefinitionConflict, *, now_ns: int) -> None:
         """Reports a rejected, conflicting definition to the nodes that already offer the actor."""
         for node in conflict.nodes:
             if node in self._routes.reachable:
-                words = f"{conflict} (tried at another node)".encode()
-                self._workflows.ask(node, conflict.actor, CONFLICT, payload=words, now_ns=now_ns)
+                message = f"{conflict} (tried at another node)".encode()
+                self._workflows.ask(node, conflict.actor, CONFLICT, payload=message, now_ns=now_ns)

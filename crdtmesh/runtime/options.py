@@ -15,7 +15,7 @@ class RuntimeOptions:
     Attributes:
         mailbox_max: calls that may wait for one actor; further calls are refused. A small value refuses bursts. With a
             large value, the callers of a slow actor time out instead of being refused at once.
-        unheard_max: the mailbox limit for one-way calls (side effects and messages). It is higher because no caller can
+        one_way_max: the mailbox limit for one-way calls (side effects and messages). It is higher because no caller can
             retry, so a refused call is lost. Unless they are durable, they are dispatched one at a time, about 1,000
             per second. Each takes 600 bytes plus its payload.
         window_max: turns of one actor that may be in flight at its host. A small value costs a round trip to the host
@@ -26,7 +26,7 @@ class RuntimeOptions:
         peer_calls_max: calls in flight to one peer.
         timeout_default_ms: the timeout of a call that specifies none. Spawn's default is also a minute.
         timeout_max_ms: the longest timeout; longer timeouts are reduced to this value.
-        timeout_unheard_ms: the timeout of a one-way call, measured from the start of its turn.
+        timeout_one_way_ms: the timeout of a one-way call, measured from the start of its turn.
         overdue_max_ms: how long a turn may keep running after its deadline. It is then abandoned, and its actor is
             restarted. A small value discards work whose caller has stopped waiting. With a large value, a handler that
             cannot be stopped blocks its actor for longer.
@@ -39,14 +39,14 @@ class RuntimeOptions:
     """
 
     mailbox_max: int = 1_024
-    unheard_max: int = 16_384
+    one_way_max: int = 16_384
     window_max: int = 64
     host_turns_max: int = 4_096
     calls_max: int = 65_536
     peer_calls_max: int = 8_192
     timeout_default_ms: int = 60_000
     timeout_max_ms: int = 3_600_000
-    timeout_unheard_ms: int = 600_000
+    timeout_one_way_ms: int = 600_000
     overdue_max_ms: int = 30_000
     definitions_max: int = DEFINITIONS_MAX
     activations_max: int = 250_000

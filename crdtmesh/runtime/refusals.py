@@ -12,7 +12,7 @@ from crdtmesh.runtime.messages import CallFailure
 
 _SEPARATOR: Final = "\x1f"
 
-WORDS_CHARS_MAX: Final = 2_000
+HANDLER_MESSAGE_CHARS_MAX: Final = 2_000
 """The longest error message of a handler. Longer messages, such as stack traces, are truncated."""
 
 REFUSAL_CHARS_MAX: Final = 1_024
@@ -26,16 +26,16 @@ INSUFFICIENT_RIGHTS: Final = json.dumps({"reason": _NO_RIGHTS, "values": {}})
 """The refusal for an update that spends more than a bounded counter's local rights."""
 
 
-def with_refusal(words: str, refusal: str) -> str:
+def with_refusal(message: str, refusal: str) -> str:
     """Joins a message and a refusal into one string. The message is truncated so that the refusal stays whole."""
     if not refusal or len(refusal) > REFUSAL_CHARS_MAX:
-        return words
-    return f"{words[: WORDS_CHARS_MAX - len(refusal) - 1]}{_SEPARATOR}{refusal}"
+        return message
+    return f"{message[: HANDLER_MESSAGE_CHARS_MAX - len(refusal) - 1]}{_SEPARATOR}{refusal}"
 
 
-def as_final(words: str) -> str:
+def as_final(message: str) -> str:
     """Marks the text of a handler's failure as excluded from its action's retry policy."""
-    return f"{words[: WORDS_CHARS_MAX - len(_FINAL)]}{_FINAL}"
+    return f"{message[: HANDLER_MESSAGE_CHARS_MAX - len(_FINAL)]}{_FINAL}"
 
 
 def is_final(failure: CallFailure) -> bool:
@@ -47,13 +47,13 @@ def told(failure: CallFailure) -> CallFailure:
     """Returns a failure as callers see it: without the `as_final` mark, and with the refusal in its own field."""
     if is_final(failure):
         return failure._replace(message=failure.message.removesuffix(_FINAL))
-    words, separator, refusal = failure.message.rpartition(_SEPARATOR)
+    message, separator, refusal = failure.message.rpartition(_SEPARATOR)
     reason = _reason(refusal) if separator else ""
     if not reason:
         return failure
     # A handler that exceeds a bounded counter's rights gets the same code as a direct update that does.
     code = ErrorCode.INVALID_OPERATION if reason == _NO_RIGHTS else failure.code
-    return failure._replace(code=code, message=words, refusal=refusal)
+    return failure._replace(code=code, message=message, refusal=refusal)
 
 
 def _reason(refusal: str) -> str:

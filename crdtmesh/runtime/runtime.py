@@ -57,7 +57,7 @@ class Runtime:
             itself.
 
     Attributes:
-        given_up, crons: the dead letters and the cron schedules.
+        dead_letters, crons: the dead letters and the cron schedules.
         calls: the operator commands for durable calls.
         jobs: durable calls whose results are stored.
         instances: resolves addresses to actors and their templates.
@@ -84,18 +84,18 @@ class Runtime:
         self._lifecycle = parts.lifecycle
         self._replies = parts.replies
         self._in_doubt_writes = parts.in_doubt_writes
-        self._unheard = parts.unheard
-        self._duties = parts.duties
+        self._reproposals = parts.reproposals
+        self._timed_tasks = parts.timed_tasks
         self._router = parts.router
         self._routes = parts.routes
         self._subscribers = parts.subscribers
         self._workflows = parts.workflows
-        self._moving_out = parts.moving_out
-        self._left = parts.left
+        self._relay = parts.relay
+        self._outbox = parts.outbox
         self._commands = parts.commands
-        self.given_up, self.crons = parts.scheduler.given_up, parts.scheduler.crons
+        self.dead_letters, self.crons = parts.scheduler.dead_letters, parts.scheduler.crons
         self.calls = parts.calls
-        self.projections, self.views = parts.scheduler.followers, parts.views
+        self.projections, self.views = parts.scheduler.projections, parts.views
         self._conflicts = parts.conflicts
         self._type_rules = parts.type_rules
         self.jobs = parts.jobs
@@ -124,7 +124,7 @@ class Runtime:
             self._conflicts.check(host, definitions)
         except DefinitionConflict as conflict:
             self._conflicts.report(conflict.actor, str(conflict))
-            self._commands.tell_conflict(conflict, now_ns=self._kernel.now_ns)
+            self._commands.report_conflict(conflict, now_ns=self._kernel.now_ns)
             raise
         self._hosts.declare(definitions)
         self._router.names_changed()
@@ -195,7 +195,7 @@ class Runtime:
         if turn is None or self.publishing.has_to_wait(answer[3]):
             return None
         if turn.operation_id:
-            self._left.note_answer(turn, *answer[1:])
+            self._outbox.note_answer(turn, *answer[1:])
         return self._turns.results.long_update(turn, answer[3])
 
     def host_finishing(self, host: HostId) -> None:
@@ -297,7 +297,7 @@ class Runtime:
 
     def publish(self, topic: Topic, message: ChannelMessage) -> None:
         """Publishes a message from the node itself to the subscribed clients on all nodes."""
-        self._workflows.tell_listeners(topic, message, now_ns=self._kernel.now_ns)
+        self._workflows.send_to_subscribers(topic, message, now_ns=self._kernel.now_ns)
 
     def groups(self, system: str, broadcast: Broadcast) -> list[Group]:
         """Returns the consumer groups that would receive a message now."""
@@ -404,8 +404,8 @@ class Runtime:
         self._subscribers.remote_offers_changed(topics)
         self._remote_offers.replace(offers)
         self._remote_offers.read_only = read_only
-        for actor, _, words in self._conflicts.found(offers):
-            self._conflicts.report(actor, words)
+        for actor, _, message in self._conflicts.found(offers):
+            self._conflicts.report(actor, message)
         self._router.names_changed()
         self._channels.names_changed()
         self._channels.offers_changed()
@@ -421,12 +421,12 @@ class Runtime:
 
     def state_changed(self, key: EntryKey, touched: Touched, version: int) -> None:
         """Handles the replica's `Changed` event, for local and remote changes. Call it before any other input."""
-        is_of_mesh, is_beside = key.system == MESH_SYSTEM, SEPARATOR in key.key
+        is_of_mesh, is_companion = key.system == MESH_SYSTEM, SEPARATOR in key.key
         if is_of_mesh:
             self.jobs.changed(key)
             if self._channels.changed(key, touched):
                 self._scheduler.owners_changed()
-        if is_beside and self._scheduler.beside_changed(key, touched):
+        if is_companion and self._scheduler.companion_changed(key, touched):
             return
         if is_of_mesh:
             self._scheduler.changed(key)
@@ -437,10 +437,10 @@ class Runtime:
             activation.account(touched, version)
         self._in_doubt_writes.changed(key, now_ns=self._kernel.now_ns)
         if not is_of_mesh and (
-            is_beside or key.type_name == OPAQUE_TYPE
+            is_companion or key.type_name == OPAQUE_TYPE
         ):  # projections and reproposals concern only opaque states
             self._scheduler.followed_changed(key)
-            self._unheard.changed(key, now_ns=self._kernel.now_ns)
+            self._reproposals.changed(key, now_ns=self._kernel.now_ns)
 
     def _forgotten(self, key: EntryKey) -> None:
         """Ends an instance's timers and idle activations if this change in `_mesh` deleted the instance."""
@@ -455,32 +455,32 @@ class Runtime:
     def answered(self, event: TicketEvent) -> None:
         """Handles the outcome of a commit ticket. Tickets that the runtime did not issue are ignored."""
         self.jobs.answered(event)
-        ticket, now_ns, followers = event.ticket, self._kernel.now_ns, self._scheduler.followers
+        ticket, now_ns, projections = event.ticket, self._kernel.now_ns, self._scheduler.projections
         if isinstance(event, ReadAt):
             self._loaded(ticket, None, event.ballot)
-            followers.answered(ticket, is_confirmed=True)
+            projections.answered(ticket, is_confirmed=True)
             self._turns.own_work.read_done(event)
             return
         if isinstance(event, CommitFailed):
             self._loaded(ticket, (ErrorCode.STORAGE_FAILED, f"the node's disk failed: {event.reason:.200}"))
         elif isinstance(event, LevelTimeout):
-            words = f"{event.needed} voters are asked for the state before an actor goes on, {event.acks} answered"
-            self._loaded(ticket, (ErrorCode.TIMEOUT, f"{words}; call later"))
+            message = f"{event.needed} voters are asked for the state before an actor goes on, {event.acks} answered"
+            self._loaded(ticket, (ErrorCode.TIMEOUT, f"{message}; call later"))
         is_confirmed = isinstance(event, Committed)
         self._in_doubt_writes.answered(ticket, is_confirmed=is_confirmed, now_ns=now_ns)
-        followers.answered(ticket, is_confirmed=is_confirmed)
+        projections.answered(ticket, is_confirmed=is_confirmed)
         self._scheduler.answered(ticket, is_confirmed=is_confirmed)
         if isinstance(event, Committed):
-            self._do_again()
+            self._retry_turns()
             self._replies.committed(ticket)
         elif isinstance(event, CommitFailed):
             self._replies.commit_failed(ticket, event.reason)
         else:
             self._replies.level_timeout(ticket, event.acks, event.needed, is_preempted=event.is_overtaken)
             self._in_doubt_writes.take(now_ns=now_ns)
-            self._do_again()
+            self._retry_turns()
 
-    def _do_again(self) -> None:
+    def _retry_turns(self) -> None:
         turns, self._in_doubt_writes.again = self._in_doubt_writes.again, []
         self._router.place_again(turns, now_ns=self._kernel.now_ns)
 
@@ -518,7 +518,7 @@ class Runtime:
 
     def keep_calls(self, *, are_kept: bool, is_work_kept: bool) -> None:
         """Sets whether all nodes support durable calls, which older nodes would drop, and all other durable work."""
-        self._left.are_kept = are_kept
+        self._outbox.are_kept = are_kept
         if self._kernel.keeps_work is not is_work_kept:
             self._kernel.keeps_work = is_work_kept
             self._channels.offers_changed()
@@ -569,14 +569,14 @@ class Runtime:
 
     def seal(self) -> None:
         """Requests a commit barrier that covers everything that the finished turns could have seen."""
-        self._go_on()
+        self._run_requested_work()
         self._replies.seal()
 
-    def _go_on(self) -> None:
+    def _run_requested_work(self) -> None:
         """Carries out the calls, messages and jobs that finished turns have asked for."""
         self._kernel.lease.notify()
         if self._replies.awaiting_relay:
-            self._moving_out.run(now_ns=self._kernel.now_ns)
+            self._relay.run(now_ns=self._kernel.now_ns)
             self._in_doubt_writes.take(now_ns=self._kernel.now_ns)
         self._workflows.run(now_ns=self._kernel.now_ns)
         self._scheduler.settle()
@@ -593,7 +593,7 @@ class Runtime:
         if now_ns >= turns.overdue.first_ns:
             self._lifecycle.abandon_overdue(now_ns=now_ns)
         if now_ns >= self._kernel.timers.due_ns:
-            self._duties.work_off(now_ns)
+            self._timed_tasks.work_off(now_ns)
         if wall_ms >= scheduler.due_ms:
             scheduler.tick(now_ns=now_ns)
 
@@ -606,7 +606,7 @@ class Runtime:
 
     def take_outgoing(self) -> Outgoing:
         """Returns and clears the pending output. The receiver owns the columns."""
-        self._go_on()
+        self._run_requested_work()
         hosts = self._turns.take()
         peers = self._routes.take_calls(self._kernel.now_ns)
         callers = []

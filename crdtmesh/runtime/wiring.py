@@ -68,9 +68,9 @@ class Parts:
         self.instances = Instances(kernel.replica, self.hosts, self.remote_offers)
         self.channels = Channels(kernel, self.instances)
         self.messages = DurableMessages(kernel, self.channels, self.instances)
-        self.left = OutboxCalls(kernel, self.instances, self.messages)
-        self.turns = Turns(kernel, self.replies, self.left, encode_state)
-        self.in_doubt_writes = InDoubtWrites(kernel, self.replies, self.left, self.turns.own_work.activations)
+        self.outbox = OutboxCalls(kernel, self.instances, self.messages)
+        self.turns = Turns(kernel, self.replies, self.outbox, encode_state)
+        self.in_doubt_writes = InDoubtWrites(kernel, self.replies, self.outbox, self.turns.own_work.activations)
         self.routes = PeerCalls(kernel, self.replies)
         self.messages.linked = self.routes.reachable
         self.lifecycle = Lifecycle(kernel, self.replies, self.turns, self.instances)
@@ -82,7 +82,7 @@ class Parts:
             routes=self.routes,
             instances=self.instances,
         )
-        self.unheard = Reproposals(kernel, self.router, self.turns)
+        self.reproposals = Reproposals(kernel, self.router, self.turns)
         self.subscribers = Subscribers()
         self.workflows = WorkflowRunner(
             kernel,
@@ -92,7 +92,7 @@ class Parts:
             channels=self.channels,
             subscribers=self.subscribers,
             instances=self.instances,
-            left=self.left,
+            outbox=self.outbox,
         )
         self.publishing = Publishing(
             kernel,
@@ -105,20 +105,20 @@ class Parts:
             lifecycle=self.lifecycle,
             workflows=self.workflows,
         )
-        self.moving_out = OutboxRelay(kernel, self.replies, self.left, self.lifecycle.by_key)
+        self.relay = OutboxRelay(kernel, self.replies, self.outbox, self.lifecycle.by_key)
         self.scheduler = Scheduler(
             kernel,
             instances=self.instances,
             workflows=self.workflows,
             router=self.router,
             replies=self.replies,
-            left=self.left,
+            outbox=self.outbox,
             messages=self.messages,
             activations=self.lifecycle.by_key,
         )
         self.views = ViewCalls(kernel, self.replies)
-        self.scheduler.followers.followings.observers.append(self.views.changed)
-        self.scheduler.followers.followings.remote_actions = self.remote_offers.actions
+        self.scheduler.projections.sources.observers.append(self.views.changed)
+        self.scheduler.projections.sources.remote_actions = self.remote_offers.actions
         self.calls = CallCommands(
             kernel,
             scheduler=self.scheduler,
@@ -163,12 +163,12 @@ class Parts:
                 Need.RIGHTS: (self.router.await_rights,),
                 Need.CONFIRM: (self.workflows.confirm,),
                 Need.UNROUTE: (self.workflows.unroute,),
-                Need.EVENTS_LOST: (self.scheduler.followers.gaps.events_lost,),
+                Need.EVENTS_LOST: (self.scheduler.projections.gaps.events_lost,),
                 Need.VIEW: (self.views.take,),
                 Need.ACTIVATED: (self.scheduler.activated, self.channels.activated),
             }
         )
-        self.duties = TimedTasks(
+        self.timed_tasks = TimedTasks(
             kernel.timers,
             {
                 TimedTask.RETRY: (self.router.retry, self.router.next_retry_ns),
@@ -179,6 +179,6 @@ class Parts:
                 TimedTask.SCHEDULE: (self.scheduler.tick, self.scheduler.next_ns),
                 TimedTask.JOBS: (self.jobs.tick, self.jobs.next_ns),
                 TimedTask.PUBLISH: (self.publishing.tick, self.publishing.next_ns),
-                TimedTask.REPEAT: (self.unheard.tick, self.unheard.next_ns),
+                TimedTask.REPEAT: (self.reproposals.tick, self.reproposals.next_ns),
             },
         )

@@ -87,7 +87,7 @@ class ActorWork(Workload):
             key: EntryKey,
             before: bytes | None,
             after: bytes | None,
-            left: Sequence[DurableCall] = (),
+            outbox_calls: Sequence[DurableCall] = (),
             *,
             done: Callable[[CallFailure | str], None],
         ) -> None:
@@ -95,10 +95,10 @@ class ActorWork(Workload):
 
             def told(answer: CallFailure | str) -> None:
                 if answer == STATE_CHANGED and actor_of(key).name == CHIME:
-                    self.book.ticks += [(self._scheduler.now_ns, call.at_ms // 1_000) for call in left]
+                    self.book.ticks += [(self._scheduler.now_ns, call.at_ms // 1_000) for call in outbox_calls]
                 done(answer)
 
-            write(key, before, after, left, done=told)
+            write(key, before, after, outbox_calls, done=told)
 
         with suppress(AttributeError):  # compiled cores have no room for it; runs of plain ones check this
             crons.write = writing  # type: ignore[method-assign]
@@ -176,8 +176,8 @@ def _kept(node: SimulatedNode, address: ActorAddress) -> FinalActor:
     if view is None:
         return FinalActor((), frozenset())
     state = opaque.from_plain(opaque.current(view.store))
-    lost = [loser for _, loser in opaque.losers(view.store)]
-    aside = node.replica.read(key._replace(type_name=opaque.LOSERS_TYPE))
+    lost = [loser for _, loser in opaque.losing_siblings(view.store)]
+    aside = node.replica.read(key._replace(type_name=opaque.SIBLINGS_TYPE))
     put = {} if aside is None else aside.value()
     lost += [opaque.from_plain(value) for value in put.values()] if isinstance(put, dict) else []
     aside_numbers = frozenset(number for loser in lost for number in _numbers(loser))

@@ -182,7 +182,7 @@ def call_kills_its_host(seed: int) -> list[str]:
         ]
         story.advance(120)
         wrong = [f"call {task.number} was charged" for task in healthy for run in task.runs if run.attempt > 1]
-        if not any(story.cluster.nodes[story.owner].engine.runtime.given_up):
+        if not any(story.cluster.nodes[story.owner].engine.runtime.dead_letters):
             wrong.append(f"the poison call is still retried after {len(poison.runs)} runs")
         return story.verdict() + wrong
 

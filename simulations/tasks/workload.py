@@ -272,7 +272,7 @@ class TaskWork(Workload):
 
     def _finals(self) -> Finals:
         nodes = [node for node in self._mesh.nodes.values() if node.is_ready]
-        letters = [letter.call for node in nodes for letter in node.engine.runtime.given_up]
+        letters = [letter.call for node in nodes for letter in node.engine.runtime.dead_letters]
         targets = {actors.address_of(target)[:2] for target in actors.TARGETS}
         dead: list[Any] = [
             payloads.decode(call.type_url, call.payload) for call in letters if call.actor[:2] in targets

@@ -166,7 +166,7 @@ class HostStream:
             self._names.bind(batch.bindings)
         if batch.steps:
             steps = [(step.turn, step.fraction, step.text) for step in batch.steps]
-            self._engine.woken().jobs.told(host, steps)
+            self._engine.woken().jobs.report_progress(host, steps)
         if batch.finishing:
             self._engine.woken().host_finishing(host)
         if batch.failures:

@@ -18,7 +18,7 @@ from crdtmesh.runtime.durable.projection_tracks import ProjectionSource
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.state.history.reading import events_after, place_before, tail_in
-from crdtmesh.runtime.state.linearizable_registers import standing_history
+from crdtmesh.runtime.state.linearizable_registers import live_lineage
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
@@ -41,7 +41,7 @@ async def rebuild_projection(
     is_offered: bool,
 ) -> actors_pb2.RebuildProgress:
     """Resets a projection if `request.until_ms` is 0, and returns how many events up to that time it still lacks."""
-    tracks = engine.runtime.projections.followings.tracks
+    tracks = engine.runtime.projections.sources.tracks
     if not tracks.active(actor):
         definition = engine.runtime.instances.hosts.definition(actor)
         if definition is not None and definition.follows:
@@ -60,7 +60,7 @@ async def rebuild_projection(
     progress = actors_pb2.RebuildProgress(is_projection=True, until_ms=until_ms)
     async for following, sources in _slices(engine, tracks.active(actor)):
         # The projection may already have restarted, but the first response must report the total.
-        places = standing_history(engine.replica.written(following.state)).places if request.until_ms else b""
+        places = live_lineage(engine.replica.written(following.state)).places if request.until_ms else b""
         for source in sources:
             last = place_before(engine.replica, source, until_ms)
             progress.pending += unapplied(engine.replica, following, source, last, 0, places).events

@@ -14,7 +14,7 @@ from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.durable.projection_tracks import state_of
 from crdtmesh.runtime.state.history.rows import RowLog, find_row, row_prefix
-from crdtmesh.runtime.state.linearizable_registers import standing_history
+from crdtmesh.runtime.state.linearizable_registers import live_lineage
 
 # One message takes about 3 ms of the event loop.
 ROWS_PER_MESSAGE: Final = 200
@@ -62,7 +62,7 @@ class TableFeed:
         return is_cleared, rows
 
     def _read_state(self) -> None:
-        before, log = self._log, standing_history(self._replica.written(self._state)).rows
+        before, log = self._log, live_lineage(self._replica.written(self._state)).rows
         self._log, self._has_new_state = log, False
         prefix = "" if log is None else row_prefix(self._state, log.epoch)
         if prefix != self._prefix:

@@ -22,7 +22,7 @@ from crdtmesh.runtime.durable.call_list import (
     ListedCall,
     LocalCallReport,
     Selection,
-    read_told,
+    read_report,
     row_of,
 )
 from crdtmesh.runtime.durable.cron_schedule import CronSchedule
@@ -82,23 +82,23 @@ class CallCommands:
         """Replies with an encoded plain value: the number of selected rows, and at most `count` `ListedCall`s."""
         if (turn := self._admit(caller, call_id)) is None:
             return
-        found = self._list.told()
+        found = self._list.local_report()
         awaited = 1
 
-        def told(payload: bytes) -> None:
+        def received(payload: bytes) -> None:
             nonlocal awaited
             awaited -= 1
-            theirs = read_told(payload)
+            theirs = read_report(payload)
             found.rows.extend(theirs.rows)
-            found.tries.update(theirs.tries)
+            found.attempts.update(theirs.attempts)
             if not awaited:
                 rows, total = self._list.rows(count, found, selection)
                 self._replies.hold(turn, "", values.encode([total, rows]))
 
         for node in sorted(self._routes.reachable):
             awaited += 1
-            self._workflows.learn(node, CALLS, told, timeout_ms=PEER_TIMEOUT_MS, now_ns=self._kernel.now_ns)
-        told(LocalCallReport([], {}).encode())
+            self._workflows.learn(node, CALLS, received, timeout_ms=PEER_TIMEOUT_MS, now_ns=self._kernel.now_ns)
+        received(LocalCallReport([], {}).encode())
 
     def asked(self, turn: Turn, _: ActorAddress, now_ns: int) -> None:
         """Handles a peer's request to list, withhold or remove calls, to skip or retry an event, or to check a link."""
@@ -117,8 +117,8 @@ class CallCommands:
         elif request.startswith(_SKIP):
             found = LocalCallReport([*self._skip(request.removeprefix(_SKIP))], {})
         else:
-            found = self._list.told()
-            self._scheduler.followers.retry(request)
+            found = self._list.local_report()
+            self._scheduler.projections.retry(request)
         self._replies.reply(turn, "", found.encode())
 
     def retry(self, caller: CallerId, call_id: int, name: str) -> None:
@@ -128,14 +128,14 @@ class CallCommands:
         """
         if (turn := self._admit(caller, call_id)) is None:
             return
-        given_up = self._scheduler.given_up
-        if (found := next(map(given_up.find, given_up.index.keys(name)), None)) is not None:
-            self._change(turn, partial(given_up.retry, found))
+        dead_letters = self._scheduler.dead_letters
+        if (found := next(map(dead_letters.find, dead_letters.index.keys(name)), None)) is not None:
+            self._change(turn, partial(dead_letters.retry, found))
             return
         awaited = {"", *self._routes.reachable}
 
-        def told(node: str, payload: bytes) -> None:
-            rows = read_told(payload).rows if node in awaited else []
+        def received(node: str, payload: bytes) -> None:
+            rows = read_report(payload).rows if node in awaited else []
             if any(row.id == name and row.kind == CallKind.EVENT for row in rows):
                 awaited.clear()
                 self._replies.hold(turn, STATE_CHANGED, b"")
@@ -144,11 +144,11 @@ class CallCommands:
             awaited.discard(node)
 
         for node in sorted(self._routes.reachable):
-            answer = partial(told, node)
+            answer = partial(received, node)
             self._workflows.learn(
                 node, CALLS, answer, payload=name.encode(), timeout_ms=PEER_TIMEOUT_MS, now_ns=self._kernel.now_ns
             )
-        told("", self._list.told().encode() if self._scheduler.followers.retry(name) else b"")
+        received("", self._list.local_report().encode() if self._scheduler.projections.retry(name) else b"")
 
     def drop(self, caller: CallerId, call_id: int, name: str) -> None:
         """Drops the task, dead letter, schedule, gap or stuck event with this id. Replies STATE_UNCHANGED if none."""
@@ -157,17 +157,17 @@ class CallCommands:
         if self.drop_job(turn, name):
             return
         scheduler = self._scheduler
-        keys, dead = scheduler.index.keys(name), scheduler.given_up.index.keys(name)
+        keys, dead = scheduler.index.keys(name), scheduler.dead_letters.index.keys(name)
         if keys:
             self._change(turn, lambda wall_ms: scheduler.cancellation.remove(keys))
         elif dead:
-            self._change(turn, partial(scheduler.given_up.drop, dead[0]))
+            self._change(turn, partial(scheduler.dead_letters.drop, dead[0]))
         elif (message := self._list.message_with(name)) is not None:
             self._change(turn, partial(scheduler.schedules.clear, message))
         elif (cron := next((each for each in scheduler.crons if id_of(each.key) == name), None)) is not None:
             self._end(turn, cron)
-        elif (projection := scheduler.followers.gaps.find(name)) is not None:
-            self._change(turn, partial(scheduler.followers.gaps.drop, projection, name))
+        elif (projection := scheduler.projections.gaps.find(name)) is not None:
+            self._change(turn, partial(scheduler.projections.gaps.drop, projection, name))
         elif self._skip(name):
             self._replies.hold(turn, STATE_CHANGED, b"")
         else:  # only the owner of a projection knows that an event fails
@@ -176,7 +176,7 @@ class CallCommands:
 
     def _skip(self, name: str) -> Sequence[ListedCall]:
         """Skips the failing event of a projection that this node owns. Returns one row if there is such an event."""
-        is_found = self._scheduler.followers.retry(name, skips=True)
+        is_found = self._scheduler.projections.retry(name, skips=True)
         return [ListedCall(name, CallKind.EVENT, RUNNING, "", "", "", "", 0)] if is_found else []
 
     def _skipped(self, turn: Turn, name: str, rows: Sequence[ListedCall]) -> None:
@@ -233,18 +233,18 @@ class CallCommands:
         rows = LocalCallReport([], {}).rows
         awaited = 1 + len(self._routes.reachable)
 
-        def told(payload: bytes) -> None:
+        def received(payload: bytes) -> None:
             nonlocal awaited
             awaited -= 1
-            rows.extend(read_told(payload).rows)
+            rows.extend(read_report(payload).rows)
             if not awaited:
                 done(rows)
 
         for node in sorted(self._routes.reachable):
             self._workflows.learn(
-                node, CALLS, told, payload=request.encode(), timeout_ms=PEER_TIMEOUT_MS, now_ns=self._kernel.now_ns
+                node, CALLS, received, payload=request.encode(), timeout_ms=PEER_TIMEOUT_MS, now_ns=self._kernel.now_ns
             )
-        told(b"")
+        received(b"")
 
     def schedule(self, caller: CallerId, call_id: int, cron: CronSchedule) -> None:
         """Creates a schedule, or replaces the argument of the schedule with the same actor, action and times."""
@@ -252,8 +252,8 @@ class CallCommands:
         if turn is None or self._router.refuses_unknown(turn, cron.actor) or self._router.refuses_action(turn):
             return
         if not self._scheduler.crons.can_store(cron.times):
-            words = "not all nodes run a version that knows this kind of schedule; crdtmesh status names the others"
-            self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, words)
+            message = "not all nodes run a version that knows this kind of schedule; crdtmesh status names the others"
+            self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message)
             return
         before = self._scheduler.crons.find(cron.key)
         if before is not None:
@@ -264,8 +264,8 @@ class CallCommands:
         if cron.by:
             self._agree(turn, cron.key, None)
             return
-        words = f"actor {cron.actor} declares this schedule; it ends when its host declares it no more"
-        self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, words)
+        message = f"actor {cron.actor} declares this schedule; it ends when its host declares it no more"
+        self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message)
 
     def _agree(self, turn: Turn, key: EntryKey, schedule: CronSchedule | None) -> None:
         turn.phase = TurnPhase.HELD
@@ -274,8 +274,8 @@ class CallCommands:
             if isinstance(answer, CallFailure):
                 self._replies.fail(turn, answer.code, answer.outcome, answer.message)
             elif answer == STATE_UNCHANGED:
-                words = "the schedule was changed at the same time; look at it, and try again"
-                self._replies.fail(turn, ErrorCode.UNDONE, Outcome.NOT_APPLIED, words)
+                message = "the schedule was changed at the same time; look at it, and try again"
+                self._replies.fail(turn, ErrorCode.UNDONE, Outcome.NOT_APPLIED, message)
             else:
                 self._replies.reply(turn, answer, b"")
 
@@ -288,8 +288,8 @@ class CallCommands:
         try:
             change(wall_ms=self._kernel.wall_ms)
         except ReplicationError as error:
-            code, words = refusal(error)
-            self._replies.fail(turn, code, Outcome.NOT_APPLIED, words)
+            code, message = refusal(error)
+            self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
             return
         turn.has_written = True
         self._replies.hold(turn, STATE_CHANGED, b"")

@@ -79,26 +79,29 @@ class LocalCallReport(NamedTuple):
 
     Attributes:
         rows: its timers and stuck projections.
-        tries: by task id: whether the task is running, why its last attempt failed, and when the next attempt is due
+        attempts: by task id: whether the task is running, why its last attempt failed, and when the next attempt is due
             (Unix milliseconds; 0 for none).
     """
 
     rows: list[ListedCall]
-    tries: dict[str, tuple[bool, str, int]]
+    attempts: dict[str, tuple[bool, str, int]]
 
     def encode(self) -> bytes:
-        """The payload that `read_told` reads."""
-        return values.encode([self.rows, self.tries])
+        """The payload that `read_report` reads."""
+        return values.encode([self.rows, self.attempts])
 
 
-def read_told(payload: bytes) -> LocalCallReport:
+def read_report(payload: bytes) -> LocalCallReport:
     """Decodes another node's report. Returns an empty report if this version cannot read the payload."""
     try:
         found: Any = values.decode(payload)
-        rows, tries = found
+        rows, attempts = found
         return LocalCallReport(
             [ListedCall(*row) for row in rows[:REPORTED_ROWS_MAX]],
-            {str(name): (bool(is_made), str(reason), int(at_ms)) for name, (is_made, reason, at_ms) in tries.items()},
+            {
+                str(name): (bool(is_made), str(reason), int(at_ms))
+                for name, (is_made, reason, at_ms) in attempts.items()
+            },
         )
     except (CrdtError, TypeError, ValueError, AttributeError):
         return LocalCallReport([], {})
@@ -143,7 +146,7 @@ class CallList:
         queue: CallQueue,
         messages: DurableMessages,
         dispatcher: Dispatcher,
-        given_up: DeadLetters,
+        dead_letters: DeadLetters,
         recurring: tuple[CronSchedules, Timers, Projections],
     ) -> None:
         self._kernel = kernel
@@ -152,23 +155,23 @@ class CallList:
         self._queue = queue
         self._messages = messages
         self._dispatcher = dispatcher
-        self._given_up = given_up
-        self._crons, self._timers, self._followers = recurring
+        self._dead_letters = dead_letters
+        self._crons, self._timers, self._projections = recurring
         self._message_ids: dict[str, EntryKey] = {}
         self.runs_apart: Callable[[EntryKey], bool] = lambda _: False
 
-    def told(self) -> LocalCallReport:
+    def local_report(self) -> LocalCallReport:
         """Returns the timers and attempts that only this node knows."""
-        tries: dict[str, tuple[bool, str, int]] = {}
+        attempts: dict[str, tuple[bool, str, int]] = {}
         for failed in islice(self._dispatcher.attempts, REPORTED_ROWS_MAX):
             at_ms = self._wall_ms(failed.retry_ns) if failed.retry_ns else 0
-            tries[id_of(failed.task.key)] = self._dispatcher.is_running(failed.task.key), failed.reason, at_ms
-        for task in islice(self._dispatcher, REPORTED_ROWS_MAX - len(tries)):
-            tries.setdefault(id_of(task.key), (True, "", 0))
-        return LocalCallReport(list(islice(chain(self._stuck_rows(), self._timer_rows()), REPORTED_ROWS_MAX)), tries)
+            attempts[id_of(failed.task.key)] = self._dispatcher.is_running(failed.task.key), failed.reason, at_ms
+        for task in islice(self._dispatcher, REPORTED_ROWS_MAX - len(attempts)):
+            attempts.setdefault(id_of(task.key), (True, "", 0))
+        return LocalCallReport(list(islice(chain(self._stuck_rows(), self._timer_rows()), REPORTED_ROWS_MAX)), attempts)
 
     def rows(
-        self, count: int, told: LocalCallReport, selection: Selection = EVERYTHING
+        self, count: int, report: LocalCallReport, selection: Selection = EVERYTHING
     ) -> tuple[list[ListedCall], int]:
         """Returns up to `count` selected rows, as many as fit into a reply, and how many rows are selected.
 
@@ -176,20 +179,24 @@ class CallList:
         """
         dead = self._dead_keys(selection)
         first, end = selection.offset, selection.offset + count
-        letters = [self._given_up.find(key) for key in dead[first:end]]
+        letters = [self._dead_letters.find(key) for key in dead[first:end]]
         rows = [row_of(each.call, each.key, GIVEN_UP, each.at_ms, each.reason) for each in letters if each is not None]
         # While an actor moves, its timers run on two nodes for a moment.
-        recurring = [*map(self._cron_row, self._crons), *{row.id: row for row in told.rows}.values(), *self._gap_rows()]
+        recurring = [
+            *map(self._cron_row, self._crons),
+            *{row.id: row for row in report.rows}.values(),
+            *self._gap_rows(),
+        ]
         pending = [
             row
             for row in recurring
             if selection.phase in ("", row.phase) and selection.matches(row.kind, ActorAddress(*row[3:6]), row.action)
         ]
-        keys = self._pending_keys(selection, told)
+        keys = self._pending_keys(selection, report)
         total = len(dead) + len(pending) + len(keys)
         first, end = max(0, first - len(dead)), max(0, end - len(dead))
         calls = [self._schedules.find(key) for _, key in nsmallest(end, keys)]
-        pending += [self._waiting_row(call, told) for call in calls if call is not None]
+        pending += [self._waiting_row(call, report) for call in calls if call is not None]
         pending.sort(key=lambda row: row.at_ms)
         return list(_fitting([*rows, *pending[first:end]])), total
 
@@ -224,7 +231,7 @@ class CallList:
             found.append(
                 WorkCount(CallKind.MESSAGE.value, declared_as(actor), action, total - busy, 0, busy, 0, since_ms)
             )
-        for (kind, actor, action), total in self._given_up.index.totals().items():
+        for (kind, actor, action), total in self._dead_letters.index.totals().items():
             shown = kind if kind in (CallKind.JOB, CallKind.MESSAGE) else CallKind.CALL
             found.append(WorkCount(shown.value, actor, action, dead=total))
         return found
@@ -232,10 +239,10 @@ class CallList:
     def _dead_keys(self, selection: Selection) -> list[EntryKey]:
         if selection.phase not in ("", GIVEN_UP):
             return []
-        selected = {key for key, indexed in self._given_up.index.items() if selection.matches(*indexed[:3])}
-        return [key for key in self._given_up.keys() if key in selected]  # noqa: SIM118 - not a mapping
+        selected = {key for key, indexed in self._dead_letters.index.items() if selection.matches(*indexed[:3])}
+        return [key for key in self._dead_letters.keys() if key in selected]  # noqa: SIM118 - not a mapping
 
-    def _pending_keys(self, selection: Selection, told: LocalCallReport) -> list[tuple[int, EntryKey]]:
+    def _pending_keys(self, selection: Selection, report: LocalCallReport) -> list[tuple[int, EntryKey]]:
         if selection.phase not in ("", WAITING, RUNNING):
             return []
         keys = [(time_of(key), key) for key, indexed in self._index.items() if selection.matches(*indexed[:3])]
@@ -244,15 +251,15 @@ class CallList:
             if group is not None and selection.matches(CallKind.MESSAGE, group.actor, group.action):
                 keys.append((at_ms, key))
         if selection.phase:
-            return [item for item in keys if self._is_running(item[1], told) is (selection.phase == RUNNING)]
+            return [item for item in keys if self._is_running(item[1], report) is (selection.phase == RUNNING)]
         return keys
 
-    def _is_running(self, key: EntryKey, told: LocalCallReport) -> bool:
-        return told.tries.get(id_of(key), (False,))[0] or (bool(job_in(key)) and self.runs_apart(key))
+    def _is_running(self, key: EntryKey, report: LocalCallReport) -> bool:
+        return report.attempts.get(id_of(key), (False,))[0] or (bool(job_in(key)) and self.runs_apart(key))
 
-    def _waiting_row(self, call: ScheduledCall, told: LocalCallReport) -> ListedCall:
-        _, reason, again_ms = told.tries.get(id_of(call.key), (False, "", 0))
-        if self._is_running(call.key, told):
+    def _waiting_row(self, call: ScheduledCall, report: LocalCallReport) -> ListedCall:
+        _, reason, again_ms = report.attempts.get(id_of(call.key), (False, "", 0))
+        if self._is_running(call.key, report):
             return row_of(call, call.key, RUNNING, call.asked_ms, reason)
         return row_of(call, call.key, WAITING, max(call.asked_ms, again_ms), reason)
 
@@ -261,8 +268,8 @@ class CallList:
 
     def _stuck_rows(self) -> Iterator[ListedCall]:
         """Yields a row for each projection that keeps failing to apply the next event of a source."""
-        again = self._schedules.tried_again()
-        for task, reason in self._followers.stuck():
+        again = self._schedules.recheck_times()
+        for task, reason in self._projections.stuck():
             (actor, follow), source = task
             at_ms = self._wall_ms(again.get(source, self._kernel.now_ns))
             by = str(address_of(*source[:2]))
@@ -272,7 +279,7 @@ class CallList:
 
     def _gap_rows(self) -> Iterator[ListedCall]:
         """Yields the events that projections have missed."""
-        for actor, gaps in self._followers.gaps.by_actor.items():
+        for actor, gaps in self._projections.gaps.by_actor.items():
             for name, gap in gaps.items():
                 source, reason = str(address_of(actor.system, gap.source or gap.followed)), gap.describe(actor.system)
                 yield ListedCall(name, CallKind.EVENT, GIVEN_UP, *actor, gap.action, gap.at_ms, "", reason, source)

@@ -301,14 +301,14 @@ class CronSchedules:
         key: EntryKey,
         before: bytes | None,
         after: bytes | None,
-        left: Sequence[DurableCall] = (),
+        outbox_calls: Sequence[DurableCall] = (),
         *,
         done: Callable[[CallFailure | str], None],
     ) -> None:
         """Replaces the value of a register by compare-and-set, atomically with outbox calls."""
         operations = (Operation("compare_and_set", (before, after)),)
         update = Update(key, operations, timeout_ms=CLAIM_TIMEOUT_MS, wants_value=False)
-        self._workflows.change(update, tuple(left), now_ns=self._kernel.now_ns, done=done)
+        self._workflows.change(update, tuple(outbox_calls), now_ns=self._kernel.now_ns, done=done)
 
     def _failed(self, key: EntryKey, schedule: CronSchedule | None, failure: CallFailure) -> None:
         """Reports that no majority has confirmed a write, and retries it after the pause for transient failures."""
@@ -358,9 +358,11 @@ class CronSchedules:
     def _await_lease(self, key: EntryKey) -> None:
         self._waiting[key] = None
         if self._kernel.lease.may_run_own_work:  # the grace period is over
-            words = f"{self._kernel.replica.lease.majority} voters are needed to claim an occurrence, and fewer answer"
+            message = (
+                f"{self._kernel.replica.lease.majority} voters are needed to claim an occurrence, and fewer answer"
+            )
             for each in self._buckets[key].due:
-                self._report(each, self.find(each), CallFailure(0, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, words))
+                self._report(each, self.find(each), CallFailure(0, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, message))
 
     def _lease_changed(self) -> None:
         self._ready.update(self._waiting)
@@ -380,10 +382,10 @@ class CronSchedules:
         before = value if isinstance(value, bytes) else None
         taken = read_bucket(value)
         ticks: dict[EntryKey, CronSchedule] = {}
-        left: list[DurableCall] = []
+        outbox_calls: list[DurableCall] = []
         size_bytes = 0
         # Outbox calls of another node are relayed first, by a write that changes nothing.
-        while bucket.due and not inside and len(left) < TICKS_MAX and size_bytes < TICKS_BYTES_MAX:
+        while bucket.due and not inside and len(outbox_calls) < TICKS_MAX and size_bytes < TICKS_BYTES_MAX:
             schedule_key = next(iter(bucket.due))
             del bucket.due[schedule_key]
             if (known := self._find(schedule_key)) is None:
@@ -395,8 +397,8 @@ class CronSchedules:
                 self._note_next(schedule_key, known, progress)
                 continue
             call_ms = 0 if self._is_ahead(progress.call_ms) else progress.call_ms
-            if not self._is_under_way(key, schedule_key, call_ms):
-                left.append(schedule.call(tick_ms))
+            if not self._is_in_flight(key, schedule_key, call_ms):
+                outbox_calls.append(schedule.call(tick_ms))
                 size_bytes += len(schedule.payload)
                 call_ms = tick_ms
             taken[name] = CronProgress(tick_ms, call_ms)
@@ -408,14 +410,14 @@ class CronSchedules:
                 del taken[name]
         bucket.ended.clear()
 
-        def told(answer: CallFailure | str) -> None:
+        def finished(answer: CallFailure | str) -> None:
             self._taking.discard(key)
             self._taken(key, ticks, answer)
 
         self._taking.add(key)
-        self.write(key, before, before if inside else encode_bucket(taken), left, done=told)
+        self.write(key, before, before if inside else encode_bucket(taken), outbox_calls, done=finished)
 
-    def _is_under_way(self, bucket: EntryKey, schedule: EntryKey, call_ms: int) -> bool:
+    def _is_in_flight(self, bucket: EntryKey, schedule: EntryKey, call_ms: int) -> bool:
         """Returns whether the call of an occurrence has not ended yet."""
         call = beside(bucket, place_of(call_ms, tick_name(schedule, call_ms)))
         return bool(call_ms) and self._schedules.find(call) is not None

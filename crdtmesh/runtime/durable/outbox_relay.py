@@ -27,16 +27,16 @@ class OutboxRelay:
 
     Args:
         replies: holds the turns whose confirmed value contains outbox calls.
-        left: derives the operation ids of a turn's outbox calls.
+        outbox: derives the operation ids of a turn's outbox calls.
         activations: the stateful activations, by the key of their state.
     """
 
     def __init__(
-        self, kernel: Kernel, replies: Replies, left: OutboxCalls, activations: Mapping[EntryKey, Activation]
+        self, kernel: Kernel, replies: Replies, outbox: OutboxCalls, activations: Mapping[EntryKey, Activation]
     ) -> None:
         self._kernel = kernel
         self._replies = replies
-        self._left = left
+        self._outbox = outbox
         self._activations = activations
 
     def run(self, *, now_ns: int) -> None:
@@ -50,7 +50,7 @@ class OutboxRelay:
         for turn in turns:
             assert turn.activation is not None
             carried, turn.carried = turn.carried, ()
-            name = self._left.turn_name(turn)
+            name = self._outbox.turn_name(turn)
             if not any(call.name.startswith(name) for call in carried):
                 self._replies.end_held(turn)
             elif has_moved[turn.activation]:
@@ -63,10 +63,10 @@ class OutboxRelay:
         """Moves these calls to companion entries. Returns False if the activation was preempted or a write failed."""
         assert activation.key is not None
         entry = self._kernel.replica.written(activation.key)
-        history = opaque.NO_LINEAGE if entry is None else opaque.lineage_in(entry.store)
-        if not is_newest(self._activations, activation, history):
+        lineage = opaque.NO_LINEAGE if entry is None else opaque.lineage_in(entry.store)
+        if not is_newest(self._activations, activation, lineage):
             return False
-        calls = [call for call in history.calls if call.name in names]
+        calls = [call for call in lineage.calls if call.name in names]
         try:
             for first in range(0, len(calls), COMPANIONS_PER_EVENT_MAX):
                 some = calls[first : first + COMPANIONS_PER_EVENT_MAX]

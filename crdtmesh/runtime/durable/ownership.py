@@ -319,7 +319,7 @@ class Ownership:
         if (name in names) is is_listed:
             names ^= {name}
             key = EntryKey(MESH_SYSTEM, _STAND_IN_PREFIX + self._node, _STAND_IN_TYPE)
-            with suppress(ReplicationError):  # a read-only node starts nothing, and nobody waits for it
+            with suppress(ReplicationError):  # a read-only node starts nothing, so no owner has to wait for it
                 self._kernel.replica.update(
                     key, [Operation(operation, (name,))], ticket=None, wall_ms=self._kernel.wall_ms
                 )

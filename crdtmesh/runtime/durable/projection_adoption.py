@@ -15,7 +15,7 @@ from crdtmesh.runtime.definition import Follow
 from crdtmesh.runtime.durable.projection_tracks import FOLLOWS_MARK, SINCE_TYPE, ProjectionSource, Track, state_of
 from crdtmesh.runtime.state.history.offsets import all_offsets
 from crdtmesh.runtime.state.history.reading import place_before, tail_in
-from crdtmesh.runtime.state.linearizable_registers import standing_history
+from crdtmesh.runtime.state.linearizable_registers import live_lineage
 
 UNKNOWN: Final = -1
 """Used instead of an offset if a history has several stored offsets, and it is unclear which is the handler's."""
@@ -28,7 +28,7 @@ class StoredOffsets:
         self._replica = replica
         self._actor = actor
         state = state_of(actor)
-        self.offsets = all_offsets(replica, state, standing_history(replica.written(state)).places)
+        self.offsets = all_offsets(replica, state, live_lineage(replica.written(state)).places)
 
     def is_used(self, follow: Follow, name: str) -> bool:
         """Returns True if the projection has stored anything for a source under this method name."""

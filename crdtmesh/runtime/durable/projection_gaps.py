@@ -24,7 +24,7 @@ from crdtmesh.runtime.durable.projection_tracks import FOLLOWS_MARK, MAP_TYPE, P
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.state.history.offsets import place_in
 from crdtmesh.runtime.state.history.reading import EventsLost, tail_in
-from crdtmesh.runtime.state.linearizable_registers import standing_history
+from crdtmesh.runtime.state.linearizable_registers import live_lineage
 
 GAPS_MARK: Final = f"{FOLLOWS_MARK}gaps"
 
@@ -165,7 +165,7 @@ class Gaps:
         """Corrects the gaps of deleted sources that were recorded by a node which lacked the latest offsets."""
         deleted = [gap for gap in self.by_actor.get(actor, {}).values() if gap.cause == DELETED and gap.source]
         for following in self._tracks.active(actor) if deleted else ():
-            places = standing_history(self._replica.written(following.state)).places
+            places = live_lineage(self._replica.written(following.state)).places
             for gap in deleted:
                 if (gap.track, gap.followed) == (following.follow.track, following.follow.source):
                     name = following.name_of(address_of(actor.system, gap.source))

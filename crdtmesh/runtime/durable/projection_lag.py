@@ -15,7 +15,7 @@ from crdtmesh.runtime.address import ActorAddress, address_of
 from crdtmesh.runtime.durable.projection_tracks import ProjectionSource, Tracks
 from crdtmesh.runtime.state.history.offsets import life_of, place_in
 from crdtmesh.runtime.state.history.reading import events_after, place_before, tail_in
-from crdtmesh.runtime.state.linearizable_registers import standing_history
+from crdtmesh.runtime.state.linearizable_registers import live_lineage
 
 # Sources that one request measures from each of its three queues. One source takes about 30 µs.
 MEASURED_MAX: Final = 128
@@ -56,7 +56,7 @@ def unapplied(
     """
     tail = tail_in(replica, source)
     if places is None:
-        places = standing_history(replica.written(following.state)).places
+        places = live_lineage(replica.written(following.state)).places
     name = following.name_of(address_of(source.system, source.key))
     offset = place_in(replica, following.state, places, name, tail.life)[0]
     last = min(last, tail.last)
@@ -131,7 +131,7 @@ class LagMeter:
 
     def _update(self, following: ProjectionSource, backlog: _Backlog | None) -> list[Unapplied]:
         replica = self._replica
-        places = standing_history(replica.written(following.state)).places
+        places = live_lineage(replica.written(following.state)).places
         if backlog is None or backlog.offsets_life not in (0, life_of(places)):
             backlog = _Backlog(iter(following.sources(replica)))
         backlog.offsets_life = life_of(places)

@@ -34,7 +34,7 @@ from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.state.history.blocks import EVENTS_MARK
 from crdtmesh.runtime.state.history.offsets import life_of
-from crdtmesh.runtime.state.linearizable_registers import standing_history
+from crdtmesh.runtime.state.linearizable_registers import live_lineage
 
 ASK_TIMEOUT_NS: Final = 5_000_000_000
 
@@ -216,7 +216,7 @@ class ProjectionSources:
         return True
 
     def _offsets_life(self, actor: ActorAddress) -> int:
-        return life_of(standing_history(self._replica.written(state_of(actor))).places)
+        return life_of(live_lineage(self._replica.written(state_of(actor))).places)
 
     def begin(self, key: EntryKey) -> None:
         """Continues the start of a projection, whose tracks or start time are due."""

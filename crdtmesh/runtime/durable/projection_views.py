@@ -10,7 +10,7 @@ from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import CallTuple, Turn
 from crdtmesh.runtime.state.history.rows import ViewTable
-from crdtmesh.runtime.state.linearizable_registers import standing_history
+from crdtmesh.runtime.state.linearizable_registers import live_lineage
 from crdtmesh.runtime.turns.replies import Replies
 
 
@@ -40,7 +40,7 @@ class ViewCalls:
 
     def is_partial(self, actor: ActorAddress) -> bool:
         """Returns True if a projection has returned states that its table lacks."""
-        lineage = standing_history(self._kernel.replica.written(state_of(actor)))
+        lineage = live_lineage(self._kernel.replica.written(state_of(actor)))
         return bool(lineage.places) if lineage.rows is None else lineage.rows.is_partial
 
     def unavailable(self) -> str:

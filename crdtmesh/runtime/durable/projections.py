@@ -42,7 +42,7 @@ from crdtmesh.runtime.registry.records import Activation
 from crdtmesh.runtime.state.history.events import Event
 from crdtmesh.runtime.state.history.offsets import EventDelivery, beside, place_in
 from crdtmesh.runtime.state.history.reading import Page, events_after, tail_in
-from crdtmesh.runtime.state.linearizable_registers import current, standing_history
+from crdtmesh.runtime.state.linearizable_registers import current, live_lineage
 from crdtmesh.runtime.work_counts import Lag
 
 # An event never becomes a dead letter, because the later events of its source depend on it.
@@ -154,7 +154,7 @@ class Projections:
         arm: is called when something may be due earlier.
 
     Attributes:
-        followings: which projection follows which source.
+        sources: which projection follows which source.
         gaps: the events that projections have missed.
     """
 
@@ -179,12 +179,12 @@ class Projections:
         # For handlers with routes: the generation and sequence number up to which all events were skipped.
         self._passed: dict[Task, tuple[int, int]] = {}
         self._problems: dict[Task, _Problem] = {}
-        self.followings = ProjectionSources(kernel, schedules, owns, arm)
-        self.gaps = Gaps(kernel, self.followings.tracks)
-        self._lag = LagMeter(kernel.replica, self.followings.tracks)
-        self._requests = self.followings.requests
-        self.followings.observers += [self.gaps.changed, self._lag.changed]
-        self.followings.on_reset = self._forget
+        self.sources = ProjectionSources(kernel, schedules, owns, arm)
+        self.gaps = Gaps(kernel, self.sources.tracks)
+        self._lag = LagMeter(kernel.replica, self.sources.tracks)
+        self._requests = self.sources.requests
+        self.sources.observers += [self.gaps.changed, self._lag.changed]
+        self.sources.on_reset = self._forget
 
     @property
     def now_ms(self) -> int:
@@ -196,9 +196,9 @@ class Projections:
         if key.key.endswith(GAPS_MARK):
             self.gaps.verify(owner_of(key))
         elif SEPARATOR in key.key:
-            self.followings.begin(key)
+            self.sources.begin(key)
         else:
-            for following in self.followings.of(key):
+            for following in self.sources.of(key):
                 self._check(Task(following, key))
 
     def _forget(self, actor: ActorAddress) -> None:
@@ -210,7 +210,7 @@ class Projections:
         """Delivers the next events of a task, unless some are in flight or its retry is not due."""
         actor = task.following.actor
         lane = self._lanes.get(actor) or _Lane()
-        if not self.followings.owns(task.following) or task in lane.batches:
+        if not self.sources.owns(task.following) or task in lane.batches:
             return
         if not self._has_room(lane):
             lane.waiting[task] = None
@@ -238,10 +238,10 @@ class Projections:
     def _page(self, task: Task) -> _Page:
         following, source = task
         life = tail_in(self._replica, source).life
-        places = standing_history(self._replica.written(following.state)).places
+        places = live_lineage(self._replica.written(following.state)).places
         name = following.name_of(address_of(*source[:2]))
         before, is_sure = place_in(self._replica, following.state, places, name, life)
-        owned = self.followings.owned.get(following.actor)
+        owned = self.sources.owned.get(following.actor)
         adopted = 0 if before or owned is None else owned.adopted.get((name, life), 0)
         if adopted == UNKNOWN:
             self._problems[task] = _Problem(_UNKNOWN_OFFSET)
@@ -274,17 +274,17 @@ class Projections:
 
     def stuck(self) -> Iterator[tuple[Task, str]]:
         """Yields the tasks of this node that make no progress, with the reason."""
-        for actor, owned in list(self.followings.owned.items()):
+        for actor, owned in list(self.sources.owned.items()):
             for following, reason in owned.ambiguous.items():
                 yield Task(following, EntryKey(actor.system, following.follow.source, OPAQUE_TYPE)), reason
         for task, problem in list(self._problems.items()):
-            if self.followings.owns(task.following):
+            if self.sources.owns(task.following):
                 yield task, problem.reason
 
     def retry(self, name: str, *, skips: bool = False) -> bool:
         """Retries a stuck task at once, or skips its failing event. Returns False if this node has no such task."""
         for task, problem in list(self._problems.items()):
-            if id_of(task) == name and self.followings.owns(task.following) and not (skips and problem.event is None):
+            if id_of(task) == name and self.sources.owns(task.following) and not (skips and problem.event is None):
                 self._problems[task] = problem._replace(retry_ns=0, is_skipped=skips or problem.is_skipped)
                 self._schedules.note(0, task.source)
                 self._arm()
@@ -311,7 +311,7 @@ class Projections:
         following, source = task
         activation = self._activations.get(following.state)
         ballot = 0 if activation is None else activation.claim.ballot.counter
-        places = standing_history(self._replica.written(following.state)).places
+        places = live_lineage(self._replica.written(following.state)).places
         key = beside(following.state, places, following.name_of(address_of(*source[:2])), life)
 
         def go_on(is_confirmed: bool) -> None:
@@ -428,7 +428,7 @@ class Projections:
 
     def _retry_later(self, task: Task, failure: CallFailure, failed: tuple[int, int] | None) -> None:
         (actor, follow), source = task
-        before, owned = self._problems.get(task, _Problem("")), self.followings.owned.get(actor)
+        before, owned = self._problems.get(task, _Problem("")), self.sources.owned.get(actor)
         if failure.code not in _RETRIED_AT_ONCE and before.reason != failure.message:
             self._kernel.emit(OneWayCallFailed(actor, follow.action, failure))
         is_same = failed is None or failed == before.event

@@ -23,7 +23,7 @@ from crdtmesh.runtime.state.history.archiving import check_interval_ms
 from crdtmesh.runtime.state.history.reading import EventsLost, entries_of, has_events_before, tail_in
 from crdtmesh.runtime.turns.history_writes import history_time_ms, may_truncate
 
-AGEING_MARK: Final = f"{SEPARATOR}ageing"
+SWEEP_MARK: Final = f"{SEPARATOR}ageing"
 """Appended to the name of a template or actor, it forms the key under which the next sweep is scheduled."""
 
 # States that are checked together, in about 5 ms, and the pause before the next batch. A million take three hours.
@@ -55,15 +55,15 @@ class RetentionSweep:
         self._history_ms: dict[EntryKey, int] = {}
         # The states that the current sweep has not checked yet.
         self._left: dict[EntryKey, Iterator[EntryKey]] = {}
-        kernel.replica.remove_with(self._belongings)
+        kernel.replica.remove_with(self._companions_of)
 
     def declare(self, definition: ActorDefinition) -> None:
         """Schedules sweeps for an actor that a host offers, if it has a history."""
-        key = EntryKey(definition.address.system, f"{state_key(definition.address)}{AGEING_MARK}", OPAQUE_TYPE)
+        key = EntryKey(definition.address.system, f"{state_key(definition.address)}{SWEEP_MARK}", OPAQUE_TYPE)
         is_new = definition.history_ms and key not in self._history_ms
         self._history_ms[key] = definition.history_ms
         if is_new:
-            self._rest(key)
+            self._schedule_next(key)
 
     def due(self, key: EntryKey) -> None:
         """Checks the next states of an actor or template."""
@@ -71,19 +71,19 @@ class RetentionSweep:
         if not history_ms:  # a host declares it without a history now
             self._history_ms.pop(key, None)
             return
-        left = self._left.get(key) or self._states(key.system, key.key.removesuffix(AGEING_MARK))
+        left = self._left.get(key) or self._states(key.system, key.key.removesuffix(SWEEP_MARK))
         some = list(islice(left, _AT_ONCE))
         for state in some:
             if self._owns(address_of(*state[:2])):
-                self._look(state, history_ms, _WRITES_MAX)
+                self._truncate(state, history_ms, _WRITES_MAX)
         if len(some) == _AT_ONCE:
             self._left[key] = left
             self._schedules.again(key, now_ns=self._kernel.now_ns, after_ns=_PAUSE_NS)
         else:
             self._left.pop(key, None)
-            self._rest(key)
+            self._schedule_next(key)
 
-    def _belongings(self, key: EntryKey) -> Sequence[EntryKey]:
+    def _companions_of(self, key: EntryKey) -> Sequence[EntryKey]:
         """Returns the history entries that are removed with an expired state, and records the gaps that this leaves."""
         if key.type_name != OPAQUE_TYPE:
             return ()
@@ -92,7 +92,7 @@ class RetentionSweep:
             kernel.pass_on(Need.EVENTS_LOST, EventsLost(key, last, True), kernel.now_ns)
         return entries_of(kernel.replica, key)
 
-    def _rest(self, key: EntryKey) -> None:
+    def _schedule_next(self, key: EntryKey) -> None:
         """Schedules the next sweep."""
         rest_ms = check_interval_ms(self._history_ms[key])
         self._schedules.again(key, now_ns=self._kernel.now_ns, after_ns=rest_ms * _MS_NS)
@@ -101,7 +101,7 @@ class RetentionSweep:
         yield EntryKey(system, name, OPAQUE_TYPE)
         yield from self._kernel.replica.keys(system, f"{name}{INSTANCE_SEPARATOR}", OPAQUE_TYPE)
 
-    def _look(self, state: EntryKey, history_ms: int, writes: int) -> None:
+    def _truncate(self, state: EntryKey, history_ms: int, writes: int) -> None:
         """Writes a state again until it has no expired events, at most `writes` times."""
         kernel = self._kernel
         if not (writes and may_truncate(kernel)):
@@ -111,11 +111,11 @@ class RetentionSweep:
 
         def go_on(answer: CallFailure | str) -> None:
             if not isinstance(answer, CallFailure):
-                self._look(state, history_ms, writes - 1)
+                self._truncate(state, history_ms, writes - 1)
 
         self._workflows.change(Update(state, (), wants_value=False), (), now_ns=kernel.now_ns, done=go_on)
 
 
-def is_ageing(key: EntryKey) -> bool:
+def is_sweep(key: EntryKey) -> bool:
     """Returns True if a key in the heap of due times stands for a sweep."""
-    return key.key.endswith(AGEING_MARK)
+    return key.key.endswith(SWEEP_MARK)

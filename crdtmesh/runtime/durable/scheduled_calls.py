@@ -99,7 +99,7 @@ class ScheduledCalls:
         """Makes `due` return a key after a pause."""
         heappush(self._again, (now_ns + after_ns, key))
 
-    def tried_again(self) -> dict[EntryKey, int]:
+    def recheck_times(self) -> dict[EntryKey, int]:
         """Returns when each pause of `again` ends, by the monotonic clock."""
         return {key: at_ns for at_ns, key in self._again}
 

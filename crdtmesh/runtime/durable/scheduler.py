@@ -30,7 +30,7 @@ from crdtmesh.runtime.durable.jobs.records import job_in
 from crdtmesh.runtime.durable.messages.source import DurableMessages
 from crdtmesh.runtime.durable.projection_sources import is_followed
 from crdtmesh.runtime.durable.projections import Projections
-from crdtmesh.runtime.durable.retention import RetentionSweep, is_ageing
+from crdtmesh.runtime.durable.retention import RetentionSweep, is_sweep
 from crdtmesh.runtime.durable.retry import CALL_DEFAULTS, MESSAGE_DEFAULTS, MS_NS, UPGRADE_MS_MAX
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls, is_client_call
 from crdtmesh.runtime.durable.task import Partition, ScheduledCall, Source
@@ -65,10 +65,10 @@ class Scheduler:
         due_ms: when `tick` is wanted by this node's wall clock, which may jump; NEVER_NS for never.
         schedules: the stored calls.
         index: finds them by id.
-        given_up: the dead letters.
+        dead_letters: the dead letters.
         cancellation: cancels calls by their callers' ids.
         crons: the cron schedules.
-        followers: the projections.
+        projections: the projections.
         list: lists and counts durable work of all kinds.
     """
 
@@ -80,12 +80,12 @@ class Scheduler:
         workflows: WorkflowRunner,
         router: Router,
         replies: Replies,
-        left: OutboxCalls,
+        outbox: OutboxCalls,
         messages: DurableMessages,
         activations: Mapping[EntryKey, Activation],
     ) -> None:
         self._kernel = kernel
-        self._left = left
+        self._outbox = outbox
         self._messages = messages
         self._hosts = instances.hosts
         self._instances = instances
@@ -95,11 +95,11 @@ class Scheduler:
         self._started_ns = kernel.now_ns
         self.schedules = ScheduledCalls(kernel.replica, kernel.replica.replica_id.hex(), messages)
         self.index = CallIndex(self.schedules.find, self.schedules.stored())
-        self.given_up = DeadLetters(kernel.replica)
+        self.dead_letters = DeadLetters(kernel.replica)
         self._queue = CallQueue(kernel, self.schedules)
-        self._completions = Completions(kernel, self.schedules, self.given_up, router.pins)
+        self._completions = Completions(kernel, self.schedules, self.dead_letters, router.pins)
         sources: dict[CallKind, Source] = {CallKind.CALL: self._queue, CallKind.MESSAGE: messages}
-        terms = dict.fromkeys(CallKind, Terms(CALL_DEFAULTS, kernel.options.timeout_unheard_ms))
+        terms = dict.fromkeys(CallKind, Terms(CALL_DEFAULTS, kernel.options.timeout_one_way_ms))
         terms[CallKind.SCHEDULE] = Terms(CALL_DEFAULTS, kernel.options.timeout_max_ms)
         terms[CallKind.MESSAGE] = Terms(MESSAGE_DEFAULTS, ONE_WAY_TIMEOUT_MS)
         self._dispatcher = Dispatcher(
@@ -115,7 +115,7 @@ class Scheduler:
         kernel.is_missing = self._dispatcher.witnesses.is_missing
         self.cancellation = Cancellation(kernel, self.schedules, self.index, self._dispatcher)
         messages.limits.give_up = self.give_up
-        left.calls_named = self.index.named
+        outbox.calls_named = self.index.named
         self._timed = TimerRegistry(kernel.replica)
         self._timers = Timers(kernel, router.owns)
         self.crons = CronSchedules(
@@ -125,18 +125,18 @@ class Scheduler:
             owns=router.owns,
             is_offered=lambda actor: instances.hosts.has_host(actor) or bool(instances.remote_offers.nodes(actor)),
         )
-        self.followers = Projections(
+        self.projections = Projections(
             kernel, self.schedules, workflows, activations=activations, owns=self._is_at_work_for, arm=self._arm
         )
-        self._ageing = RetentionSweep(kernel, self.schedules, workflows, self._is_at_work_for)
+        self._retention = RetentionSweep(kernel, self.schedules, workflows, self._is_at_work_for)
         # The parts that put keys of their own into the heap of due times, and how each recognises its keys.
         self._by_key: Sequence[tuple[Callable[[EntryKey], bool], Callable[[EntryKey], None]]] = (
             (is_cron, self.crons.due),
-            (is_ageing, self._ageing.due),
-            (is_followed, self.followers.due),
+            (is_sweep, self._retention.due),
+            (is_followed, self.projections.due),
         )
         # The latest call of each timer.
-        self._beats: dict[tuple[ActorAddress, str], int] = {}
+        self._timer_calls: dict[tuple[ActorAddress, str], int] = {}
         # The local actors whose schedules need no activation. A dict keeps their order.
         self._with_crons: dict[ActorAddress, None] = {}
         # Cancellations that another node wrote, and that this node has already postponed once so that the writer goes
@@ -149,8 +149,8 @@ class Scheduler:
             queue=self._queue,
             messages=messages,
             dispatcher=self._dispatcher,
-            given_up=self.given_up,
-            recurring=(self.crons, self._timers, self.followers),
+            dead_letters=self.dead_letters,
+            recurring=(self.crons, self._timers, self.projections),
         )
         self.due_ms = NEVER_NS
         kernel.lease.listeners.append(self._lease_changed)
@@ -168,8 +168,8 @@ class Scheduler:
     def declared(self, definitions: Iterable[ActorDefinition]) -> None:
         """Handles the actors of a host that has connected."""
         for definition in definitions:
-            self.followers.followings.declare(definition)
-            self._ageing.declare(definition)
+            self.projections.sources.declare(definition)
+            self._retention.declare(definition)
             if definition.crons and not definition.has_instances:
                 self._with_crons[definition.address] = None
             if definition.timers and definition.is_eager and not (definition.is_stateful or definition.has_instances):
@@ -182,7 +182,7 @@ class Scheduler:
         self._timed.owners_changed()
         for actor in self._with_crons:
             self._timed.spawned(actor)
-        self.followers.followings.owners_changed()
+        self.projections.sources.owners_changed()
         self._messages.owners_changed()
         self._dispatcher.hosts_changed()
         self._arm()
@@ -196,14 +196,14 @@ class Scheduler:
     def end(self, actor: ActorAddress) -> None:
         """Ends the timers of an actor on this node."""
         self._timers.stop(actor)
-        for beat in [beat for beat in self._beats if beat[0] == actor]:
-            del self._beats[beat]
+        for timer in [timer for timer in self._timer_calls if timer[0] == actor]:
+            del self._timer_calls[timer]
 
     # --- changed entries
 
     def followed_changed(self, key: EntryKey) -> None:
         """Handles a change of a state or a companion entry, whose events a projection may consume."""
-        if self.followers.followings.changed(key):
+        if self.projections.sources.changed(key):
             self._arm()
 
     def changed(self, key: EntryKey) -> None:
@@ -219,10 +219,10 @@ class Scheduler:
             self._timed.spawned(spawned)
         self._arm()
 
-    def beside_changed(self, key: EntryKey, touched: Touched) -> bool:
+    def companion_changed(self, key: EntryKey, touched: Touched) -> bool:
         """Handles a change of a companion entry. Returns True if it holds tasks, which concern no other part."""
         if is_dead_letter(key):
-            self.given_up.changed(key)
+            self.dead_letters.changed(key)
             return True
         if is_outbox_call(key):
             self._kernel.replica.note_kept_calls()
@@ -269,8 +269,8 @@ class Scheduler:
         _, actor, action, type_url, payload, _, extra = turn.call
         assert extra is not None
         metadata = dict(extra.metadata)
-        if self._left.takes_ids(actor):
-            metadata.setdefault(OPERATION_METADATA, self._left.turn_name(turn))
+        if self._outbox.takes_ids(actor):
+            metadata.setdefault(OPERATION_METADATA, self._outbox.turn_name(turn))
         replaced = self.index.named(actor.system, metadata[CALL_ID_METADATA]) if CALL_ID_METADATA in metadata else []
         try:
             about = CallDetails(by=extra.by) if self._kernel.keeps_work else NOTHING
@@ -278,8 +278,8 @@ class Scheduler:
             self.schedules.add(extra.scheduled_ms, call, wall_ms=self._kernel.wall_ms)
             self.cancellation.remove(replaced)
         except (CrdtError, ReplicationError) as error:
-            code, words = refusal(error)
-            self._replies.fail(turn, code, Outcome.NOT_APPLIED, words)
+            code, message = refusal(error)
+            self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
             return
         turn.has_written = True
         self._replies.hold(turn, NO_PAYLOAD, b"")
@@ -300,7 +300,7 @@ class Scheduler:
             return
         self._take_over()
         for actor, action in self._timers.due(now_ns=now_ns):
-            self._beat(actor, action)
+            self._fire_timer(actor, action)
         for key in self.schedules.due(now_ns=now_ns, now_ms=self._kernel.agreed_ms):
             self._due(key)
         self.crons.take()
@@ -319,7 +319,7 @@ class Scheduler:
         """Returns when `tick` is wanted; may be early."""
         if self._router.is_draining:
             return None
-        if self._timed.has_suspects or self.index.has_backlog:
+        if self._timed.has_candidates or self.index.has_backlog:
             return self._kernel.now_ns
         times = [self._timers.next_ns(), self.crons.next_ns(), self.schedules.next_ns(), self._dispatcher.next_ns()]
         if (at_ms := self.schedules.next_ms()) is not None:
@@ -370,8 +370,8 @@ class Scheduler:
         keys = self._queue.overdue(partition, kernel.agreed_ms - UPGRADE_MS_MAX, SLICE // 16)
         if not keys or not kernel.lease.may_take_over or self._is_declared(actor):
             return
-        words = f"no host has declared actor {actor} within a day of the call's due time"
-        failure = CallFailure(0, ErrorCode.UNKNOWN_ACTOR, Outcome.NOT_APPLIED, words)
+        message = f"no host has declared actor {actor} within a day of the call's due time"
+        failure = CallFailure(0, ErrorCode.UNKNOWN_ACTOR, Outcome.NOT_APPLIED, message)
         for call in map(self.schedules.find, keys):
             if call is not None:
                 with suppress(ReplicationError):
@@ -390,7 +390,7 @@ class Scheduler:
 
     def _take_over(self) -> None:
         """Starts the timers and declares the schedules of actors that this node has come to own."""
-        for actor in self._timed.take_suspects():
+        for actor in self._timed.take_candidates():
             definition = self._hosts.definition(actor)
             if definition is None or not self._router.owns(actor):
                 continue
@@ -400,14 +400,14 @@ class Scheduler:
             if self._kernel.keeps_work:
                 self.crons.declare(definition)
 
-    def _beat(self, actor: ActorAddress, action: str) -> None:
-        before = self._beats.get((actor, action))
-        if before is not None and self._workflows.is_under_way(before):
+    def _fire_timer(self, actor: ActorAddress, action: str) -> None:
+        before = self._timer_calls.get((actor, action))
+        if before is not None and self._workflows.is_in_flight(before):
             return
         definition = self._hosts.definition(actor)
         if not self._router.owns(actor):
             self._timers.stop(actor)
-            self._beats.pop((actor, action), None)
+            self._timer_calls.pop((actor, action), None)
             if definition is not None and definition.state is StateKind.MERGED:
                 return  # the call would run here, and the new owner has started the timer from the registry
             # This call activates the actor at its new owner, which continues the timers.
@@ -417,6 +417,6 @@ class Scheduler:
             self._timers.activated(definition, now_ns=self._kernel.now_ns)  # the actor was redeclared with other timers
             return
         extra = CallExtra({}, actor)
-        self._beats[actor, action] = self._workflows.call(
+        self._timer_calls[actor, action] = self._workflows.call(
             actor, action, NOOP_URL, b"", extra, now_ns=self._kernel.now_ns
         )

@@ -32,7 +32,7 @@ class TimerRegistry:
         self._replica = replica
         # A dict is used as an ordered set.
         self._known: dict[ActorAddress, None] = {}
-        self._suspects: deque[ActorAddress] = deque()
+        self._candidates: deque[ActorAddress] = deque()
         for key in sorted(replica.keys(MESH_SYSTEM, _PREFIX)):
             self.changed(key)
 
@@ -65,27 +65,27 @@ class TimerRegistry:
             return actor
         if actor not in self._known:
             self._known[actor] = None
-            self._suspects.append(actor)
+            self._candidates.append(actor)
         return None
 
     def spawned(self, actor: ActorAddress) -> None:
         """Queues an actor for a check, so that its owner starts its timers and schedules, if it has any."""
-        self._suspects.append(actor)
+        self._candidates.append(actor)
 
     def owners_changed(self) -> None:
         """Queues all registered actors for a check, because the offers of some node have changed."""
-        self._suspects = deque(self._known)
+        self._candidates = deque(self._known)
 
-    def take_suspects(self) -> Iterator[ActorAddress]:
+    def take_candidates(self) -> Iterator[ActorAddress]:
         """Yields the next slice of actors whose timers this node may have to start."""
-        suspects = self._suspects
-        for _ in range(min(SLICE, len(suspects))):
-            yield suspects.popleft()
+        candidates = self._candidates
+        for _ in range(min(SLICE, len(candidates))):
+            yield candidates.popleft()
 
     @property
-    def has_suspects(self) -> bool:
+    def has_candidates(self) -> bool:
         """Whether any actors are waiting to be checked."""
-        return bool(self._suspects)
+        return bool(self._candidates)
 
 
 def _key(actor: ActorAddress) -> EntryKey:

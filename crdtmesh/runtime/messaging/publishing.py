@@ -162,8 +162,8 @@ class Publishing:
             # Added even if it exists, so that it survives an earlier removal that has not arrived here yet.
             self._channels.durable.change(actor, topic, add=[DEFAULT_ACTION])
         except ReplicationError as error:
-            code, words = refusal(error)
-            self._replies.fail(turn, code, Outcome.NOT_APPLIED, words)
+            code, message = refusal(error)
+            self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
             return True
         turn.phase, turn.has_written = TurnPhase.HELD, True
         awaited = {self._kernel.placement.node, *self._routes.reachable}

@@ -44,21 +44,21 @@ class Subscribers:
         check_name("topic", topic.name)
         if len(self._topic_of) >= SUBSCRIBERS_MAX:
             raise SubscriptionRefused(f"{SUBSCRIBERS_MAX} clients of this node listen to channels; ask another node")
-        listeners = self._here.setdefault(topic, {})
-        listeners[subscriber] = None
+        clients = self._here.setdefault(topic, {})
+        clients[subscriber] = None
         self._topic_of[subscriber] = topic
-        return len(listeners) == 1
+        return len(clients) == 1
 
     def remove(self, subscriber: CallerId) -> bool:
         """Unsubscribes a client. Returns True if it was the topic's last subscriber here."""
         topic = self._topic_of.pop(subscriber, None)
         if topic is None:
             return False
-        listeners = self._here[topic]
-        del listeners[subscriber]
-        if not listeners:
+        clients = self._here[topic]
+        del clients[subscriber]
+        if not clients:
             del self._here[topic]
-        return not listeners
+        return not clients
 
     def topics(self) -> Sequence[Topic]:
         """Returns the topics that this node's clients subscribe to, sorted."""

@@ -57,9 +57,9 @@ class WorkflowRunner:
         channels: Channels,
         subscribers: Subscribers,
         instances: Instances,
-        left: OutboxCalls,
+        outbox: OutboxCalls,
     ) -> None:
-        self._left = left
+        self._outbox = outbox
         self._kernel = kernel
         self._subscribers = subscribers
         self._replies = replies
@@ -74,7 +74,7 @@ class WorkflowRunner:
         self._reads: dict[int, Callable[[bytes], None]] = {}
         # Turns that wait for a routed call, by that call's id, which is the negated number of the turn.
         self._routed: dict[int, Turn] = {}
-        self._alone: dict[int, tuple[ActorAddress, str]] = {}
+        self._one_way: dict[int, tuple[ActorAddress, str]] = {}
 
     def run(self, *, now_ns: int) -> None:
         """Runs the workflows of finished turns and handles replies to the node's calls, until neither is left."""
@@ -101,7 +101,7 @@ class WorkflowRunner:
         if done is not None:
             self._done[number] = done
         else:
-            self._alone[number] = (actor, action)
+            self._one_way[number] = (actor, action)
         call = (number, actor, action, type_url, payload, timeout_ms, extra)
         self._router.take(self._caller, (call,), now_ns=now_ns)
         return number
@@ -110,11 +110,11 @@ class WorkflowRunner:
         """Passes the reply payload of a call that was just made to `read`, before the call's `done` runs."""
         self._reads[number] = read
 
-    def change(self, update: Update, left: tuple[DurableCall, ...], *, now_ns: int, done: Done) -> None:
+    def change(self, update: Update, outbox_calls: tuple[DurableCall, ...], *, now_ns: int, done: Done) -> None:
         """Makes an update from the node itself. A linearizable register stores the given outbox calls with it."""
         self._last = number = self._last + 1
         self._done[number] = done
-        self._router.take_update(self._caller, number, update, left=left, now_ns=now_ns)
+        self._router.take_update(self._caller, number, update, left=outbox_calls, now_ns=now_ns)
 
     def confirm(self, key: EntryKey, now_ns: int) -> None:
         """Starts a majority confirmation of a value, unless one is already in flight."""
@@ -178,7 +178,7 @@ class WorkflowRunner:
         self._reads.pop(number, None)
         return True
 
-    def is_under_way(self, number: int) -> bool:
+    def is_in_flight(self, number: int) -> bool:
         """Whether a call of the node has no reply yet."""
         return number in self._caller.calls
 
@@ -190,7 +190,7 @@ class WorkflowRunner:
         if not NOT_INHERITED.isdisjoint(metadata):
             metadata = {name: text for name, text in metadata.items() if name not in NOT_INHERITED}
         for number, effect in enumerate(workflow.effects):
-            actor, called = self._left.called(turn, number, effect)
+            actor, called = self._outbox.called(turn, number, effect)
             self.call(
                 actor,
                 effect.action,
@@ -223,9 +223,9 @@ class WorkflowRunner:
             action = broadcast.action or own or DEFAULT_ACTION
             self.call(actor, action, type_url, payload, extra, now_ns=now_ns, timeout_ms=ONE_WAY_TIMEOUT_MS)
         message = ChannelMessage(type_url, payload, publisher)
-        self.tell_listeners(Topic(source.system, broadcast.channel), message, now_ns=now_ns)
+        self.send_to_subscribers(Topic(source.system, broadcast.channel), message, now_ns=now_ns)
 
-    def tell_listeners(self, topic: Topic, message: ChannelMessage, *, now_ns: int) -> None:
+    def send_to_subscribers(self, topic: Topic, message: ChannelMessage, *, now_ns: int) -> None:
         """Sends a message to the subscribed clients on all nodes. Complexity: O(subscribers)."""
         self._subscribers.deliver(topic, message)
         address, extra = ActorAddress(topic.system, topic.name), CallExtra({}, message.publisher)
@@ -233,7 +233,7 @@ class WorkflowRunner:
             if node in self._routes.reachable:
                 self.ask(node, address, MESSAGE, message.type_url, message.payload, extra=extra, now_ns=now_ns)
 
-    def message_came(self, turn: Turn, channel: ActorAddress, now_ns: int) -> None:
+    def message_received(self, turn: Turn, channel: ActorAddress, now_ns: int) -> None:
         """Delivers a message that was published on another node to this node's clients."""
         _, _, _, type_url, payload, _, extra = turn.call
         publisher = None if extra is None else extra.caller
@@ -271,7 +271,7 @@ class WorkflowRunner:
             routed = self._routed.pop(number, None)
             if routed is not None:
                 self._replies.reply(routed, type_url, payload)
-            self._tell(number, type_url, payload)
+            self._notify(number, type_url, payload)
         for failure in out.failures:
             routed = self._routed.pop(failure.id, None)
             if routed is not None:
@@ -280,12 +280,12 @@ class WorkflowRunner:
                     # In a chain of routes, only the last actor that ran is named.
                     message = f"actor {routed.call[1]}{_ROUTE_FAILED}{message}"
                 self._replies.fail(routed, failure.code, Outcome.UNKNOWN, message)
-            elif alone := self._alone.get(failure.id):
-                self._kernel.emit(OneWayCallFailed(*alone, failure))
-            self._tell(failure.id, failure)
+            elif one_way := self._one_way.get(failure.id):
+                self._kernel.emit(OneWayCallFailed(*one_way, failure))
+            self._notify(failure.id, failure)
 
-    def _tell(self, number: int, answer: CallFailure | str, payload: bytes = b"") -> None:
-        self._alone.pop(number, None)
+    def _notify(self, number: int, answer: CallFailure | str, payload: bytes = b"") -> None:
+        self._one_way.pop(number, None)
         if (read := self._reads.pop(number, None)) is not None:
             read(payload)
         done = self._done.pop(number, None)

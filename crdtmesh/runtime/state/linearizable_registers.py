@@ -60,12 +60,12 @@ def found_in(kept: Any) -> RegisterValue:
 def current(entry: EntryView | None) -> tuple[PlainValue, Ballot | None]:
     """Returns a register's plain value, and the ballot under which it was written (None if there was none)."""
     kept = None if entry is None else opaque.current(entry.store)
-    history = opaque.lineage_of(kept)
+    lineage = opaque.lineage_of(kept)
     value = None if entry is None or entry.is_hidden else plain(kept)
-    return value, history.ballot if history.stamps else None
+    return value, lineage.ballot if lineage.stamps else None
 
 
-def standing_history(entry: EntryView | None) -> Lineage:
+def live_lineage(entry: EntryView | None) -> Lineage:
     """Returns the lineage of a state, or NO_LINEAGE if the state is absent, removed or expired."""
     kept = None if entry is None or entry.is_hidden else current_state(entry.store)
     return opaque.NO_LINEAGE if is_nothing(kept) else opaque.lineage_of(kept)

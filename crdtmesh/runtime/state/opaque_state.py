@@ -39,23 +39,23 @@ from crdtmesh.runtime.state.history.tail import tail_of
 from crdtmesh.runtime.state.state_lineage import NO_LINEAGE, Lineage
 
 __all__ = [
-    "LOSERS_TYPE",
     "NO_LINEAGE",
     "NO_STATE",
+    "SIBLINGS_TYPE",
     "OpaqueState",
     "current",
     "from_plain",
-    "given_way",
     "is_state",
     "lineage_in",
     "lineage_of",
-    "losers",
+    "losing_siblings",
     "set_aside",
     "to_plain",
     "undecided",
+    "yielded_values",
 ]
 
-LOSERS_TYPE: Final = "LWWMap"
+SIBLINGS_TYPE: Final = "LWWMap"
 """The CRDT of the entry that saves losing siblings. The entry has the same key as the state."""
 
 
@@ -81,25 +81,25 @@ NO_STATE: Final = OpaqueState()
 """No state and no tags."""
 
 
-def to_plain(state: OpaqueState, history: Lineage = NO_LINEAGE) -> PlainValue:
+def to_plain(state: OpaqueState, lineage: Lineage = NO_LINEAGE) -> PlainValue:
     """Returns the value to store in the register, with the lineage embedded in its tags."""
     tags: dict[str, PlainValue] = dict(state.tags)
-    if history.stamps:
-        tags[STAMPS_TAG] = history.stamps
-    if history.until_ms:
-        tags[UNTIL_TAG] = history.until_ms
-    if history.operations:
-        tags[OPERATIONS_TAG] = history.operations
-    if history.calls:
-        tags[CALLS_TAG] = [list(call) for call in history.calls]
-    if history.events.last:
-        tags[EVENTS_TAG] = history.events.encoded()
-    if history.places:
-        tags[PLACES_TAG] = history.places
-    if history.pins:
-        tags[PINS_TAG] = history.pins
-    if history.rows is not None:
-        tags[ROWS_TAG] = history.rows.to_plain()
+    if lineage.stamps:
+        tags[STAMPS_TAG] = lineage.stamps
+    if lineage.until_ms:
+        tags[UNTIL_TAG] = lineage.until_ms
+    if lineage.operations:
+        tags[OPERATIONS_TAG] = lineage.operations
+    if lineage.calls:
+        tags[CALLS_TAG] = [list(call) for call in lineage.calls]
+    if lineage.events.last:
+        tags[EVENTS_TAG] = lineage.events.encoded()
+    if lineage.places:
+        tags[PLACES_TAG] = lineage.places
+    if lineage.pins:
+        tags[PINS_TAG] = lineage.pins
+    if lineage.rows is not None:
+        tags[ROWS_TAG] = lineage.rows.to_plain()
     return [state.type_url, state.data, tags]
 
 
@@ -149,7 +149,7 @@ def lineage_in(store: RegisterStore) -> Lineage:
     return lineage_of(current_state(store))
 
 
-def losers(store: RegisterStore) -> list[tuple[str, OpaqueState]]:
+def losing_siblings(store: RegisterStore) -> list[tuple[str, OpaqueState]]:
     """Returns the losing siblings of a register as (hybrid time and writer, value), latest first."""
     if len(store) < 2:
         return []
@@ -166,12 +166,12 @@ def undecided(store: RegisterStore) -> list[OpaqueState]:
     """
     if len(store) < 2:
         return []
-    standing, *lost = map(decoded, by_rank(store))
-    ballot = lineage_of(standing).ballot
+    winner, *lost = map(decoded, by_rank(store))
+    ballot = lineage_of(winner).ballot
     return [from_plain(value) for value in lost if not NO_BALLOT < lineage_of(value).ballot < ballot]
 
 
-def given_way(store: RegisterStore) -> list[tuple[str, Any]]:
+def yielded_values(store: RegisterStore) -> list[tuple[str, Any]]:
     """Returns the unstamped siblings that lost to a stamped value, as (hybrid time and writer, stored value).
 
     A node wrote these on its own, before it yielded to this mesh. The latest comes first. Values with an expiry time
@@ -180,14 +180,14 @@ def given_way(store: RegisterStore) -> list[tuple[str, Any]]:
     if len(store) < 2 or not lineage_in(store).stamps:
         return []
     lost = [(f"{cell[0]:016x}-{cell[1].hex()}", decoded(cell)) for cell in by_rank(store)[1:]]
-    histories = [lineage_of(value) for _, value in lost]
+    lineages = [lineage_of(value) for _, value in lost]
     return [
         each
-        for each, history in zip(lost, histories, strict=True)
-        if is_state(each[1]) and not history.stamps and not history.until_ms
+        for each, lineage in zip(lost, lineages, strict=True)
+        if is_state(each[1]) and not lineage.stamps and not lineage.until_ms
     ]
 
 
-def set_aside(stamp: str, loser: OpaqueState) -> Operation:
+def set_aside(stamp: str, sibling: OpaqueState) -> Operation:
     """Returns the operation that saves a losing sibling. Every node produces the same operation."""
-    return Operation("put", (stamp, to_plain(loser)))
+    return Operation("put", (stamp, to_plain(sibling)))

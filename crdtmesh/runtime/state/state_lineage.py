@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 from crdtmesh.replication.agreement.ballots import BALLOT_BYTES, NO_BALLOT, Ballot, ballot_of
 from crdtmesh.replication.state.operation_ids import OPERATION_IDS_PER_KEY_MAX
 from crdtmesh.runtime.state.durable_calls import DurableCall
-from crdtmesh.runtime.state.history.offsets import noting, told_in
+from crdtmesh.runtime.state.history.offsets import delivery_in, noting
 from crdtmesh.runtime.state.history.rows import RowLog
 from crdtmesh.runtime.state.history.tail import NO_EVENTS, Tail
 
@@ -128,7 +128,7 @@ class Lineage(NamedTuple):
             place = operations.find(wanted, place + 1)
         return False
 
-    def beginning_anew(self) -> "Lineage":
+    def restarted(self) -> "Lineage":
         """Returns the lineage of a state that replaces a removed one: without expiry, events, offsets and rows."""
         return self._replace(until_ms=0, events=NO_EVENTS, places=b"", rows=None)
 
@@ -137,8 +137,8 @@ class Lineage(NamedTuple):
 
         The id of an event delivery advances the projection's offset instead.
         """
-        if (told := told_in(operation_id)) is not None:
-            return self._replace(places=noting(self.places, told, life=self.ballot.counter))
+        if (delivery := delivery_in(operation_id)) is not None:
+            return self._replace(places=noting(self.places, delivery, life=self.ballot.counter))
         kept, now_s = self.operations[-_OPERATION_BYTES * (OPERATION_IDS_PER_KEY_MAX - 1) :], wall_ms // 1_000
         start = 0
         while start < len(kept) and int.from_bytes(kept[start : start + _SECOND_BYTES], "big") <= now_s:

@@ -43,7 +43,7 @@ from crdtmesh.runtime.messages import (
     TurnColumns,
     TurnEffects,
 )
-from crdtmesh.runtime.refusals import WORDS_CHARS_MAX
+from crdtmesh.runtime.refusals import HANDLER_MESSAGE_CHARS_MAX
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import LifecycleEvent, Phase, TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import STALE, Activation, Host, Turn
@@ -96,7 +96,7 @@ class Turns:
         self._host_turns_max = options.host_turns_max
         self._timeout_ns = options.timeout_default_ms * MS_NS
         self._overdue_ns = options.overdue_max_ms * MS_NS
-        self._one_way_ns = options.timeout_unheard_ms * MS_NS
+        self._one_way_ns = options.timeout_one_way_ms * MS_NS
         self.deadlines = Deadlines(live)
         self.overdue = Deadlines(live)
         self.numbers = itertools.count(1)
@@ -163,7 +163,7 @@ class Turns:
             definition, host = activation.definition, activation.host
             # A turn in flight here is an internal turn, such as the init action, which must finish first.
             beside = host.apart.get((definition.address, turn.call[2]), ())
-            if activation.in_flight or len(beside) >= definition.beside_max(turn.call[2]):
+            if activation.in_flight or len(beside) >= definition.concurrency_limit(turn.call[2]):
                 return False
             self.hand_apart(definition, host, turn, now_ns=now_ns)
             return True
@@ -438,7 +438,7 @@ class Turns:
                 self.answers_unasked += 1
                 continue
             self._leave(activation, turn)
-            message = text[:WORDS_CHARS_MAX]
+            message = text[:HANDLER_MESSAGE_CHARS_MAX]
             if turn.is_void:
                 self._end(turn)
             elif code in _HOST_PROBLEMS:

@@ -178,7 +178,7 @@ def skip_event(kernel: Kernel, activation: Activation, turn: Turn) -> None:
     kept = None if entry is None else opaque.current(entry.store)
     state, lineage = opaque.from_plain(kept), opaque.lineage_of(kept)
     if entry is None or entry.is_hidden or is_nothing(kept):
-        state, lineage = activation.definition.initial, lineage.beginning_anew()
+        state, lineage = activation.definition.initial, lineage.restarted()
     turn.run = write_state(
         kernel.replica, activation, state, lineage, operation_id=turn.operation_id, wall_ms=kernel.wall_ms
     )

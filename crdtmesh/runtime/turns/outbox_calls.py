@@ -39,7 +39,7 @@ from crdtmesh.runtime.state.durable_calls import (
     problem_of,
     turn_name,
 )
-from crdtmesh.runtime.state.history.offsets import told_in
+from crdtmesh.runtime.state.history.offsets import delivery_in
 from crdtmesh.runtime.state.opaque_state import lineage_in
 from crdtmesh.runtime.turns.task_pins import pin_of
 from crdtmesh.runtime.workflow import Broadcast, Invocation, Workflow
@@ -132,7 +132,7 @@ class OutboxCalls:
 
         Only a marker is stored if the result is too large, or if another actor gives the reply.
         """
-        if turn.operation_id and self.are_kept and told_in(turn.operation_id) is None:
+        if turn.operation_id and self.are_kept and delivery_in(turn.operation_id) is None:
             workflow = changes.workflow if isinstance(changes, TurnEffects) else None
             is_own = workflow is None or workflow.route is None
             is_short = len(type_url) + len(payload) <= ANSWER_BYTES_MAX

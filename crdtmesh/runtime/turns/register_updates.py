@@ -206,16 +206,16 @@ class RegisterUpdates:
     ) -> EventRun | None:
         assert activation.key is not None
         entry = self._replica.written(activation.key)
-        lost = [] if entry is None else opaque.given_way(entry.store)
+        lost = [] if entry is None else opaque.yielded_values(entry.store)
         if lost:
-            superseded_key = activation.key._replace(type_name=opaque.LOSERS_TYPE)
+            superseded_key = activation.key._replace(type_name=opaque.SIBLINGS_TYPE)
             put = [Operation("put", (name, found_in(kept).value)) for name, kept in lost[::-1]]
             save_superseded(self._replica, superseded_key, put, wall_ms=wall_ms)
         return write_state(
             self._replica,
             activation,
             state_of(*after),
-            current.lineage if after.value is not None else current.lineage.beginning_anew(),
+            current.lineage if after.value is not None else current.lineage.restarted(),
             operation_id=operation_id,
             until_ms=GONE_MS if after.value is None else until_ms,
             wall_ms=wall_ms,

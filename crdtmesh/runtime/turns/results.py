@@ -161,7 +161,7 @@ class Results:
         if definition.tells_states:
             emitted = state_events(self._kernel, activation, turn, (before, after))
         beginning = None if effects is None or turn.kind is not TurnKind.OWN else effects.beginning
-        losers = opaque.losers(view.store)
+        losers = opaque.losing_siblings(view.store)
         # A `resolve` turn has settled the conflict, so it must write even if the state is unchanged.
         is_noted = bool(turn.operation_id)
         has_resolved = bool(losers) and turn.kind is TurnKind.OWN and turn.call[2] == RESOLVE_ACTION
@@ -185,7 +185,7 @@ class Results:
             if has_table and effects is not None and effects.state is not None and effects.state.type_url:
                 lineage = record_row(self._kernel, activation, lineage, (before, after))
             if losers:
-                superseded_key = key._replace(type_name=opaque.LOSERS_TYPE)
+                superseded_key = key._replace(type_name=opaque.SIBLINGS_TYPE)
                 put = [opaque.set_aside(*loser) for loser in reversed(losers)]
                 save_superseded(self._replica, superseded_key, put, wall_ms=wall_ms)
                 self._kernel.emit(StateConflict(definition.address, len(losers)))
@@ -236,7 +236,7 @@ class Results:
         activation.revised_ms = wall_ms + interval_ms
         if is_written:
             assert activation.key is not None
-            superseded_key = activation.key._replace(type_name=opaque.LOSERS_TYPE)
+            superseded_key = activation.key._replace(type_name=opaque.SIBLINGS_TYPE)
             entry = self._replica.read(superseded_key)
             kept = None if entry is None else entry.value()
             put = revisions.keep(kept, before, activation.definition.revisions_max)
@@ -339,7 +339,7 @@ def _decode(activation: Activation, view: Snapshot) -> tuple[int, OpaqueState, L
     kept = opaque.current(view.store)
     state, lineage = opaque.from_plain(kept), opaque.lineage_of(kept)
     if view.is_hidden or is_nothing(kept):
-        state, lineage = activation.definition.initial, lineage.beginning_anew()
+        state, lineage = activation.definition.initial, lineage.restarted()
     latest = activation.latest = view.version, state, lineage
     return latest
 

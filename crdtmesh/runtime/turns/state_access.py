@@ -22,8 +22,8 @@ from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import TimedTask, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Turn
 from crdtmesh.runtime.state import opaque_state as opaque
-from crdtmesh.runtime.state.history.offsets import EventDelivery, place_in, told_in
-from crdtmesh.runtime.state.linearizable_registers import ballot_in, standing_history
+from crdtmesh.runtime.state.history.offsets import EventDelivery, delivery_in, place_in
+from crdtmesh.runtime.state.linearizable_registers import ballot_in, live_lineage
 from crdtmesh.runtime.state.state_lineage import WRITES_MAX, Lineage, stamp
 from crdtmesh.runtime.turns import revisions
 from crdtmesh.runtime.turns.ballot_backoff import BallotBackoff
@@ -234,7 +234,7 @@ class StateAccess:
         stored.
         """
         key = activation.key
-        if (delivery := told_in(turn.operation_id)) is not None:
+        if (delivery := delivery_in(turn.operation_id)) is not None:
             return self._screen_delivery(activation, turn, delivery, now_ns=now_ns, wall_ms=wall_ms)
         if key is None:
             if turn.is_clients_own:
@@ -273,7 +273,7 @@ class StateAccess:
             message = f"actor {activation.definition.address} needs an opaque state at level majority to follow events"
             self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message)
             return True
-        offsets = standing_history(self._replica.written(activation.key)).places
+        offsets = live_lineage(self._replica.written(activation.key)).places
         offset, is_sure = place_in(self._replica, activation.key, offsets, delivery.source, delivery.life)
         if offset is None or delivery.place <= offset:
             self._results.show(activation, turn, NO_PAYLOAD, b"", now_ns=now_ns, wall_ms=wall_ms)
@@ -313,7 +313,7 @@ class StateAccess:
             message = f"actor {definition.address} has no opaque state; only opaque states have revisions"
             self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message)
             return False
-        superseded_key = key._replace(type_name=opaque.LOSERS_TYPE)
+        superseded_key = key._replace(type_name=opaque.SIBLINGS_TYPE)
         entry = self._replica.read(superseded_key)
         kept = None if entry is None else entry.value()
         number = revisions.number_in(turn.call[4])
@@ -323,7 +323,7 @@ class StateAccess:
             self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message)
             return False
         view = self._replica.snapshot(key, is_agreed=activation.claim.is_agreed)
-        put = [opaque.set_aside(*loser) for loser in reversed(opaque.losers(view.store))]
+        put = [opaque.set_aside(*loser) for loser in reversed(opaque.losing_siblings(view.store))]
         put += revisions.keep(kept, opaque_state(definition, view), definition.revisions_max)
         view.close()
         try:

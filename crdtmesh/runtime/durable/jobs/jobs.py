@@ -168,7 +168,7 @@ class Jobs:
         """Handles the outcome of a commit ticket. Tickets of other components are ignored."""
         self._agreement.answered(event)
 
-    def told(self, host: HostId, steps: Iterable[tuple[int, float, str]]) -> None:
+    def report_progress(self, host: HostId, steps: Iterable[tuple[int, float, str]]) -> None:
         """Records the progress that a host's handlers have reported: turn number, fraction and text."""
         self._attempts.report(host, steps)
 

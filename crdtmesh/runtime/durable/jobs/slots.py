@@ -61,7 +61,7 @@ class Slots:
         if not hosts:
             node = self._least_loaded(job, JOB_CONCURRENCY_DEFAULT)[1] if may_transfer else ""
             return node or None
-        limit = hosts[0].definition(job.actor).beside_max(job.action)
+        limit = hosts[0].definition(job.actor).concurrency_limit(job.action)
         free = [
             host for host in hosts if _busy(host, kind) < limit and not (job.is_suspect and host.id in with_suspect)
         ]

@@ -122,12 +122,12 @@ class BacklogLimits:
         by_block: dict[EntryKey, list[bytes]] = {}
         for block, element in dropped[1:]:
             by_block.setdefault(block, []).append(element)
-        words = (
+        message = (
             f"{len(dropped)} messages, beginning with this one, were dropped because the subscriber had had no host "
             f"for an hour and {why}"
         )
         try:
-            self.give_up(task, CallFailure(0, ErrorCode.LIMIT_REACHED, Outcome.NOT_APPLIED, words))
+            self.give_up(task, CallFailure(0, ErrorCode.LIMIT_REACHED, Outcome.NOT_APPLIED, message))
             for block, elements in by_block.items():
                 is_all = len(elements) == len(backlog.elements(block))
                 removals = (

@@ -140,16 +140,16 @@ class UnconfirmedEvents(NamedTuple):
     """The extent of a history in one write, which takes effect when a majority confirms the write.
 
     Attributes:
-        moving: the progress of the activation that wrote.
+        progress: the progress of the activation that wrote.
         last: the sequence number of the write's last event.
         begin: the write's truncation point.
     """
 
-    moving: ArchiveProgress
+    progress: ArchiveProgress
     last: int
     begin: int
 
     def confirm(self) -> None:
         """Records that a majority has confirmed the write."""
-        self.moving.confirmed = max(self.moving.confirmed, self.last)
-        self.moving.begun = max(self.moving.begun, self.begin)
+        self.progress.confirmed = max(self.progress.confirmed, self.last)
+        self.progress.begun = max(self.progress.begun, self.begin)

@@ -81,20 +81,20 @@ def columns_of(encoded: bytes) -> list[list[Scalar]]:
         CodecError: the data is malformed.
     """
     fields = unpack_scalars(encoded)
-    times, *told, payloads = [fields[place::_FIELDS] for place in range(_FIELDS)]
+    times, *repeated, payloads = [fields[place::_FIELDS] for place in range(_FIELDS)]
     if len(fields) % _FIELDS or set(map(type, times)) != {int}:
         raise CodecError(f"expected events, got {len(fields)} other fields")
     at_ms = 0
-    for place, caller in enumerate(told[0]):
+    for place, caller in enumerate(repeated[0]):
         step = cast("int", times[place])
         if caller is None:
-            for column in told:
+            for column in repeated:
                 column[place] = column[place - 1]
         else:
             step -= at_ms
         times[place] = step
         at_ms += step
-    return [times, *told, payloads]
+    return [times, *repeated, payloads]
 
 
 def event_of(fields: list[Scalar]) -> Event | None:

@@ -74,7 +74,7 @@ class EventDelivery(NamedTuple):
         return ":".join((_ID_PREFIX, self.source.hex(), *(f"{number:x}" for number in self[1:])))
 
 
-def told_in(operation_id: str) -> EventDelivery | None:
+def delivery_in(operation_id: str) -> EventDelivery | None:
     """Parses the operation id of an event delivery. Returns None for other operation ids."""
     if not operation_id.startswith(_ID_PREFIX):
         return None
@@ -131,17 +131,17 @@ def all_offsets(replica: Replica, state: EntryKey, places: bytes) -> dict[tuple[
     return found
 
 
-def noting(places: bytes, told: EventDelivery, *, life: int) -> bytes:
+def noting(places: bytes, delivery: EventDelivery, *, life: int) -> bytes:
     """Returns the embedded offsets after one more event was applied.
 
     Args:
         places: the embedded offsets; empty if there are none yet.
         life: the generation to use if there are no offsets yet. It must exceed that of any deleted earlier state.
     """
-    at = _find(places, told.source)
+    at = _find(places, delivery.source)
     number = _NOTE.unpack_from(places, len(places) - _NOTE.size)[3] + 1 if places else 1
     others = places[:at] + places[at + _NOTE.size :] if at else places or _HEAD.pack(life, 0)
-    return others + _NOTE.pack(told.source, told.life, told.place, number)
+    return others + _NOTE.pack(delivery.source, delivery.life, delivery.place, number)
 
 
 def _find(places: bytes, source: bytes) -> int:
@@ -202,16 +202,16 @@ class UnconfirmedOffsets(NamedTuple):
     """The progress of the offsets in one write, which takes effect when a majority confirms the write.
 
     Attributes:
-        moving: the progress of the activation that wrote.
+        progress: the progress of the activation that wrote.
         last: the number of the last note in the write.
         copied: the number of the last note that the write copied to a companion entry; 0 if it copied none.
     """
 
-    moving: OffsetProgress
+    progress: OffsetProgress
     last: int
     copied: int
 
     def confirm(self) -> None:
         """Records that a majority has confirmed the write."""
-        self.moving.confirmed = max(self.moving.confirmed, self.last)
-        self.moving.kept = max(self.moving.kept, self.copied)
+        self.progress.confirmed = max(self.progress.confirmed, self.last)
+        self.progress.kept = max(self.progress.kept, self.copied)

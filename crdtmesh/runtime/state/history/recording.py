@@ -50,7 +50,7 @@ def plain_event(type_url: str, data: bytes) -> Emitted:
 
 
 def recorded(
-    history: Lineage,
+    lineage: Lineage,
     call: tuple[str, str, bytes],
     emitted: Sequence[Emitted],
     *,
@@ -61,7 +61,7 @@ def recorded(
     """Returns a state's lineage with the events of one more turn appended.
 
     Args:
-        history: the lineage of the state that the turn saw.
+        lineage: the lineage of the state that the turn saw.
         call: the action, and the type URL and bytes of its argument.
         emitted: the events that the action emitted. If there are none, the call is recorded as the event.
         caller: the caller's display name.
@@ -79,5 +79,5 @@ def recorded(
                 f"an event of more than {EVENT_BYTES_MAX} bytes; emit what has changed, and not the state"
             )
         events.append(Event(wall_ms, caller, action, name, kind, said))
-    tail = history.events if history.events.last else Tail(life=ballot.counter)
-    return history.with_events(tail.followed_by(events))
+    tail = lineage.events if lineage.events.last else Tail(life=ballot.counter)
+    return lineage.with_events(tail.followed_by(events))

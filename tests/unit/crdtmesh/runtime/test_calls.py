@@ -426,7 +426,7 @@ def test_init_that_never_ends_is_given_up_too() -> None:
 
 
 def test_call_that_nobody_waits_for_has_its_time_from_the_beginning_of_its_turn_on() -> None:
-    node = Node(timeout_unheard_ms=10_000)
+    node = Node(timeout_one_way_ms=10_000)
     host = node.connect()
     slow = node.call(ECHO, "echo", timeout_ms=100_000)
     unheard = node.call(ECHO, "echo", timeout_ms=ONE_WAY_TIMEOUT_MS)

@@ -8,7 +8,13 @@ import pytest
 
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
-from crdtmesh.runtime.refusals import INSUFFICIENT_RIGHTS, REFUSAL_CHARS_MAX, WORDS_CHARS_MAX, told, with_refusal
+from crdtmesh.runtime.refusals import (
+    HANDLER_MESSAGE_CHARS_MAX,
+    INSUFFICIENT_RIGHTS,
+    REFUSAL_CHARS_MAX,
+    told,
+    with_refusal,
+)
 
 SOLD_OUT = json.dumps({"reason": "sold_out", "values": {"left": 3}})
 
@@ -23,7 +29,7 @@ def test_words_and_refusal_come_apart_as_they_were() -> None:
 
 def test_long_words_are_cut_and_the_refusal_stays_whole() -> None:
     text = with_refusal("x" * 5_000, SOLD_OUT)
-    assert WORDS_CHARS_MAX == len(text)
+    assert HANDLER_MESSAGE_CHARS_MAX == len(text)
     assert SOLD_OUT == told(failure(text)).refusal
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from crdtmesh.common.cron_times import parse_cron
 from crdtmesh.crdts.core import values
-from crdtmesh.runtime.durable.call_list import ListedCall, read_told
+from crdtmesh.runtime.durable.call_list import ListedCall, read_report
 from crdtmesh.runtime.durable.cron_schedule import CronSchedule
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import STATE_CHANGED, STATE_UNCHANGED, CallExtra
@@ -90,7 +90,7 @@ def test_another_node_is_asked_for_what_it_alone_knows(is_moving: bool) -> None:
     "payload", [b"", b"\xff", values.encode([[1], {}]), values.encode([[], [1]]), values.encode(1)]
 )
 def test_what_a_newer_node_tells_is_left_out(payload: bytes) -> None:
-    assert ([], {}) == read_told(payload)
+    assert ([], {}) == read_report(payload)
 
 
 def test_a_call_is_retried_and_dropped_by_its_id() -> None:

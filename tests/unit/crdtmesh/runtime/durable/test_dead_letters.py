@@ -29,7 +29,7 @@ def waiting(node: Node) -> list[EntryKey]:
 def test_a_call_that_fails_is_noted_with_its_reason() -> None:
     node = Node()
     failing(node, node.connect())
-    (found,) = node.runtime.given_up
+    (found,) = node.runtime.dead_letters
     assert ("handler_error: it broke", ECHO, b"asked") == (found.reason, found.call.actor, found.call.payload)
     assert [] == waiting(node)
     assert [] == [view.key for view in node.replica.entries(SYSTEM)], "readers see the state alone"
@@ -41,7 +41,7 @@ def test_a_call_of_a_client_is_noted_as_one_of_a_turn() -> None:
     node.call(ECHO, "fail", b"later", extra=CallExtra({}, None, scheduled_ms=node.wall_ms + 100))
     node.advance(100)
     host.run_all()
-    (found,) = node.runtime.given_up
+    (found,) = node.runtime.dead_letters
     assert b"later" == found.call.payload
 
 
@@ -49,10 +49,10 @@ def test_one_that_is_retried_is_made_again() -> None:
     node = Node()
     host = node.connect()
     failing(node, host)
-    (found,) = node.runtime.given_up
-    node.runtime.given_up.retry(found, wall_ms=node.wall_ms)
+    (found,) = node.runtime.dead_letters
+    node.runtime.dead_letters.retry(found, wall_ms=node.wall_ms)
     node.advance(1)
-    assert [] == list(node.runtime.given_up)
+    assert [] == list(node.runtime.dead_letters)
     turn = one(host)
     assert ("fail", b"asked") == (turn.action, turn.payload)
     answer(host, turn)
@@ -64,7 +64,7 @@ def test_a_node_that_starts_again_has_them_and_forgets_them_after_a_week() -> No
     failing(node, node.connect())
     assert 1 == len(list(dead_letters.DeadLetters(node.replica)))
     node.advance(RETENTION_MS)
-    assert [] == list(node.runtime.given_up)
+    assert [] == list(node.runtime.dead_letters)
     assert [] == list(dead_letters.DeadLetters(node.replica))
 
 
@@ -74,7 +74,7 @@ def test_the_oldest_gives_way(monkeypatch: pytest.MonkeyPatch) -> None:
     host = node.connect()
     for payload in (b"one", b"two", b"three"):
         failing(node, host, payload)
-    assert [b"three", b"two"] == [found.call.payload for found in node.runtime.given_up]
+    assert [b"three", b"two"] == [found.call.payload for found in node.runtime.dead_letters]
 
 
 def test_what_a_kind_has_to_know_is_kept_with_the_call() -> None:

@@ -92,9 +92,9 @@ def test_a_rejected_message_comes_again_after_growing_pauses_and_is_given_up_the
         node.advance((1_000 << number) - 1)
         assert [] == bills.take()
         node.advance(1)
-    (found,) = node.runtime.given_up
+    (found,) = node.runtime.dead_letters
     assert (b"one", CallKind.MESSAGE) == (found.call.payload, found.call.about.kind)
-    node.runtime.given_up.retry(found, wall_ms=node.wall_ms)
+    node.runtime.dead_letters.retry(found, wall_ms=node.wall_ms)
     node.flush()
     node.advance(1)
     assert [b"one"] == [turn.payload for turn in bills.take()]
@@ -117,7 +117,7 @@ def test_a_message_that_ends_its_host_each_time_costs_those_beside_it_no_try() -
             bills.run()
             node.advance(1)
         node.lose(bills)
-    (found,) = node.runtime.given_up
+    (found,) = node.runtime.dead_letters
     assert poison == found.call.payload
     assert [b"0", b"1", b"3"] == sorted(delivered)
 
@@ -305,7 +305,7 @@ def test_operators_see_what_waits_and_drop_it() -> None:
     publish(node, shop, b"one")
     scheduler = node.runtime._scheduler
     ((_, key),) = node.runtime._messages.keys(10)
-    rows, _ = scheduler.list.rows(10, scheduler.list.told())
+    rows, _ = scheduler.list.rows(10, scheduler.list.local_report())
     assert [("message", "bills", b"one")] == [(row.kind, row.actor, row.payload) for row in rows]
     scheduler.schedules.clear(key, wall_ms=node.wall_ms)
     node.flush()

@@ -17,7 +17,7 @@ def store(node, actor, at_ms):
 
 def rows(node, selection, count=10):
     calls = node.runtime._scheduler.list
-    return calls.rows(count, calls.told(), selection)
+    return calls.rows(count, calls.local_report(), selection)
 
 
 def test_due_time_beyond_the_limit_is_refused_and_a_stored_one_is_listed() -> None:
@@ -35,9 +35,9 @@ def test_only_the_call_of_an_actor_that_never_appears_becomes_a_dead_letter() ->
     for actor in (ECHO, ActorAddress(SYSTEM, "typo")):
         store(node, actor, node.wall_ms)
     node.advance(DAY_MS - 1_000)
-    assert [] == list(node.runtime.given_up)
+    assert [] == list(node.runtime.dead_letters)
     node.advance(2_000)
-    (letter,) = node.runtime.given_up
+    (letter,) = node.runtime.dead_letters
     assert letter.reason.startswith("unknown_actor: no host has declared actor shop/typo")
 
 

@@ -51,10 +51,10 @@ def deploy(shop, *handlers, from_start=True):
 def as_previous_release(shop):
     """Stops the projection and leaves only what a release without tracks has stored."""
     stop(shop)
-    shop.node.runtime.projections.followings.owners_changed()
+    shop.node.runtime.projections.sources.owners_changed()
     shop.node.update(tracks_key(SALES), "clear")
     shop.run()
-    assert [] == shop.node.runtime.projections.followings.tracks.read(SALES)
+    assert [] == shop.node.runtime.projections.sources.tracks.read(SALES)
 
 
 def gaps(shop):
@@ -158,13 +158,13 @@ def test_offsets_stay_under_the_name_that_a_host_on_an_older_node_uses(monkeypat
     shop.node.runtime.remote_offers_changed(
         {"b": [ActorOffer(address=SALES, state_type="", actions=("count",), state=projection().state)]}
     )
-    monkeypatch.setattr(shop.node.runtime.projections.followings, "_owns", lambda _: is_owner)
+    monkeypatch.setattr(shop.node.runtime.projections.sources, "_owns", lambda _: is_owner)
     is_owner = False
     deploy(shop, "on_put")
     is_owner = True
     shop.node.runtime.remote_offers_changed({})  # that host restarts
     shop.run()
-    (following,) = shop.node.runtime.projections.followings.tracks.active(SALES)
+    (following,) = shop.node.runtime.projections.sources.tracks.active(SALES)
     assert ("on_put", "count") == (following.follow.action, following.follow.track)
 
 

@@ -370,7 +370,7 @@ def test_calls_for_later_behind_one_that_takes_all_their_time_are_made_again() -
     node.advance(1)
     first, *behind = host.take()
     assert 2 == len(behind)
-    node.advance(RuntimeOptions().timeout_unheard_ms - 1)
+    node.advance(RuntimeOptions().timeout_one_way_ms - 1)
     host.answer([(first.number, TYPE_URL, b"", ())], [])
     node.advance(1)
     host.answer([], [(turn.number, "its time was over", ErrorCode.TIMEOUT) for turn in behind])

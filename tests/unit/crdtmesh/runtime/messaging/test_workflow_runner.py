@@ -322,7 +322,7 @@ def test_an_effect_waits_for_a_host_that_went_away_before_it_began() -> None:
 
 
 def test_a_full_mailbox_refuses_callers_before_effects() -> None:
-    node = Node(mailbox_max=2, unheard_max=4)
+    node = Node(mailbox_max=2, one_way_max=4)
     host = node.connect(*ACTORS)
     node.call(NEXT, "echo")
     node.call(ECHO, "echo")

@@ -162,7 +162,7 @@ def test_calls_that_nobody_waits_for_outlive_the_link_that_they_came_by() -> Non
 
 
 def test_a_call_that_nobody_waits_for_any_more_is_given_up_like_others() -> None:
-    a, b = Node("a"), Node("b", timeout_unheard_ms=10_000)
+    a, b = Node("a"), Node("b", timeout_one_way_ms=10_000)
     host = b.connect()
     link(a, b)
     a.call(ECHO, "echo", timeout_ms=ONE_WAY_TIMEOUT_MS)

@@ -166,9 +166,9 @@ def test_a_job_that_fails_is_told_and_can_be_retried_under_its_id() -> None:
     failure = job(node).failure
     assert failure is not None
     assert (JobPhase.FAILED, "no such film") == (job(node).phase, failure.message)
-    (given_up,) = node.runtime.given_up
+    (given_up,) = node.runtime.dead_letters
     assert "handler_error: no such film" == given_up.reason
-    node.runtime.given_up.retry(given_up, wall_ms=node.wall_ms)
+    node.runtime.dead_letters.retry(given_up, wall_ms=node.wall_ms)
     node.flush()
     node.advance(1)
     (turn,) = host.take()
@@ -251,7 +251,9 @@ def test_who_follows_a_job_hears_of_each_step_and_of_its_end() -> None:
     assert node.outcome(follow("")) is not None
     waits = follow(job(node).version)
     assert node.outcome(waits) is None
-    node.runtime.jobs.told(host.id, [(turn.number, 0.25, "picture"), (turn.number, 0.4, "sound"), (99, 1.0, "")])
+    node.runtime.jobs.report_progress(
+        host.id, [(turn.number, 0.25, "picture"), (turn.number, 0.4, "sound"), (99, 1.0, "")]
+    )
     node.advance(1_000)
     assert node.outcome(waits) is not None
     assert (0.4, "sound") == job(node).run[2:]
@@ -302,7 +304,7 @@ def test_retry_policy_repeats_a_failed_job_with_backoff_and_numbers_its_attempts
         assert [] == host.take()
         node.advance(1)
     assert ([None, "2", "3"], JobPhase.FAILED, 3) == (attempts, job(node).phase, job(node).attempt)
-    assert 1 == len(list(node.runtime.given_up))
+    assert 1 == len(list(node.runtime.dead_letters))
 
 
 def test_only_the_job_that_crashes_its_hosts_becomes_a_dead_letter():

@@ -153,8 +153,8 @@ def test_retried_dead_letter_gets_a_new_outcome_on_every_node():
         cluster.job("b").node,
         cluster.job("b").traceback,
     )
-    (dead_letter,) = cluster["b"].runtime.given_up
-    cluster["b"].runtime.given_up.retry(dead_letter, wall_ms=cluster["b"].wall_ms)
+    (dead_letter,) = cluster["b"].runtime.dead_letters
+    cluster["b"].runtime.dead_letters.retry(dead_letter, wall_ms=cluster["b"].wall_ms)
     assert JobPhase.WAITING is cluster.job("b").phase
     cluster.run(1_000)
     assert [2, 0, 0] == cluster.started()

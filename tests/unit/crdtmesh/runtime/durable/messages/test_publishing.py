@@ -92,7 +92,7 @@ def test_full_backlog_drops_its_oldest_messages_only_after_an_hour_without_a_hos
     assert ErrorCode.LIMIT_REACHED == node.failure(send(node, 100)).code
     node.advance(3 * MINUTE_MS)
     node.reply(send(node, 100, 101))
-    (letter,) = node.runtime.given_up
+    (letter,) = node.runtime.dead_letters
     assert (b"0", True) == (letter.call.payload, "10 messages" in letter.reason)
     (got,) = consume([node.connect(listening())], lambda: node.advance(25))
     assert [*range(10, 102)] == sorted(number for _, number in got)
@@ -105,7 +105,7 @@ def test_each_message_waits_for_thirty_days_and_then_leaves_a_dead_letter():
     node.advance(29 * DAY_MS)
     send(node, 29)
     node.advance(2 * DAY_MS)
-    assert [b"0"] == [letter.call.payload for letter in node.runtime.given_up]
+    assert [b"0"] == [letter.call.payload for letter in node.runtime.dead_letters]
     assert [[("echo", 29)]] == consume([node.connect(listening())], lambda: node.advance(25), 3)
 
 
