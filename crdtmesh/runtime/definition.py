@@ -329,14 +329,14 @@ def _check_history(definition: ActorDefinition) -> None:
         return
     if definition.state is not StateKind.OPAQUE:
         raise RegistrationRefused(
-            f"actor {definition.address}: a history needs an opaque state, whose changes have one order; those of a "
-            "replicated one are told by crdtmesh watch and crdtmesh state explain"
+            f"actor {definition.address}: a history needs an opaque state, whose changes are totally ordered; to see "
+            "the changes of a replicated state, use crdtmesh watch or crdtmesh state explain"
         )
     level = definition.write_level
     if definition.is_available or (level is not None and level.kind not in (LevelKind.MAJORITY, LevelKind.ALL)):
         raise RegistrationRefused(
             f"actor {definition.address}: a history needs the placement owner and writes at majority or all: "
-            "otherwise two nodes may write different events at one place"
+            "otherwise two nodes may write different events with the same sequence number"
         )
 
 
@@ -358,11 +358,11 @@ def _check_follows(definition: ActorDefinition) -> None:
     is_agreed = level is None or level.kind in (LevelKind.MAJORITY, LevelKind.ALL)
     if definition.state is not StateKind.OPAQUE or definition.is_available or not is_agreed:
         raise RegistrationRefused(
-            f"actor {definition.address}: who follows others needs an opaque state, the placement owner, and writes at "
-            "majority or all: otherwise two nodes may count one event"
+            f"actor {definition.address}: a projection needs an opaque state, the placement owner, and writes at "
+            "majority or all: otherwise two nodes may apply the same event"
         )
     if definition.has_instances:
-        raise RegistrationRefused(f"actor {definition.address}: an actor with a name of its own can follow others")
+        raise RegistrationRefused(f"actor {definition.address}: a template or pool cannot follow other actors")
     for follow in definition.follows:
         if follow.source == definition.address.name:
             raise RegistrationRefused(f"actor {definition.address} follows itself, which would never end")

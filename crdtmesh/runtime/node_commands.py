@@ -94,7 +94,7 @@ class Commands:
         self._scheduler.stop(address)
         offering = self._instances.remote_offers.nodes(address)
         nodes = [name for name in offering if name in self._routes.reachable]
-        failures = [f"{name} is out of reach" for name in offering if name not in self._routes.reachable]
+        failures = [f"{name} is unreachable" for name in offering if name not in self._routes.reachable]
         awaited = len(nodes) + 1
         has_stopped = False
 

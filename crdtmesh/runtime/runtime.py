@@ -464,7 +464,7 @@ class Runtime:
         if isinstance(event, CommitFailed):
             self._loaded(ticket, (ErrorCode.STORAGE_FAILED, f"the node's disk failed: {event.reason:.200}"))
         elif isinstance(event, LevelTimeout):
-            message = f"{event.needed} voters are asked for the state before an actor goes on, {event.acks} answered"
+            message = f"loading the actor's state needs {event.needed} voters, and {event.acks} answered"
             self._loaded(ticket, (ErrorCode.TIMEOUT, f"{message}; call later"))
         is_confirmed = isinstance(event, Committed)
         self._in_doubt_writes.answered(ticket, is_confirmed=is_confirmed, now_ns=now_ns)

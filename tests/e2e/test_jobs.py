@@ -132,7 +132,7 @@ async def test_how_a_job_failed_is_told_as_of_a_call(mesh: Client) -> None:
         job = await mesh.submit("media", "render", "much", size)
         with pytest.raises((HandlerError, LimitReached), match="exceeds"):
             await job.result()
-    with pytest.raises(InvalidRequest, match="whose other calls go on beside it; actor media/shelf has a state"):
+    with pytest.raises(InvalidRequest, match="concurrently with other calls; actor media/shelf has a state"):
         await mesh.submit("media", "shelf", "put", "film.mov")
     with pytest.raises(InvalidRequest, match="'nothing' is not known here"):
         await mesh.job("nothing").result()

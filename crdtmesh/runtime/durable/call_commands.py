@@ -264,7 +264,7 @@ class CallCommands:
         if cron.by:
             self._agree(turn, cron.key, None)
             return
-        message = f"actor {cron.actor} declares this schedule; it ends when its host declares it no more"
+        message = f"actor {cron.actor} declares this schedule; it ends when its host no longer declares it"
         self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message)
 
     def _agree(self, turn: Turn, key: EntryKey, schedule: CronSchedule | None) -> None:
@@ -274,7 +274,7 @@ class CallCommands:
             if isinstance(answer, CallFailure):
                 self._replies.fail(turn, answer.code, answer.outcome, answer.message)
             elif answer == STATE_UNCHANGED:
-                message = "the schedule was changed at the same time; look at it, and try again"
+                message = "the schedule was changed concurrently; check it, and try again"
                 self._replies.fail(turn, ErrorCode.UNDONE, Outcome.NOT_APPLIED, message)
             else:
                 self._replies.reply(turn, answer, b"")

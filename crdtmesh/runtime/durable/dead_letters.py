@@ -107,7 +107,7 @@ class DeadLetters:
         except (CrdtError, LimitExceeded):
             shortened = call._replace(type_url="", payload=b"")
             self._note(
-                shortened, f"{reason[:_REASON_CHARS_MAX]} (too long to be kept with its arguments)", others, wall_ms
+                shortened, f"{reason[:_REASON_CHARS_MAX]} (its arguments were too large to store)", others, wall_ms
             )
 
     def _note(self, call: ScheduledCall, reason: str, others: Sequence[Part], wall_ms: int) -> None:

@@ -43,7 +43,7 @@ class Subscribers:
         check_name("actor system", topic.system)
         check_name("topic", topic.name)
         if len(self._topic_of) >= SUBSCRIBERS_MAX:
-            raise SubscriptionRefused(f"{SUBSCRIBERS_MAX} clients of this node listen to channels; ask another node")
+            raise SubscriptionRefused(f"this node already has {SUBSCRIBERS_MAX} subscribers; use another node")
         clients = self._here.setdefault(topic, {})
         clients[subscriber] = None
         self._topic_of[subscriber] = topic

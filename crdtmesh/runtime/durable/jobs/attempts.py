@@ -302,7 +302,7 @@ class Attempts:
 def _within_limit(result: tuple[str, bytes]) -> Ending:
     if len(result[1]) <= ANSWER_BYTES_MAX:
         return result
-    message = f"it ran, and its answer of {len(result[1])} bytes exceeds {ANSWER_BYTES_MAX}, the most that is kept"
+    message = f"the job ran, but its result of {len(result[1])} bytes exceeds the limit of {ANSWER_BYTES_MAX}"
     return CallFailure(
         0, ErrorCode.LIMIT_REACHED, Outcome.UNKNOWN, f"{message}; store it elsewhere and return its name"
     )

@@ -109,13 +109,13 @@ class Submissions:
     def _problem(self, job: Job) -> tuple[ErrorCode, str] | None:
         """Returns why a new job is refused, or None."""
         if self._instances.has_state(job.actor):
-            message = "a job is an action of an actor without state, whose other calls go on beside it"
+            message = "a job must be an action of a stateless actor, because it runs concurrently with other calls"
             return ErrorCode.INVALID_REQUEST, f"{message}; actor {job.actor} has a state"
         if not self._kernel.keeps_work:
             message = "jobs wait for a node of an older version, which would lose them; `crdtmesh status` names it"
             return ErrorCode.LIMIT_REACHED, message
         if self._store.results_bytes >= ANSWERS_BYTES_MAX:
-            message = f"the answers of jobs take {ANSWERS_BYTES_MAX} bytes, which is the limit"
+            message = f"stored job results take {ANSWERS_BYTES_MAX} bytes, which is the limit"
             return ErrorCode.LIMIT_REACHED, f"{message}; submit later, and use a shorter result_ttl"
         if len(self._store.index) >= JOBS_MAX:
             return ErrorCode.LIMIT_REACHED, f"{JOBS_MAX} jobs wait or run, which is the limit; submit later"

@@ -99,7 +99,7 @@ def test_stop_that_a_node_can_not_be_told_has_an_unknown_outcome() -> None:
     a.runtime.remote_offers_changed({"b": offers})
     failure = a.failure(stop(a))
     assert (ErrorCode.PEER_LOST, Outcome.UNKNOWN) == (failure.code, failure.outcome)
-    assert "b is out of reach" in failure.message
+    assert "b is unreachable" in failure.message
 
 
 def test_timers_of_a_stopped_actor_rest_until_it_is_called_again() -> None:
@@ -193,5 +193,5 @@ def test_one_listener_too_many_is_refused() -> None:
     runtime = Node().runtime
     for number in range(SUBSCRIBERS_MAX):
         runtime.subscribe(CallerId(number), NEWS)
-    with pytest.raises(SubscriptionRefused, match="ask another node"):
+    with pytest.raises(SubscriptionRefused, match="use another node"):
         runtime.subscribe(CallerId(SUBSCRIBERS_MAX), NEWS)

@@ -155,7 +155,7 @@ def test_taking_over_needs_a_majority() -> None:
     other.advance(5_000)
     failure = other.failure(call)
     assert (ErrorCode.TIMEOUT, Outcome.NOT_APPLIED) == failure[1:3]
-    assert "2 voters are asked" in failure.message
+    assert "state needs 2 voters" in failure.message
     assert [] == second.take()
 
 

@@ -142,7 +142,7 @@ def test_a_host_has_as_many_at_once_as_its_limit_says() -> None:
 def test_an_actor_with_a_state_refuses_jobs() -> None:
     node, _ = node_with_host()
     failure = node.failure(submit(node, actor=STOCK, action="increment"))
-    assert "an action of an actor without state, whose other calls go on beside it" in failure.message
+    assert "a job must be an action of a stateless actor" in failure.message
 
 
 def test_what_is_no_id_or_no_time_is_refused() -> None:
@@ -209,7 +209,7 @@ def test_an_answer_that_is_too_long_is_told_and_set_aside() -> None:
     node, host = node_with_host()
     submit(node)
     finish(host, host.take()[0].number, bytes(ANSWER_BYTES_MAX + 1))
-    assert "exceeds 1048576, the most that is kept" in str(job(node).failure)
+    assert "exceeds the limit of 1048576" in str(job(node).failure)
 
 
 def test_a_job_ends_when_its_own_time_is_over() -> None:
@@ -387,7 +387,7 @@ def test_answers_take_no_more_than_their_room(monkeypatch: pytest.MonkeyPatch) -
     node, host = node_with_host()
     submit(node)
     finish(host, host.take()[0].number, bytes(1_000))
-    assert "the answers of jobs take 1000 bytes" in node.failure(submit(node, "j2")).message
+    assert "stored job results take 1000 bytes" in node.failure(submit(node, "j2")).message
 
 
 def test_a_job_for_now_does_not_wait_until_a_clock_that_was_ahead_is_right() -> None:
