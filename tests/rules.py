@@ -84,7 +84,7 @@ ROWS: Final = (
         "Each is made under a ballot that a majority has promised; voters confirm none of a lower one.",
         "crdtmesh/runtime/turns/register_updates.py",
         (
-            "tests/unit/crdtmesh/runtime/state/test_linearizable_registers.py::test_write_behind_a_cut_is_tried_again_on_what_the_others_wrote"
+            "tests/unit/crdtmesh/runtime/state/test_linearizable_registers.py::test_write_during_a_partition_is_retried_on_the_value_of_the_majority"
         ),
     ),
     Row(
@@ -123,7 +123,7 @@ ROWS: Final = (
         ),
         "crdtmesh/runtime/durable/scheduler.py",
         (
-            "tests/unit/crdtmesh/runtime/durable/test_scheduler.py::test_call_for_later_is_made_by_one_node_and_outlives_the_one_that_took_it"
+            "tests/unit/crdtmesh/runtime/durable/test_scheduler.py::test_delayed_call_runs_at_one_node_and_outlives_the_node_that_accepted_it"
         ),
     ),
     Row(
@@ -134,7 +134,7 @@ ROWS: Final = (
         ),
         "crdtmesh/runtime/durable/timers.py",
         (
-            "tests/unit/crdtmesh/runtime/durable/test_scheduler.py::test_timer_of_a_replicated_state_beats_at_its_owner_only"
+            "tests/unit/crdtmesh/runtime/durable/test_scheduler.py::test_timer_of_a_replicated_state_fires_only_at_its_owner"
         ),
     ),
     Row(
@@ -145,7 +145,7 @@ ROWS: Final = (
         ),
         "crdtmesh/runtime/durable/cron_schedules.py",
         (
-            "tests/unit/crdtmesh/runtime/durable/test_cron_schedules.py::test_without_a_majority_no_tick_runs_and_that_is_told"
+            "tests/unit/crdtmesh/runtime/durable/test_cron_schedules.py::test_missing_majority_blocks_occurrences_and_is_reported"
         ),
     ),
     Row(
@@ -158,7 +158,7 @@ ROWS: Final = (
         "What becomes of a call to a busy actor?",
         "It waits in the actor's queue. A full one refuses it with `mailbox_full`, and nothing is applied.",
         "crdtmesh/runtime/routing/router.py",
-        "tests/unit/crdtmesh/runtime/test_calls.py::test_full_mailbox_refuses_and_the_ones_in_it_still_run",
+        "tests/unit/crdtmesh/runtime/test_calls.py::test_full_mailbox_refuses_new_calls_and_still_runs_the_queued_calls",
     ),
     Row(
         "When does an actor leave memory?",

@@ -240,9 +240,9 @@ ROWS: Final = (
         attack="Flood of calls, timers and activations",
         guard="bounded mailboxes, calls in flight, actors in memory, connections and watches, with typed refusals",
         tests=(
-            "tests/unit/crdtmesh/runtime/test_calls.py::test_full_mailbox_refuses_and_the_ones_in_it_still_run",
+            "tests/unit/crdtmesh/runtime/test_calls.py::test_full_mailbox_refuses_new_calls_and_still_runs_the_queued_calls",
             "tests/unit/crdtmesh/runtime/routing/test_router.py::test_too_many_calls_for_one_peer_are_refused",
-            f"{CALLS}::test_too_many_definitions_are_refused_and_those_without_a_host_give_way_first",
+            f"{CALLS}::test_definitions_without_a_host_are_dropped_first_and_excess_definitions_are_refused",
             f"{ACTIVATION}::test_call_to_one_more_actor_is_refused_while_all_that_are_in_memory_are_busy",
             f"{ACTIVATION}::test_the_longest_idle_actors_give_way_when_the_node_is_at_its_bound",
             f"{TLS}::test_strangers_who_never_finish_their_handshake_are_bounded",

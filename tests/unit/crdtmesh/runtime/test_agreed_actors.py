@@ -126,7 +126,7 @@ def answer(host: Host, text: str, did: Any = None) -> None:
         host.answer([(turn.number, TYPE_URL, after.data, TurnEffects(state=after) if did is None else did)], [])
 
 
-def test_write_of_an_activation_that_was_overtaken_in_a_cut_is_told_not_to_count() -> None:
+def test_write_of_an_activation_preempted_during_a_partition_is_not_applied() -> None:
     mesh = Cluster()
     assert mesh.nodes["a"].reply(mesh.add("a", "1"))
     mesh.cut("ab", "ac")
@@ -163,7 +163,7 @@ def test_reader_at_another_node_waits_for_the_first_call_of_an_activation_and_do
     assert b"b'12'" in mesh.nodes["b"].reply(read).payload
 
 
-def test_reader_confirms_a_state_itself_that_its_owner_has_not_got() -> None:
+def test_reader_confirms_a_state_itself_if_the_owner_lacks_it() -> None:
     mesh = Cluster()
     mesh.cut("ab", "ac")
     mesh.add("b", "1")
@@ -171,7 +171,7 @@ def test_reader_confirms_a_state_itself_that_its_owner_has_not_got() -> None:
     assert b"b'1'" in mesh.nodes["b"].reply(look(mesh, "b")).payload
 
 
-def test_write_that_is_told_not_to_count_is_not_brought_back_by_an_actor_that_resolves() -> None:
+def test_write_reported_as_not_applied_is_not_passed_to_resolve() -> None:
     mesh = Cluster(replace(DEFINITION, actions=frozenset({"echo", "resolve"})))
     mesh.add("a", "1")
     mesh.cut("ab", "ac")
@@ -184,7 +184,7 @@ def test_write_that_is_told_not_to_count_is_not_brought_back_by_an_actor_that_re
     assert Outcome.NOT_APPLIED == mesh.nodes["a"].failure(lost).outcome
 
 
-def test_call_that_only_looks_does_not_show_less_than_another_caller_was_told() -> None:
+def test_read_only_call_never_shows_an_older_state_than_another_caller_saw() -> None:
     mesh = Cluster()
     mesh.add("a", "1")
     mesh.cut("ab")
@@ -201,7 +201,7 @@ def test_call_that_only_looks_does_not_show_less_than_another_caller_was_told() 
     assert (ErrorCode.PEER_LOST, Outcome.NOT_APPLIED) == mesh.nodes["a"].failure(shown)[1:3]
 
 
-def test_call_that_only_looks_needs_no_majority_right_after_its_word() -> None:
+def test_read_only_call_needs_no_round_trip_right_after_a_confirmation() -> None:
     mesh = Cluster()
     mesh.add("a", "1")
     mesh.hold("ba", "ca")
@@ -218,7 +218,7 @@ def test_call_that_only_looks_needs_no_majority_right_after_its_word() -> None:
     assert b"1" == mesh.nodes["a"].reply(late).payload
 
 
-def test_refused_write_that_the_next_activation_went_on_from_counts() -> None:
+def test_in_doubt_write_that_the_next_activation_adopts_takes_effect() -> None:
     mesh = Cluster()
     mesh.add("a", "1")
     mesh.cut("ab")
@@ -235,7 +235,7 @@ def test_refused_write_that_the_next_activation_went_on_from_counts() -> None:
     assert b"1x" == mesh.nodes["a"].reply(refused).payload
 
 
-def test_answer_that_shows_a_refused_write_counts_with_it_also_after_a_state_that_was_too_large() -> None:
+def test_reply_that_shows_an_in_doubt_write_shares_its_outcome_after_an_oversized_state() -> None:
     mesh = Cluster()
     mesh.add("a", "1")
     mesh.cut("ab")
@@ -253,7 +253,7 @@ def test_answer_that_shows_a_refused_write_counts_with_it_also_after_a_state_tha
     assert b"1x" == mesh.nodes["a"].reply(shown).payload
 
 
-def test_refused_write_is_not_judged_by_an_earlier_value_of_its_own_activation() -> None:
+def test_in_doubt_write_is_not_resolved_by_an_earlier_value_of_its_own_activation() -> None:
     mesh = Cluster()
     mesh.add("a", "1")
     mesh.hold("ba", "ca")
@@ -273,7 +273,7 @@ def test_refused_write_is_not_judged_by_an_earlier_value_of_its_own_activation()
     assert b"1xy" == mesh.nodes["a"].reply(refused).payload
 
 
-def test_operation_that_was_lost_is_done_when_it_is_repeated() -> None:
+def test_lost_operation_is_applied_when_it_is_retried() -> None:
     mesh = Cluster()
     mesh.add("a", "1")
     mesh.cut("ab", "ac")
@@ -289,7 +289,7 @@ def test_operation_that_was_lost_is_done_when_it_is_repeated() -> None:
     assert "12x" == mesh.seen("b")
 
 
-def test_late_answer_of_a_host_that_leaves_counts_also_when_its_activation_was_overtaken_before() -> None:
+def test_late_result_of_a_leaving_host_takes_effect_after_its_activation_was_preempted() -> None:
     mesh = Cluster()
     mesh.add("a", "1")
     mesh.cut("ab", "ac")
@@ -306,7 +306,7 @@ def test_late_answer_of_a_host_that_leaves_counts_also_when_its_activation_was_o
     assert b"123" == mesh.nodes["a"].reply(call).payload
 
 
-def test_operation_that_counts_is_not_done_again_at_another_node() -> None:
+def test_applied_operation_is_not_applied_again_at_another_node() -> None:
     mesh = Cluster()
     mesh.add("a", "1", operation="order-7")
     mesh.add("a", "2")
@@ -315,7 +315,7 @@ def test_operation_that_counts_is_not_done_again_at_another_node() -> None:
     assert "12" == mesh.seen("c")
 
 
-def test_repeat_that_is_overtaken_in_its_turn_does_not_know_what_became_of_the_first_try() -> None:
+def test_retry_that_is_preempted_during_its_turn_has_an_unknown_outcome() -> None:
     mesh = Cluster()
     mesh.add("a", "1")
     mesh.hold("ab", "ac")
@@ -336,7 +336,7 @@ def test_repeat_that_is_overtaken_in_its_turn_does_not_know_what_became_of_the_f
     assert b"12x" == mesh.nodes["b"].reply(mesh.add("b", "x", operation="order-7")).payload
 
 
-def test_repeat_at_an_overtaken_activation_is_told_that_the_operation_counts() -> None:
+def test_retry_at_a_preempted_activation_reports_that_the_operation_was_applied() -> None:
     mesh = Cluster()
     mesh.add("a", "1", operation="order-7")
     mesh.cut("bc")
@@ -352,7 +352,7 @@ def test_repeat_at_an_overtaken_activation_is_told_that_the_operation_counts() -
     assert "12" == mesh.seen("b")
 
 
-def test_state_that_an_activation_found_is_shown_when_a_majority_has_it_under_its_ballot() -> None:
+def test_adopted_state_is_shown_only_after_a_majority_confirms_it_under_the_new_ballot() -> None:
     mesh = Cluster()
     mesh.add("a", "1")
     call = mesh.call("b")
@@ -363,7 +363,7 @@ def test_state_that_an_activation_found_is_shown_when_a_majority_has_it_under_it
     assert mesh.nodes["b"].reply(call)
 
 
-def test_call_that_only_reads_asks_nobody_while_the_word_of_a_majority_is_young() -> None:
+def test_read_only_call_sends_no_request_while_the_confirmation_is_recent() -> None:
     mesh = Cluster()
     mesh.add("a", "1")
     mesh.cut("ab", "ac")
@@ -373,7 +373,7 @@ def test_call_that_only_reads_asks_nobody_while_the_word_of_a_majority_is_young(
     assert mesh.nodes["a"].outcome(late) is None
 
 
-def test_turn_that_ran_while_the_actor_went_on_elsewhere_leaves_nothing() -> None:
+def test_turn_that_ran_while_the_actor_moved_elsewhere_has_no_effect() -> None:
     mesh = Cluster()
     mesh.add("a", "1")
     call = mesh.call("a")
@@ -384,7 +384,7 @@ def test_turn_that_ran_while_the_actor_went_on_elsewhere_leaves_nothing() -> Non
     assert b"12y" == mesh.nodes["a"].reply(mesh.add("a", "y")).payload
 
 
-def test_failure_of_a_handler_shows_no_state_that_may_be_lost() -> None:
+def test_handler_failure_does_not_reveal_an_unconfirmed_state() -> None:
     mesh = Cluster()
     mesh.add("a", "1")
     mesh.cut("ab", "ac")
@@ -395,7 +395,7 @@ def test_failure_of_a_handler_shows_no_state_that_may_be_lost() -> None:
     assert mesh.nodes["a"].outcome(call) is None
 
 
-def test_activation_of_before_the_upgrade_goes_on_under_a_ballot() -> None:
+def test_activation_from_before_the_upgrade_continues_under_a_ballot() -> None:
     mesh = Cluster()
     for node in mesh.nodes.values():
         node.runtime.use_ballots(has_ballots=False)
@@ -408,7 +408,7 @@ def test_activation_of_before_the_upgrade_goes_on_under_a_ballot() -> None:
     assert mesh.nodes["c"].history(TILL_KEY).stamps
 
 
-def test_node_that_has_not_heard_of_the_end_of_an_upgrade_is_not_told_what_others_overtake() -> None:
+def test_node_unaware_of_a_finished_upgrade_gets_no_confirmation_for_a_preempted_write() -> None:
     mesh = Cluster()
     mesh.nodes["a"].runtime.use_ballots(has_ballots=False)
     mesh.add("a", "1")
@@ -436,7 +436,7 @@ def test_activation_without_a_ballot_takes_one_where_a_voter_has_promised_one() 
     assert mesh.nodes["a"].history(TILL_KEY).stamps
 
 
-def test_node_that_is_alone_keeps_no_promises() -> None:
+def test_single_node_stores_no_promises() -> None:
     node = Node()
     host = node.connect(DEFINITION)
     node.enlist("a")
@@ -455,7 +455,7 @@ def set_both(mesh: Cluster, name: str, text: str) -> int:
     return update
 
 
-def test_update_of_several_entries_with_an_actor_s_state_is_confirmed_under_its_ballot() -> None:
+def test_multi_entry_update_with_an_actor_state_is_confirmed_under_its_ballot() -> None:
     mesh = Cluster()
     mesh.add("a", "1")
     assert STATE_CHANGED == mesh.nodes["b"].reply(set_both(mesh, "b", "2")).type_url
@@ -464,7 +464,7 @@ def test_update_of_several_entries_with_an_actor_s_state_is_confirmed_under_its_
     assert ["23"] * 3 == [mesh.seen(name) for name in "abc"]
 
 
-def test_update_of_several_entries_that_was_overtaken_is_not_told_to_count() -> None:
+def test_preempted_multi_entry_update_is_not_reported_as_applied() -> None:
     mesh = Cluster()
     mesh.add("a", "1")
     mesh.cut("ab", "ac")
@@ -510,7 +510,7 @@ def test_update_of_several_opaque_states_writes_each_under_its_own_ballot() -> N
     assert {("2", "2")} == tills(mesh)
 
 
-def test_update_of_several_opaque_states_is_not_told_to_count_when_one_of_them_was_overtaken() -> None:
+def test_update_of_several_opaque_states_is_not_reported_as_applied_if_one_was_preempted() -> None:
     mesh = with_tills()
     mesh.cut("ab")
     mesh.hold("ca")

@@ -11,7 +11,7 @@ def _value(start: bytes, *offers: ActorOffer) -> object:
     return announcement(start, offers).arguments[0]
 
 
-def test_offers_of_a_live_start_are_believed() -> None:
+def test_offers_of_a_live_run_are_used() -> None:
     directory = Announcements("a")
     directory.set_entry("b", _value(START, STOCK, CART))
     directory.set_live({"b": START.hex()})
@@ -36,7 +36,7 @@ def test_offers_of_a_node_whose_disk_has_failed_are_ignored() -> None:
     assert {"b": [CART]} == directory.offers()
 
 
-def test_a_node_is_not_told_of_its_own_offers() -> None:
+def test_remote_offers_exclude_the_own_node() -> None:
     directory = Announcements("a")
     directory.set_entry("a", _value(START, CART))
     directory.set_live({"a": START.hex()})
@@ -61,7 +61,7 @@ def test_an_actor_is_listed_once_with_all_its_nodes() -> None:
     assert [(CART, ["a", "b"]), (STOCK, ["a"])] == directory.actors([STOCK, CART])
 
 
-def test_a_node_that_went_out_of_reach_is_known_for_what_it_had() -> None:
+def test_offers_of_an_unreachable_node_are_remembered() -> None:
     directory = Announcements("a")
     directory.set_entry("b", _value(START, CART))
     directory.set_live({"a": START.hex()}, lost={"b", "c"})

@@ -25,7 +25,7 @@ def take_back(node: Node) -> None:
     node.advance(0)
 
 
-def test_an_update_waits_for_the_rights_that_it_lacks_and_others_do_not() -> None:
+def test_only_updates_that_lack_reclaimed_rights_wait_for_them() -> None:
     node = restarted()
     lacking = node.update(KEY, "decrement", 3)
     node.reply(node.update(KEY, "increment", 2))
@@ -37,7 +37,7 @@ def test_an_update_waits_for_the_rights_that_it_lacks_and_others_do_not() -> Non
     assert 7 == node.value(KEY)["value"]
 
 
-def test_a_call_of_an_actor_with_such_a_state_waits_too() -> None:
+def test_call_to_an_actor_whose_counter_awaits_rights_waits() -> None:
     node = restarted()
     host = node.connect(definition(TICKETS, "BoundedCounter"))
     node.call(TICKETS, "echo")
@@ -47,7 +47,7 @@ def test_a_call_of_an_actor_with_such_a_state_waits_too() -> None:
     assert 1 == len(host.take())
 
 
-def test_who_can_not_wait_so_long_hears_that_the_rights_come_back() -> None:
+def test_caller_with_a_short_timeout_is_told_that_rights_are_being_reclaimed() -> None:
     node = restarted()
     node.connect(definition(TICKETS, "BoundedCounter"))
     both = node.update(KEY, "decrement", 3), node.call(TICKETS, "echo")
@@ -58,7 +58,7 @@ def test_who_can_not_wait_so_long_hears_that_the_rights_come_back() -> None:
         assert "about to take back" in failure.message
 
 
-def test_without_a_majority_in_time_an_update_is_refused_as_ever() -> None:
+def test_update_is_refused_if_no_majority_returns_the_rights_in_time() -> None:
     node = restarted()
     lacking = node.update(KEY, "decrement", 3)
     node.runtime.at(node.now_ns, node.wall_ms).await_rights(())

@@ -43,7 +43,7 @@ def test_unknown_actor_of_another_system_is_unknown() -> None:
     assert "Actor 'stock' not found on ActorSystem 'warehouse'; no actor of that system is known" == failure.message
 
 
-def test_unknown_action_is_told_in_the_words_of_spawn() -> None:
+def test_unknown_action_error_uses_the_wording_of_spawn() -> None:
     node = Node()
     node.connect()
     expected = (ErrorCode.UNKNOWN_ACTION, NOT_APPLIED, "Action [explode] not found for Actor [stock]")
@@ -59,7 +59,7 @@ def test_unknown_action_names_the_nearest_known_one() -> None:
     assert "Action [incremnt] not found for Actor [stock]; did you mean 'increment'?" == message
 
 
-def test_action_that_the_host_turns_out_not_to_have_is_unknown() -> None:
+def test_action_that_the_host_turns_out_to_lack_is_reported_as_unknown() -> None:
     node = Node()
     host = node.connect()
     call = node.call(ECHO, "echo")
@@ -90,7 +90,7 @@ def test_read_action_that_the_actor_declares_itself_goes_to_its_host() -> None:
     assert ErrorCode.UNKNOWN_ACTION == node.failure(node.call(STOCK, "getState")).code
 
 
-def test_lost_host_leaves_its_turns_unknown_and_the_waiting_ones_go_to_another_host() -> None:
+def test_lost_host_fails_its_turns_as_unknown_and_queued_calls_go_to_another_host() -> None:
     node = Node(window_max=1)
     first = node.connect()
     sent, waiting = node.call(STOCK, "increment"), node.call(STOCK, "increment")
@@ -104,7 +104,7 @@ def test_lost_host_leaves_its_turns_unknown_and_the_waiting_ones_go_to_another_h
     assert 1 == node.value(STOCK_KEY) == second.copies[STOCK]
 
 
-def test_lost_host_without_another_leaves_the_waiting_calls_without_host() -> None:
+def test_queued_calls_fail_with_no_host_when_the_only_host_is_lost() -> None:
     node = Node(window_max=1)
     host = node.connect()
     calls = [node.call(STOCK, action) for action in ("increment", "get", "increment")]
@@ -115,7 +115,7 @@ def test_lost_host_without_another_leaves_the_waiting_calls_without_host() -> No
     assert (ErrorCode.NO_HOST, NOT_APPLIED) == node.failure(calls[2])[1:3]
 
 
-def test_accepted_call_that_nobody_waits_for_outlives_the_only_host() -> None:
+def test_accepted_one_way_call_outlives_the_only_host() -> None:
     node = Node()
     host = node.connect()
     node.call(STOCK, "increment")
@@ -157,7 +157,7 @@ def test_deadline_in_the_mailbox_is_not_applied() -> None:
     assert 1 == node.value(STOCK_KEY)
 
 
-def test_deadline_after_dispatch_is_unknown_and_the_answer_still_counts() -> None:
+def test_deadline_after_dispatch_is_unknown_and_the_late_result_is_still_applied() -> None:
     node = Node()
     host = node.connect()
     late = node.call(STOCK, "increment", timeout_ms=50)
@@ -183,7 +183,7 @@ def test_deadline_while_the_commit_is_awaited_is_unknown() -> None:
     assert ErrorCode.TIMEOUT == node.failure(write).code
 
 
-def test_read_behind_a_turn_that_takes_too_long_is_not_applied() -> None:
+def test_read_queued_after_a_slow_turn_times_out_as_not_applied() -> None:
     node = Node()
     host = node.connect()
     node.call(STOCK, "increment")
@@ -220,7 +220,7 @@ def test_next_deadline_is_that_of_the_first_open_call_and_then_that_of_idleness(
     assert node.runtime.next_deadline_ns() is None
 
 
-def test_full_mailbox_refuses_and_the_ones_in_it_still_run() -> None:
+def test_full_mailbox_refuses_new_calls_and_still_runs_the_queued_calls() -> None:
     node = Node(mailbox_max=2, window_max=1)
     host = node.connect()
     calls = [node.call(STOCK, "increment") for _ in range(4)]
@@ -275,7 +275,7 @@ def test_cancelled_call_gets_no_reply() -> None:
     assert 1 == node.value(STOCK_KEY)
 
 
-def test_lost_caller_gets_nothing_and_others_do() -> None:
+def test_lost_caller_gets_no_replies_and_other_callers_do() -> None:
     node = Node()
     host = node.connect()
     lost, other = CallerId(5), CallerId(6)
@@ -288,7 +288,7 @@ def test_lost_caller_gets_nothing_and_others_do() -> None:
     assert b"1" == node.reply_to(other, call).payload
 
 
-def test_draining_refuses_new_calls_and_ends_when_the_old_ones_have_theirs() -> None:
+def test_draining_refuses_new_calls_and_ends_when_accepted_calls_have_replies() -> None:
     node = Node()
     host = node.connect()
     old = node.call(STOCK, "increment")
@@ -301,7 +301,7 @@ def test_draining_refuses_new_calls_and_ends_when_the_old_ones_have_theirs() -> 
     assert node.runtime.is_drained
 
 
-def test_extra_of_a_call_reaches_the_host_as_it_is() -> None:
+def test_extra_fields_of_a_call_reach_the_host_unchanged() -> None:
     node = Node()
     node.connect()
     extra = CallExtra({"trace": "1"}, ECHO)
@@ -312,7 +312,7 @@ def test_extra_of_a_call_reaches_the_host_as_it_is() -> None:
     assert [(columns.turns[0], extra)] == columns.extras
 
 
-def test_unknown_system_is_told_with_the_nearest_one() -> None:
+def test_unknown_system_error_names_the_nearest_known_system() -> None:
     node = Node()
     node.connect()
     message = node.failure(node.call(ActorAddress("shopp", "stock"), "get")).message
@@ -320,7 +320,7 @@ def test_unknown_system_is_told_with_the_nearest_one() -> None:
 
 
 @pytest.mark.parametrize("action", ["a\0b", "a\nb", "\x1b[2J", "\ud800", "x" * 10_000])
-def test_unknown_action_is_told_in_printable_words(action: str) -> None:
+def test_unknown_action_error_is_printable(action: str) -> None:
     node = Node()
     node.connect()
     failure = node.failure(node.call(STOCK, action))
@@ -329,7 +329,7 @@ def test_unknown_action_is_told_in_printable_words(action: str) -> None:
     assert failure.message.isprintable()
 
 
-def test_names_of_odd_shape_are_just_unknown() -> None:
+def test_malformed_names_are_reported_as_unknown() -> None:
     node = Node()
     node.connect()
     for name in ("", "../etc/passwd", "a\0b", "a\nb", "x" * 10_000, "\ud800"):
@@ -340,7 +340,7 @@ def test_names_of_odd_shape_are_just_unknown() -> None:
 
 
 @pytest.mark.parametrize("name", ["mailbox_max", "window_max", "host_turns_max", "calls_max", "timeout_max_ms"])
-def test_options_refuse_what_allows_nothing(name: str) -> None:
+def test_options_refuse_limits_below_one(name: str) -> None:
     changes: dict[str, Any] = {name: 0}
     with pytest.raises(ValueError, match=name):
         RuntimeOptions(**changes)
@@ -351,7 +351,7 @@ def test_options_refuse_a_default_deadline_above_the_longest() -> None:
         RuntimeOptions(timeout_default_ms=2_000, timeout_max_ms=1_000)
 
 
-def test_too_many_definitions_are_refused_and_those_without_a_host_give_way_first() -> None:
+def test_definitions_without_a_host_are_dropped_first_and_excess_definitions_are_refused() -> None:
     node = Node(definitions_max=3)
     node.runtime.register([definition(ActorAddress("shop", f"old-{number}")) for number in range(3)])
     node.connect(*SHOP)
@@ -362,7 +362,7 @@ def test_too_many_definitions_are_refused_and_those_without_a_host_give_way_firs
 
 @pytest.mark.parametrize("name", ["crdtmesh.write", "crdtmesh.read"])
 @pytest.mark.parametrize("level", ["most", "to(0)", "majority(2)"])
-def test_a_text_that_is_no_level_is_refused_before_the_turn(level: str, name: str) -> None:
+def test_invalid_level_is_refused_before_the_turn(level: str, name: str) -> None:
     node = Node()
     host = node.connect()
     failure = node.failure(node.call(STOCK, "increment", extra=CallExtra({name: level}, None)))
@@ -370,14 +370,14 @@ def test_a_text_that_is_no_level_is_refused_before_the_turn(level: str, name: st
     assert [] == host.take()
 
 
-def test_the_level_local_is_taken() -> None:
+def test_level_local_is_accepted() -> None:
     node = Node()
     host = node.connect()
     node.call(STOCK, "increment", extra=CallExtra({"crdtmesh.write": "local"}, None))
     assert 1 == len(host.take())
 
 
-def test_turn_that_its_host_never_ends_holds_its_actor_no_longer_than_so_long_after_its_deadline() -> None:
+def test_hung_turn_is_abandoned_a_fixed_time_after_its_deadline() -> None:
     node = Node(overdue_max_ms=1_000)
     host = node.connect()
     stuck = node.call(STOCK, "increment", timeout_ms=50)
@@ -402,7 +402,7 @@ def test_turn_that_its_host_never_ends_holds_its_actor_no_longer_than_so_long_af
     assert 1 == node.value(STOCK_KEY)
 
 
-def test_turn_within_its_time_is_not_given_up_for_those_behind_it() -> None:
+def test_turn_within_its_deadline_is_not_abandoned_because_of_later_calls() -> None:
     node = Node(overdue_max_ms=1_000)
     host = node.connect()
     long = node.call(STOCK, "increment", timeout_ms=60_000)
@@ -415,7 +415,7 @@ def test_turn_within_its_time_is_not_given_up_for_those_behind_it() -> None:
     assert 2 == node.value(STOCK_KEY)
 
 
-def test_init_that_never_ends_is_given_up_too() -> None:
+def test_hung_init_is_abandoned() -> None:
     node = Node(overdue_max_ms=1_000, timeout_default_ms=50)
     host = node.connect(definition(ECHO, actions=frozenset({"init", "echo"})))
     call = node.call(ECHO, "echo", timeout_ms=10_000)
@@ -425,7 +425,7 @@ def test_init_that_never_ends_is_given_up_too() -> None:
     assert (ErrorCode.HOST_LOST, UNKNOWN) == node.failure(call)[1:3]
 
 
-def test_call_that_nobody_waits_for_has_its_time_from_the_beginning_of_its_turn_on() -> None:
+def test_timeout_of_a_one_way_call_starts_with_its_turn() -> None:
     node = Node(timeout_one_way_ms=10_000)
     host = node.connect()
     slow = node.call(ECHO, "echo", timeout_ms=100_000)
@@ -468,7 +468,7 @@ def test_a_program_that_reads_messages_is_not_the_host_that_a_node_is_starting()
     assert node.reply(early)
 
 
-def test_a_host_that_its_node_can_not_start_is_no_unknown_actor() -> None:
+def test_host_that_fails_to_start_is_not_reported_as_an_unknown_actor() -> None:
     node = Node(awaits_host=True)
     call = node.call(ECHO, "echo")
     node.advance(PLACE_WAIT_NS // 1_000_000)

@@ -30,7 +30,7 @@ from tests.unit.crdtmesh.runtime.mesh import ECHO, SHOP, STOCK, Node, definition
         ({"actions": frozenset(map(str, range(1_025)))}, "at most 1024 actions expected, got 1025"),
     ],
 )
-def test_refused_registration_says_what_to_change_and_leaves_nothing(changes: dict[str, Any], message: str) -> None:
+def test_refused_registration_says_what_to_change_and_registers_nothing(changes: dict[str, Any], message: str) -> None:
     node = Node()
     good, bad = definition(ECHO), definition(STOCK, **changes)
     with pytest.raises(RegistrationRefused, match=message) as caught:
@@ -55,5 +55,5 @@ def test_kind_of_state_follows_from_its_type() -> None:
 
 
 @pytest.mark.parametrize("address", [STOCK, ActorAddress("shop", "eve", "customer"), ActorAddress("shop", "a/b", "c")])
-def test_key_of_a_state_tells_its_actor(address: ActorAddress) -> None:
+def test_state_key_identifies_its_actor(address: ActorAddress) -> None:
     assert address == address_of(address.system, state_key(address))

@@ -34,7 +34,7 @@ def stop(node: Node, actor: ActorAddress = STOCK) -> int:
     return call
 
 
-def test_stopped_actor_is_put_out_of_memory_and_its_next_call_finds_the_state_as_it_was() -> None:
+def test_stopped_actor_is_passivated_and_its_next_call_finds_the_state_unchanged() -> None:
     node = Node()
     host = node.connect()
     node.call(STOCK, "increment")
@@ -48,13 +48,13 @@ def test_stopped_actor_is_put_out_of_memory_and_its_next_call_finds_the_state_as
     assert b"1" == node.reply(call).payload
 
 
-def test_actor_that_is_not_in_memory_was_not_stopped() -> None:
+def test_stop_of_an_inactive_actor_reports_no_change() -> None:
     node = Node()
     node.connect()
     assert STATE_UNCHANGED == node.reply(stop(node)).type_url
 
 
-def test_stop_waits_for_the_turns_before_it_and_what_comes_behind_runs_in_a_new_activation() -> None:
+def test_stop_waits_for_earlier_turns_and_later_calls_run_in_a_new_activation() -> None:
     node = Node()
     host = node.connect()
     first = node.call(STOCK, "increment")
@@ -70,7 +70,7 @@ def test_stop_waits_for_the_turns_before_it_and_what_comes_behind_runs_in_a_new_
     assert [STOCK] == host.released
 
 
-def test_stop_of_an_actor_that_nobody_knows_says_so() -> None:
+def test_stop_of_an_unknown_actor_is_refused() -> None:
     node = Node()
     node.connect()
     failure = node.failure(stop(node, ActorAddress(SYSTEM, "stoc")))
@@ -91,7 +91,7 @@ def test_stop_reaches_the_actor_on_every_node_that_has_it() -> None:
     assert [0, 0] == [a.runtime.active, b.runtime.active]
 
 
-def test_stop_that_a_node_can_not_be_told_has_an_unknown_outcome() -> None:
+def test_stop_has_an_unknown_outcome_if_a_node_is_unreachable() -> None:
     a, b = Node("a"), Node("b")
     b.connect()
     a.connect()
@@ -102,7 +102,7 @@ def test_stop_that_a_node_can_not_be_told_has_an_unknown_outcome() -> None:
     assert "b is unreachable" in failure.message
 
 
-def test_timers_of_a_stopped_actor_rest_until_it_is_called_again() -> None:
+def test_timers_of_a_stopped_actor_pause_until_it_is_called_again() -> None:
     node = Node()
     host = node.connect(definition(ECHO, timers=(("echo", 100),)))
     node.call(ECHO, "echo")
@@ -139,7 +139,7 @@ def publish(node: Node, host: Host, payload: bytes) -> None:
     host.answer([(turn.number, TYPE_URL, b"", did) for turn in host.take()], [])
 
 
-def test_listener_gets_what_is_published_on_its_own_node_and_nothing_of_other_topics() -> None:
+def test_subscriber_gets_local_messages_of_its_own_topic_only() -> None:
     node = Node()
     host = node.connect(definition(ECHO))
     node.runtime.subscribe(CallerId(7), NEWS)
@@ -151,7 +151,7 @@ def test_listener_gets_what_is_published_on_its_own_node_and_nothing_of_other_to
     assert 1 == len(node.messages)
 
 
-def test_listener_on_another_node_is_reached_by_one_message_for_all_of_them() -> None:
+def test_subscribers_on_another_node_share_one_forwarded_message() -> None:
     a, b = Node("a"), Node("b")
     host = a.connect(definition(ECHO))
     b.runtime.subscribe(CallerId(7), NEWS)
@@ -168,7 +168,7 @@ def test_listener_on_another_node_is_reached_by_one_message_for_all_of_them() ->
     assert [] == a.calls_to_peers
 
 
-def test_first_and_last_listener_of_a_topic_are_announced() -> None:
+def test_first_and_last_subscriber_of_a_topic_change_the_announcement() -> None:
     node = Node()
     runtime = node.runtime
     changes = []
@@ -182,14 +182,14 @@ def test_first_and_last_listener_of_a_topic_are_announced() -> None:
 
 
 @pytest.mark.parametrize("topic", ["", "new\nline", "x" * 10_000])
-def test_name_that_can_not_be_a_topic_is_refused(topic: str) -> None:
+def test_invalid_topic_name_is_refused(topic: str) -> None:
     runtime = Node().runtime
     with pytest.raises(RegistrationRefused, match="topic"):
         runtime.subscribe(CallerId(7), Topic(SYSTEM, topic))
     assert [] == list(runtime.topics())
 
 
-def test_one_listener_too_many_is_refused() -> None:
+def test_subscriber_above_the_limit_is_refused() -> None:
     runtime = Node().runtime
     for number in range(SUBSCRIBERS_MAX):
         runtime.subscribe(CallerId(number), NEWS)

@@ -59,7 +59,7 @@ def pair(actor: ActorDefinition = DEFINITION) -> tuple[Node, Node, Host, Host]:
     return owner, other, hosts[owner.name], hosts[other.name]
 
 
-def test_state_is_what_the_last_turn_left_and_survives_its_activation() -> None:
+def test_state_of_the_last_turn_survives_its_activation() -> None:
     node = alone()
     host = node.connect(DEFINITION)
     node.call(TILL, "echo")
@@ -102,7 +102,7 @@ def test_reply_waits_for_the_disk() -> None:
     assert b"done" == node.reply(call).payload
 
 
-def test_answer_of_operations_is_refused_and_leaves_the_state() -> None:
+def test_result_with_crdt_operations_is_refused_and_leaves_the_state_unchanged() -> None:
     node = alone()
     host = node.connect(DEFINITION)
     call = node.call(TILL, "echo")
@@ -147,7 +147,7 @@ def test_another_node_takes_over_when_the_owner_is_gone() -> None:
     assert [state(1)] == [update.opaque for update in second.updates]
 
 
-def test_taking_over_needs_a_majority() -> None:
+def test_takeover_needs_a_majority() -> None:
     owner, other, _host, second = pair()
     unlink(owner, other)
     other.runtime.remote_offers_changed({})
@@ -159,7 +159,7 @@ def test_taking_over_needs_a_majority() -> None:
     assert [] == second.take()
 
 
-def test_reply_waits_for_a_majority_and_so_does_one_that_only_saw_the_write() -> None:
+def test_replies_of_the_writer_and_of_later_readers_wait_for_a_majority() -> None:
     owner, other, host, _ = pair()
     calls = [owner.call(TILL, "echo"), owner.call(TILL, "get")]
     answer(host, TurnEffects(state=state(1)))
@@ -168,7 +168,7 @@ def test_reply_waits_for_a_majority_and_so_does_one_that_only_saw_the_write() ->
     assert [b"done", b"\x01"] == [owner.reply(call).payload for call in calls]
 
 
-def test_write_that_no_majority_confirmed_is_unknown_and_stays() -> None:
+def test_unconfirmed_write_has_an_unknown_outcome_and_stays_stored() -> None:
     owner, other, host, _ = pair()
     unlink(owner, other)
     call = owner.call(TILL, "echo", timeout_ms=1_000)
@@ -178,7 +178,7 @@ def test_write_that_no_majority_confirmed_is_unknown_and_stays() -> None:
     assert b"\x01" == owner.value(TILL_KEY)[1]
 
 
-def test_call_waits_while_the_owner_is_out_of_reach_and_is_told_in_the_end() -> None:
+def test_call_waits_while_the_owner_is_unreachable_and_finally_fails() -> None:
     owner, other, host, second = pair()
     unlink(owner, other)
     hurried, gives_up = other.call(TILL, "echo", timeout_ms=5_000), other.call(TILL, "echo", timeout_ms=60_000)
@@ -199,7 +199,7 @@ def test_call_waits_while_the_owner_is_out_of_reach_and_is_told_in_the_end() -> 
     assert other.reply(again)
 
 
-def test_call_outlasts_the_time_after_which_a_dead_owner_is_given_up() -> None:
+def test_call_waits_until_a_dead_owner_is_declared_dead() -> None:
     owner, other, _, second = pair(replace(DEFINITION, write_level=LOCAL))
     unlink(owner, other)
     call = other.call(TILL, "echo", timeout_ms=30_000)
@@ -231,7 +231,7 @@ def test_activation_moves_when_a_better_owner_appears() -> None:
     assert other.reply(call)
 
 
-def test_value_that_lost_is_put_aside_and_counted_by_the_next_write() -> None:
+def test_losing_sibling_is_saved_and_counted_by_the_next_write() -> None:
     owner, other, host, second = pair(CARELESS)
     unlink(owner, other)
     other.runtime.remote_offers_changed({})
@@ -281,7 +281,7 @@ def conflict(*actions: str) -> tuple[Node, Host]:
     return a, a.connect(actor)
 
 
-def test_actor_that_resolves_is_shown_what_lost_before_its_next_turn() -> None:
+def test_resolve_gets_the_losing_siblings_before_the_next_turn() -> None:
     node, host = conflict("resolve")
     call = node.call(TILL, "echo")
     first, second = host.take()
@@ -295,7 +295,7 @@ def test_actor_that_resolves_is_shown_what_lost_before_its_next_turn() -> None:
     assert ["echo"] == [turn.action for turn in host.take()]
 
 
-def test_actor_that_fails_to_resolve_goes_on_with_the_later_value() -> None:
+def test_actor_whose_resolve_fails_continues_with_the_later_value() -> None:
     node, host = conflict("resolve")
     call = node.call(TILL, "echo")
     first, second = host.take()
@@ -342,7 +342,7 @@ def test_eager_actor_is_set_up_at_its_registration_by_its_owner_alone() -> None:
     assert 2 <= len(second.take()) <= 18
 
 
-def test_answer_that_can_not_be_read_is_refused_in_its_own_words() -> None:
+def test_undecodable_result_is_refused_with_its_own_error_message() -> None:
     node = alone()
     host = node.connect(DEFINITION, definition(ECHO))
     for actor in (TILL, ECHO):
@@ -358,7 +358,7 @@ def write_unseen(node: Node, number: int) -> None:
     node.pushes.clear()
 
 
-def test_activation_that_stood_still_goes_on_from_what_others_did_meanwhile() -> None:
+def test_paused_activation_continues_from_the_writes_of_other_nodes() -> None:
     owner, other, host, _ = pair()
     write_unseen(other, 2)
     owner.advance(3_000)
@@ -371,7 +371,7 @@ def test_activation_that_stood_still_goes_on_from_what_others_did_meanwhile() ->
     assert owner.reply(call)
 
 
-def test_turn_that_ran_while_another_node_went_on_with_the_actor_leaves_nothing() -> None:
+def test_turn_that_ran_while_another_node_took_over_the_actor_has_no_effect() -> None:
     owner, other, host, _ = pair()
     calls = [owner.call(TILL, "echo"), owner.call(TILL, "echo")]
     turns = host.take()
@@ -388,7 +388,7 @@ def test_turn_that_ran_while_another_node_went_on_with_the_actor_leaves_nothing(
     assert state(2) == (host.take(), host.updates[-1].opaque)[1]
 
 
-def test_call_for_later_that_ran_while_another_node_went_on_with_the_actor_is_made_again() -> None:
+def test_delayed_call_that_ran_while_another_node_took_over_the_actor_is_retried() -> None:
     owner, other, host, _ = pair()
     owner.call(TILL, "echo", extra=CallExtra({}, None, scheduled_ms=owner.wall_ms + 100))
     owner.advance(100)
@@ -404,7 +404,7 @@ def test_call_for_later_that_ran_while_another_node_went_on_with_the_actor_is_ma
     assert ["echo"] == [turn.action for turn in host.take()]
 
 
-def test_long_turn_counts_when_a_majority_knows_of_nothing_newer() -> None:
+def test_long_turn_takes_effect_if_a_majority_knows_no_newer_state() -> None:
     owner, other, host, _ = pair()
     call = owner.call(TILL, "echo")
     owner.advance(30_000)
@@ -414,7 +414,7 @@ def test_long_turn_counts_when_a_majority_knows_of_nothing_newer() -> None:
     assert b"\x03" == other.value(TILL_KEY)[1]
 
 
-def test_busy_actor_asks_nobody_before_its_turns() -> None:
+def test_busy_actor_needs_no_confirmation_before_its_turns() -> None:
     owner, other, host, _ = pair()
     for number in range(5):
         owner.advance(1_500)
@@ -423,7 +423,7 @@ def test_busy_actor_asks_nobody_before_its_turns() -> None:
         deliver(owner, other)
 
 
-def test_calls_at_a_node_that_is_cut_off_are_not_applied() -> None:
+def test_calls_at_a_partitioned_node_are_not_applied() -> None:
     owner, other, host, _ = pair()
     call = owner.call(TILL, "echo")
     unlink(owner, other)

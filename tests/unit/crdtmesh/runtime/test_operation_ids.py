@@ -38,7 +38,7 @@ def once(node: Node, actor: ActorAddress = STOCK, action: str = "increment", *, 
     return node.call(actor, action, extra=CallExtra({OPERATION_METADATA: name}, None))
 
 
-def test_what_was_done_under_an_id_is_not_done_again() -> None:
+def test_operation_with_a_known_id_is_not_applied_again() -> None:
     node = Node()
     host = node.connect()
     first = once(node)
@@ -50,7 +50,7 @@ def test_what_was_done_under_an_id_is_not_done_again() -> None:
     assert 1 == node.value(STOCK_KEY)
 
 
-def test_two_calls_under_one_id_that_are_in_flight_together_are_one() -> None:
+def test_concurrent_calls_with_the_same_id_are_applied_once() -> None:
     node = Node()
     host = node.connect()
     node.call(STOCK, "increment")
@@ -72,7 +72,7 @@ def test_calls_under_several_ids_are_in_flight_together() -> None:
     assert 3 == node.value(STOCK_KEY)
 
 
-def test_a_call_behind_a_refused_one_is_done_under_its_id_later() -> None:
+def test_call_undone_by_an_earlier_refusal_is_applied_later_under_its_id() -> None:
     node = Node()
     host = node.connect()
     refused, behind = once(node, name="a"), once(node, name="b")
@@ -86,7 +86,7 @@ def test_a_call_behind_a_refused_one_is_done_under_its_id_later() -> None:
     assert 1 == node.value(STOCK_KEY)
 
 
-def test_other_ids_and_other_actors_are_other_operations() -> None:
+def test_ids_are_deduplicated_separately_for_each_id_and_actor() -> None:
     node = Node()
     host = node.connect(definition(STOCK, "PNCounter"), definition(TILL, "PNCounter"))
     for call in ((STOCK, "a"), (STOCK, "b"), (TILL, "a")):
@@ -96,7 +96,7 @@ def test_other_ids_and_other_actors_are_other_operations() -> None:
     assert 1 == node.value(STOCK_KEY._replace(key="till"))
 
 
-def test_a_call_that_failed_may_be_made_again_under_its_id() -> None:
+def test_failed_call_can_be_retried_under_its_id() -> None:
     node = Node()
     host = node.connect()
     failed = once(node, action="fail")
@@ -107,7 +107,7 @@ def test_a_call_that_failed_may_be_made_again_under_its_id() -> None:
     assert 1 == node.value(STOCK_KEY)
 
 
-def test_a_call_without_effect_is_done_too() -> None:
+def test_call_without_an_effect_is_deduplicated_too() -> None:
     node = Node()
     host = node.connect(*ACTORS)
     once(node, STOCK, "echo")
@@ -116,7 +116,7 @@ def test_a_call_without_effect_is_done_too() -> None:
     assert [] == host.take()
 
 
-def test_a_call_of_an_opaque_state_is_done_once() -> None:
+def test_call_to_an_opaque_state_is_applied_once() -> None:
     node = Node()
     host = node.connect(definition(TILL, is_stateful=True, write_level=LOCAL))
     for name, did in (("a", TurnEffects(state=OpaqueState("t", b"1"))), ("b", TurnEffects()), ("c", ())):
@@ -127,7 +127,7 @@ def test_a_call_of_an_opaque_state_is_done_once() -> None:
 
 
 @pytest.mark.parametrize("is_opaque", [False, True])
-def test_a_repeat_is_answered_as_the_first_one_was(*, is_opaque: bool) -> None:
+def test_retry_gets_the_reply_of_the_first_attempt(*, is_opaque: bool) -> None:
     node = Node()
     node.runtime.keep_calls(are_kept=True, is_work_kept=True)
     host = node.connect(definition(TILL, None if is_opaque else "PNCounter", is_stateful=True))
@@ -142,7 +142,7 @@ def test_a_repeat_is_answered_as_the_first_one_was(*, is_opaque: bool) -> None:
     assert (STATE_REPEATED, b"") == (long.type_url, long.payload)
 
 
-def test_an_id_is_kept_for_its_time() -> None:
+def test_id_is_remembered_until_it_expires() -> None:
     node = Node()
     host = node.connect()
     once(node)
@@ -154,7 +154,7 @@ def test_an_id_is_kept_for_its_time() -> None:
 
 
 @pytest.mark.parametrize("is_opaque", [False, True])
-def test_an_id_is_kept_though_the_clock_was_behind_when_it_came(*, is_opaque: bool) -> None:
+def test_id_is_remembered_if_the_clock_was_behind_when_it_arrived(*, is_opaque: bool) -> None:
     node = Node()
     host = node.connect(definition(TILL, None if is_opaque else "PNCounter", is_stateful=True))
     node.enlist("a")
@@ -200,7 +200,7 @@ def _metadata(node: Node) -> list[dict[str, str]]:
 
 
 @pytest.mark.parametrize("name", ["", "x" * 129])
-def test_what_is_no_id_is_refused(name: str) -> None:
+def test_invalid_id_is_refused(name: str) -> None:
     node = Node()
     node.connect()
     failure = node.failure(once(node, name=name))
@@ -208,7 +208,7 @@ def test_what_is_no_id_is_refused(name: str) -> None:
     assert "an operation id of 1 to 128 characters expected" in failure.message
 
 
-def test_an_actor_without_state_keeps_no_ids_and_says_so() -> None:
+def test_stateless_actor_refuses_operation_ids() -> None:
     node = Node()
     host = node.connect()
     failure = node.failure(once(node, ECHO, "echo"))

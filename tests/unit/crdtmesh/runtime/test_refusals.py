@@ -23,11 +23,11 @@ def failure(words: str) -> CallFailure:
     return CallFailure(7, ErrorCode.HANDLER_ERROR, Outcome.NOT_APPLIED, words)
 
 
-def test_words_and_refusal_come_apart_as_they_were() -> None:
+def test_message_and_refusal_survive_a_round_trip() -> None:
     assert ("only 3 left", SOLD_OUT) == told(failure(with_refusal("only 3 left", SOLD_OUT)))[3:]
 
 
-def test_long_words_are_cut_and_the_refusal_stays_whole() -> None:
+def test_long_message_is_truncated_and_the_refusal_stays_whole() -> None:
     text = with_refusal("x" * 5_000, SOLD_OUT)
     assert HANDLER_MESSAGE_CHARS_MAX == len(text)
     assert SOLD_OUT == told(failure(text)).refusal
@@ -40,9 +40,9 @@ def test_a_refusal_that_is_too_long_is_left_out() -> None:
 @pytest.mark.parametrize(
     "words", ["no", "no\x1f", "a\x1fb", 'a\x1f{"reason": 1, "values": {}}', "a\x1f[]", "a\x1f[" * 9]
 )
-def test_text_of_a_handler_stays_text(words: str) -> None:
+def test_handler_message_is_not_mistaken_for_a_refusal(words: str) -> None:
     assert failure(words) == told(failure(words))
 
 
-def test_a_limit_of_the_state_has_the_code_of_an_operation_that_does_not_fit() -> None:
+def test_insufficient_rights_are_reported_as_an_invalid_operation() -> None:
     assert ErrorCode.INVALID_OPERATION is told(failure(with_refusal("no", INSUFFICIENT_RIGHTS))).code

@@ -31,7 +31,7 @@ def rows_of(node: Node, call: int) -> list[ListedCall]:
     return [ListedCall(*row) for row in found[1]]
 
 
-def test_the_list_has_what_waits_what_runs_and_what_was_given_up() -> None:
+def test_list_shows_waiting_calls_running_calls_and_dead_letters() -> None:
     node = agreeing()
     host = node.connect(reporting("0 6 * * *"), definition(ECHO))
     for action, delay_ms in (("fail", 10), ("echo", 20), ("echo", 5_000)):
@@ -51,7 +51,7 @@ def test_the_list_has_what_waits_what_runs_and_what_was_given_up() -> None:
     assert 2 == len(listed(node, 2))
 
 
-def test_a_call_that_comes_again_is_listed_with_its_next_time() -> None:
+def test_call_awaiting_a_retry_is_listed_with_its_next_time() -> None:
     node = Node()
     host = node.connect()
     node.call(ECHO, "echo", extra=CallExtra({}, None, scheduled_ms=node.wall_ms + 1))
@@ -63,7 +63,7 @@ def test_a_call_that_comes_again_is_listed_with_its_next_time() -> None:
     assert node.wall_ms < row.at_ms
 
 
-def test_long_arguments_do_not_keep_a_list_from_being_told() -> None:
+def test_large_arguments_do_not_make_the_list_fail() -> None:
     node = Node()
     node.connect()
     for size in (5, *[200_000] * 20):
@@ -72,7 +72,7 @@ def test_long_arguments_do_not_keep_a_list_from_being_told() -> None:
 
 
 @pytest.mark.parametrize("is_moving", [False, True])
-def test_another_node_is_asked_for_what_it_alone_knows(is_moving: bool) -> None:
+def test_list_includes_what_only_another_node_knows(is_moving: bool) -> None:
     a, b = Node("a"), Node("b")
     for node in (a, b) if is_moving else (b,):
         host = node.connect(definition(ECHO, timers=(("echo", 500),)))
@@ -89,7 +89,7 @@ def test_another_node_is_asked_for_what_it_alone_knows(is_moving: bool) -> None:
 @pytest.mark.parametrize(
     "payload", [b"", b"\xff", values.encode([[1], {}]), values.encode([[], [1]]), values.encode(1)]
 )
-def test_what_a_newer_node_tells_is_left_out(payload: bytes) -> None:
+def test_unreadable_report_of_a_newer_node_is_ignored(payload: bytes) -> None:
     assert ([], {}) == read_report(payload)
 
 
@@ -111,7 +111,7 @@ def test_a_call_is_retried_and_dropped_by_its_id() -> None:
         assert STATE_UNCHANGED == node.reply(asked(node, command, gone.id)).type_url
 
 
-def test_one_that_waits_is_dropped_before_its_time() -> None:
+def test_waiting_call_can_be_dropped_before_it_is_due() -> None:
     node = Node()
     host = node.connect()
     node.call(ECHO, "echo", extra=CallExtra({}, None, scheduled_ms=node.wall_ms + 1_000))
@@ -120,7 +120,7 @@ def test_one_that_waits_is_dropped_before_its_time() -> None:
     assert [] == host.take()
 
 
-def test_a_schedule_from_outside_stays_until_it_is_dropped() -> None:
+def test_schedule_created_by_a_client_stays_until_it_is_dropped() -> None:
     node = agreeing()
     host = node.connect(reporting(""))
     cron = CronSchedule(REPORT, "echo", parse_cron("* * * * *"), by="operator/anna")
@@ -135,7 +135,7 @@ def test_a_schedule_from_outside_stays_until_it_is_dropped() -> None:
     assert [] == host.take()
 
 
-def test_one_that_its_actor_declares_is_not_dropped() -> None:
+def test_declared_schedule_cannot_be_dropped() -> None:
     node = agreeing()
     host = node.connect(reporting())
     after(node, 1)
@@ -145,7 +145,7 @@ def test_one_that_its_actor_declares_is_not_dropped() -> None:
     assert 1 == ticks(host)
 
 
-def test_schedules_are_refused_for_actors_that_nobody_knows_and_while_an_older_node_is_there() -> None:
+def test_schedules_are_refused_for_unknown_actors_and_while_an_older_node_is_present() -> None:
     node = agreeing()
     cron = CronSchedule(REPORT, "echo", parse_cron("* * * * *"), by="local")
     assert ErrorCode.UNKNOWN_ACTOR == node.failure(asked(node, "schedule", cron)).code

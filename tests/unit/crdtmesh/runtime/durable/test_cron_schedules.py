@@ -59,7 +59,7 @@ def after(node: Node, ms: int) -> None:
     node.advance(1)
 
 
-def test_a_schedule_makes_its_call_at_each_tick() -> None:
+def test_schedule_makes_its_call_at_each_occurrence() -> None:
     node = agreeing()
     host = node.connect(reporting())
     after(node, 1)
@@ -78,7 +78,7 @@ def test_a_store_with_a_schedule_is_refused_by_versions_that_would_not_run_it() 
     assert 5 == node.format
 
 
-def test_of_missed_ticks_the_latest_runs() -> None:
+def test_only_the_latest_missed_occurrence_runs() -> None:
     node = agreeing()
     host = node.connect(reporting())
     after(node, 1)
@@ -91,7 +91,7 @@ def test_of_missed_ticks_the_latest_runs() -> None:
     assert 0 == ticks(host)
 
 
-def test_a_tick_is_left_out_while_the_one_before_it_is_under_way() -> None:
+def test_occurrence_is_skipped_while_the_previous_call_is_in_flight() -> None:
     node = agreeing()
     host = node.connect(reporting())
     after(node, 1)
@@ -106,7 +106,7 @@ def test_a_tick_is_left_out_while_the_one_before_it_is_under_way() -> None:
     assert 1 == ticks(host)
 
 
-def test_without_a_majority_no_tick_runs_and_that_is_told() -> None:
+def test_missing_majority_blocks_occurrences_and_is_reported() -> None:
     node = agreeing()
     host = node.connect(reporting())
     after(node, 1)
@@ -120,7 +120,7 @@ def test_without_a_majority_no_tick_runs_and_that_is_told() -> None:
     assert "2" in told
 
 
-def test_a_schedule_that_its_actor_declares_no_more_ends() -> None:
+def test_schedule_ends_when_its_actor_no_longer_declares_it() -> None:
     node = agreeing()
     node.connect(reporting())
     after(node, 1)
@@ -136,7 +136,7 @@ def test_a_schedule_that_its_actor_declares_no_more_ends() -> None:
     assert 0 == ticks(host)
 
 
-def test_a_declared_schedule_of_an_actor_that_nobody_offers_ends_after_a_day() -> None:
+def test_declared_schedule_ends_after_a_day_without_a_host() -> None:
     node = agreeing()
     host = node.connect(reporting())
     after(node, 1)

@@ -26,7 +26,7 @@ def waiting(node: Node) -> list[EntryKey]:
     return [key for key in node.replica.kept_calls() if node.replica.read(key) is not None]
 
 
-def test_a_call_that_fails_is_noted_with_its_reason() -> None:
+def test_failed_call_becomes_a_dead_letter_with_its_reason() -> None:
     node = Node()
     failing(node, node.connect())
     (found,) = node.runtime.dead_letters
@@ -35,7 +35,7 @@ def test_a_call_that_fails_is_noted_with_its_reason() -> None:
     assert [] == [view.key for view in node.replica.entries(SYSTEM)], "readers see the state alone"
 
 
-def test_a_call_of_a_client_is_noted_as_one_of_a_turn() -> None:
+def test_failed_call_of_a_client_becomes_a_dead_letter_too() -> None:
     node = Node()
     host = node.connect()
     node.call(ECHO, "fail", b"later", extra=CallExtra({}, None, scheduled_ms=node.wall_ms + 100))
@@ -45,7 +45,7 @@ def test_a_call_of_a_client_is_noted_as_one_of_a_turn() -> None:
     assert b"later" == found.call.payload
 
 
-def test_one_that_is_retried_is_made_again() -> None:
+def test_retried_dead_letter_runs_again() -> None:
     node = Node()
     host = node.connect()
     failing(node, host)
@@ -59,7 +59,7 @@ def test_one_that_is_retried_is_made_again() -> None:
     assert [] == waiting(node)
 
 
-def test_a_node_that_starts_again_has_them_and_forgets_them_after_a_week() -> None:
+def test_dead_letters_survive_a_restart_and_expire_after_a_week() -> None:
     node = Node()
     failing(node, node.connect())
     assert 1 == len(list(dead_letters.DeadLetters(node.replica)))
@@ -68,7 +68,7 @@ def test_a_node_that_starts_again_has_them_and_forgets_them_after_a_week() -> No
     assert [] == list(dead_letters.DeadLetters(node.replica))
 
 
-def test_the_oldest_gives_way(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_oldest_dead_letter_is_dropped_at_the_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(dead_letters, "COUNT_MAX", 2)
     node = Node()
     host = node.connect()
@@ -77,7 +77,7 @@ def test_the_oldest_gives_way(monkeypatch: pytest.MonkeyPatch) -> None:
     assert [b"three", b"two"] == [found.call.payload for found in node.runtime.dead_letters]
 
 
-def test_what_a_kind_has_to_know_is_kept_with_the_call() -> None:
+def test_dead_letter_keeps_the_details_of_its_call() -> None:
     node = Node()
     about = CallDetails(CallKind.JOB, "operator anna", {"ttl_ms": 5})
     calls = ScheduledCalls(node.replica, "run")

@@ -81,7 +81,7 @@ def test_a_message_waits_for_an_actor_that_is_away(source: ActorAddress) -> None
     assert [] == [key for key in node.replica.message_blocks() if node.replica.read(key) is not None]
 
 
-def test_a_rejected_message_comes_again_after_growing_pauses_and_is_given_up_then() -> None:
+def test_rejected_message_is_redelivered_with_backoff_and_then_dead_lettered() -> None:
     node = keeping()
     shop, bills = node.connect(*SHOP), node.connect(listening())
     publish(node, shop, b"one")
@@ -100,7 +100,7 @@ def test_a_rejected_message_comes_again_after_growing_pauses_and_is_given_up_the
     assert [b"one"] == [turn.payload for turn in bills.take()]
 
 
-def test_a_message_that_ends_its_host_each_time_costs_those_beside_it_no_try() -> None:
+def test_message_that_crashes_its_host_costs_other_messages_no_attempt() -> None:
     node = keeping()
     shop, bills = node.connect(*SHOP), node.connect(listening())
     node.lose(bills)
@@ -133,7 +133,7 @@ def test_a_node_whose_disk_has_failed_leaves_messages_to_others() -> None:
     assert [] == bills.take()
 
 
-def test_each_listening_actor_has_a_message_of_its_own() -> None:
+def test_each_subscriber_has_its_own_copy_of_a_message() -> None:
     node = keeping()
     shop, _, lists = node.connect(*SHOP), node.connect(listening()), node.connect(listening(LIST))
     publish(node, shop, b"one")
@@ -146,7 +146,7 @@ def test_each_listening_actor_has_a_message_of_its_own() -> None:
 
 
 @pytest.mark.parametrize(("size", "steps"), [(1, 2), (200_000, 14)])
-def test_messages_that_are_taken_shortly_after_each_other_are_cleared_together(size: int, steps: int) -> None:
+def test_messages_acknowledged_close_together_are_removed_together(size: int, steps: int) -> None:
     node = keeping()
     shop, bills = node.connect(*SHOP), node.connect(listening())
     node.lose(bills)
@@ -163,7 +163,7 @@ def test_messages_that_are_taken_shortly_after_each_other_are_cleared_together(s
     assert len(waiting) <= steps
 
 
-def test_a_backlog_is_made_in_the_order_in_which_it_was_published() -> None:
+def test_backlog_is_delivered_in_publishing_order() -> None:
     node = keeping()
     shop, bills = node.connect(*SHOP), node.connect(listening(in_order=frozenset({"echo"})))
     node.lose(bills)
@@ -201,7 +201,7 @@ def overtaken() -> tuple[Node, Node, Host]:
     return publisher, listener, bills
 
 
-def test_a_message_in_order_waits_for_an_earlier_one_however_long_its_repair_takes() -> None:
+def test_ordered_message_waits_for_an_earlier_message_however_long_its_repair_takes() -> None:
     publisher, listener, bills = overtaken()
     for _ in range(30):
         listener.advance(1_000)
@@ -220,7 +220,7 @@ def test_a_message_in_order_waits_for_an_earlier_one_however_long_its_repair_tak
     assert [b"first"] == [turn.payload for turn in bills.take()]
 
 
-def test_a_message_in_order_goes_on_without_an_earlier_one_that_nobody_within_reach_has() -> None:
+def test_ordered_message_skips_an_earlier_message_that_no_reachable_node_has() -> None:
     publisher, listener, bills = overtaken()
     unlink(publisher, listener)
     listener.advance(2_000)
@@ -230,7 +230,7 @@ def test_a_message_in_order_goes_on_without_an_earlier_one_that_nobody_within_re
     assert [b"second"] == [turn.payload for turn in bills.take()]
 
 
-def test_an_actor_that_does_not_listen_any_more_gets_none() -> None:
+def test_unsubscribed_actor_gets_no_messages() -> None:
     node = keeping()
     shop, bills = node.connect(*SHOP), node.connect(listening())
     node.lose(bills)
@@ -249,7 +249,7 @@ def test_while_an_older_node_is_there_a_turn_that_publishes_is_refused() -> None
     assert 0 == (node.value(STOCK_KEY) or 0)
 
 
-def test_a_publisher_is_told_what_each_listener_answered_or_why_it_was_given_up() -> None:
+def test_reply_action_gets_the_result_or_final_failure_of_each_subscriber() -> None:
     node = keeping()
     shop = node.connect(*SHOP)
     bills, lists = node.connect(listening()), node.connect(listening(LIST, actions=frozenset({"echo"})))
@@ -287,7 +287,7 @@ def test_full_backlog_refuses_the_message_for_all_subscribers(monkeypatch, sourc
     assert (3 if source == STOCK else None) == node.value(STOCK_KEY)
 
 
-def test_an_actor_that_is_deleted_listens_no_more() -> None:
+def test_deleted_actor_is_unsubscribed() -> None:
     node = keeping()
     shop, bills = node.connect(*SHOP), node.connect(listening())
     node.lose(bills)
@@ -298,7 +298,7 @@ def test_an_actor_that_is_deleted_listens_no_more() -> None:
     assert [] == node.runtime.backlogs()
 
 
-def test_operators_see_what_waits_and_drop_it() -> None:
+def test_operators_can_list_and_drop_waiting_messages() -> None:
     node = keeping()
     shop, bills = node.connect(*SHOP), node.connect(listening())
     node.lose(bills)
@@ -312,7 +312,7 @@ def test_operators_see_what_waits_and_drop_it() -> None:
     assert [] == node.runtime.backlogs()
 
 
-def test_a_message_may_have_more_listeners_than_an_event_has_room_for() -> None:
+def test_message_may_have_more_subscribers_than_fit_into_one_event() -> None:
     node = keeping()
     shop = node.connect(*SHOP)
     node.connect(*(listening(ActorAddress(SYSTEM, f"bills-{number}")) for number in range(KEYS_PER_EVENT_MAX)))

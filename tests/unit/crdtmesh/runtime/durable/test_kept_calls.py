@@ -34,7 +34,7 @@ def asks(node: Node, target: ActorAddress, **changes: Any) -> Any:
     return workflow(effects=(effect(target, b"asked", scheduled_ms=node.wall_ms, **changes),), route=None)
 
 
-def test_a_call_is_kept_with_the_state_of_its_turn() -> None:
+def test_outbox_call_is_stored_with_the_state_of_its_turn() -> None:
     node, host = keeping()
     call = node.call(STOCK, "increment")
     node.is_disk_held = True
@@ -46,14 +46,14 @@ def test_a_call_is_kept_with_the_state_of_its_turn() -> None:
     assert 1 == node.value(STOCK_KEY)
 
 
-def test_a_turn_that_is_refused_leaves_no_call() -> None:
+def test_refused_turn_stores_no_outbox_call() -> None:
     node, host = keeping()
     node.call(STOCK, "increment")
     answer(host, one(host), after=asks(node, ECHO), did=(Operation("increment", ("x",)),))
     assert [] == list(node.replica.kept_calls())
 
 
-def test_an_opaque_state_has_its_calls_inside_until_a_majority_has_confirmed_it() -> None:
+def test_outbox_calls_stay_embedded_until_a_majority_confirms_the_state() -> None:
     node, host = keeping(definition(TILL, is_stateful=True), definition(ECHO))
     node.enlist("a")
     node.runtime.use_ballots(has_ballots=True)
@@ -69,7 +69,7 @@ def test_an_opaque_state_has_its_calls_inside_until_a_majority_has_confirmed_it(
     assert node.outcome(call) is not None
 
 
-def test_a_turn_may_leave_more_calls_than_an_event_has_room_for() -> None:
+def test_turn_may_request_more_calls_than_fit_into_one_event() -> None:
     node, host = keeping(definition(TILL, is_stateful=True), definition(STOCK, "PNCounter"), definition(ECHO))
     node.enlist("a")
     node.runtime.use_ballots(has_ballots=True)
@@ -86,7 +86,7 @@ def test_a_turn_may_leave_more_calls_than_an_event_has_room_for() -> None:
     assert 400 == len(set(node.replica.kept_calls()))
 
 
-def test_a_call_that_its_host_came_to_too_late_is_made_again() -> None:
+def test_call_that_its_host_started_too_late_is_retried() -> None:
     node, host = keeping()
     node.call(STOCK, "increment")
     answer(host, one(host), after=asks(node, ECHO))
@@ -98,7 +98,7 @@ def test_a_call_that_its_host_came_to_too_late_is_made_again() -> None:
     assert b"asked" == one(host).payload
 
 
-def test_an_actor_without_a_state_is_told_the_id_of_a_kept_call() -> None:
+def test_stateless_actor_gets_the_operation_id_of_a_durable_call() -> None:
     node, host = keeping()
     node.call(STOCK, "increment")
     answer(host, one(host), after=asks(node, ECHO))
@@ -123,7 +123,7 @@ def test_a_call_whose_action_its_owner_does_not_have_yet_waits_for_the_upgrade()
     assert ["new"] == [action for each in node.turns.values() for columns in each for action in columns.actions]
 
 
-def test_a_call_whose_action_nobody_brings_is_given_up_after_a_day() -> None:
+def test_call_to_a_missing_action_becomes_a_dead_letter_after_a_day() -> None:
     node, host = keeping()
     node.call(STOCK, "increment")
     answer(host, one(host), after=asks(node, ECHO, action="new"))
@@ -134,7 +134,7 @@ def test_a_call_whose_action_nobody_brings_is_given_up_after_a_day() -> None:
 
 
 @pytest.mark.parametrize("type_name", ["PNCounter", None])
-def test_while_an_older_node_is_there_calls_are_kept_by_themselves(type_name: str | None) -> None:
+def test_calls_are_stored_separately_while_an_older_node_is_present(type_name: str | None) -> None:
     node = Node()
     host = node.connect(definition(TILL, type_name, is_stateful=True), definition(ECHO))
     node.enlist("a")
@@ -145,7 +145,7 @@ def test_while_an_older_node_is_there_calls_are_kept_by_themselves(type_name: st
     assert b"asked" == one(host).payload
 
 
-def test_calls_that_end_one_after_the_other_are_cleared_by_one_event() -> None:
+def test_calls_that_end_close_together_are_removed_by_one_event() -> None:
     def waiting() -> int:
         return sum(node.replica.read(key) is not None for key in node.replica.kept_calls())
 

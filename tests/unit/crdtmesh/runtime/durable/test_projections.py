@@ -88,14 +88,14 @@ class Shop:
         return [what for who, what in self.told if who == cart]
 
 
-def test_a_follower_gets_the_events_of_all_instances() -> None:
+def test_projection_gets_the_events_of_all_instances() -> None:
     node = agreeing()
     shop = Shop(node, carts(), sales())
     shop.put("ann1", "bob1", "ann2", "bob2")
     assert ["1", "2"] == shop.of("ann") == shop.of("bob")
 
 
-def test_who_begins_with_the_start_gets_the_history() -> None:
+def test_projection_with_from_start_gets_the_stored_history() -> None:
     node = agreeing()
     shop = Shop(node, carts())
     shop.put(*(f"ann{number}" for number in range(40)))
@@ -106,7 +106,7 @@ def test_who_begins_with_the_start_gets_the_history() -> None:
     assert [str(number) for number in range(40)] == shop.of("ann")
 
 
-def test_others_get_what_happens_from_then_on() -> None:
+def test_projection_without_from_start_gets_only_new_events() -> None:
     node = agreeing()
     shop = Shop(node, carts())
     shop.put(*(f"ann{number}" for number in range(40)))
@@ -118,7 +118,7 @@ def test_others_get_what_happens_from_then_on() -> None:
     assert ["0"] == shop.of("bob")
 
 
-def test_an_event_that_fails_is_told_again_before_those_behind_it() -> None:
+def test_failed_event_is_redelivered_before_later_events() -> None:
     node = agreeing()
     shop = Shop(node, carts(), sales())
     shop.failing = b"ann2"
@@ -134,7 +134,7 @@ def test_an_event_that_fails_is_told_again_before_those_behind_it() -> None:
     assert ["1", "2", "3"] == shop.of("ann")
 
 
-def test_a_follower_that_is_stuck_is_listed_and_told_again_when_an_operator_says_so() -> None:
+def test_stuck_projection_is_listed_and_can_be_retried_by_an_operator() -> None:
     node = agreeing()
     shop = Shop(node, carts(), sales())
     shop.failing = b"ann2"
@@ -153,7 +153,7 @@ def test_a_follower_that_is_stuck_is_listed_and_told_again_when_an_operator_says
     assert [] == listed(node)
 
 
-def test_what_happens_while_a_follower_is_away_is_told_later() -> None:
+def test_events_written_while_a_projection_is_away_are_delivered_later() -> None:
     node = agreeing()
     shop = Shop(node, carts())
     follower = node.connect(sales())
@@ -165,7 +165,7 @@ def test_what_happens_while_a_follower_is_away_is_told_later() -> None:
     assert ["1", "2"] == shop.of("ann")
 
 
-def test_a_follower_that_was_removed_begins_anew() -> None:
+def test_deleted_projection_starts_again() -> None:
     node = agreeing()
     shop = Shop(node, carts(), sales())
     shop.put("ann1", "ann2")
@@ -174,7 +174,7 @@ def test_a_follower_that_was_removed_begins_anew() -> None:
     assert ["1", "2", "1", "2", "3"] == shop.of("ann")
 
 
-def test_an_event_is_told_once_a_majority_has_it() -> None:
+def test_event_is_delivered_once_a_majority_has_it() -> None:
     node = agreeing()
     shop = Shop(node, carts(), sales())
     shop.put("ann1")
@@ -211,7 +211,7 @@ def begun_anew() -> tuple[Cluster, Host, int]:
     return mesh, follower, mesh.call("a")
 
 
-def test_a_call_of_a_source_that_began_anew_is_not_ended_by_its_followers() -> None:
+def test_projections_do_not_preempt_the_call_of_a_reactivated_source() -> None:
     mesh, follower, call = begun_anew()
     mesh.advance(1_000)
     mesh.release("ba")
@@ -225,7 +225,7 @@ def test_a_call_of_a_source_that_began_anew_is_not_ended_by_its_followers() -> N
     assert [b"1"] == [turn.payload for turn in follower.take()]
 
 
-def test_events_of_a_source_whose_node_is_gone_are_told_all_the_same() -> None:
+def test_events_of_a_source_whose_node_is_gone_are_still_delivered() -> None:
     mesh, follower, _ = begun_anew()
     mesh.cut("ab", "ac")
     mesh.nodes["b"].runtime.peer_down("a")
@@ -236,7 +236,7 @@ def test_events_of_a_source_whose_node_is_gone_are_told_all_the_same() -> None:
     assert [b"1"] == [turn.payload for turn in follower.take()]
 
 
-def test_a_projection_is_told_the_states_that_some_actions_left() -> None:
+def test_projection_with_routes_gets_the_states_of_selected_actions() -> None:
     node = agreeing()
     follow = Follow("", "cart", from_start=True, routes=(("add", "echo"),))
     shop = Shop(node, carts(tells_states=True), definition(SALES, is_stateful=True, follows=(follow,)))
@@ -248,7 +248,7 @@ def test_a_projection_is_told_the_states_that_some_actions_left() -> None:
     assert [("ann", "1"), ("ann", "2"), ("bob", "1")] == shop.told
 
 
-def test_places_of_many_sources_lie_beside_the_state() -> None:
+def test_offsets_of_many_sources_move_to_companion_entries() -> None:
     node = agreeing()
     shop = Shop(node, carts(), sales())
     names = [f"{number:03}" for number in range(3 * INSIDE_MAX)]
@@ -269,7 +269,7 @@ def test_places_of_many_sources_lie_beside_the_state() -> None:
         {"follows": (Follow("echo", "sales"),)},
     ],
 )
-def test_who_could_count_an_event_twice_can_not_follow(changes: dict[str, Any]) -> None:
+def test_actor_that_could_apply_an_event_twice_cannot_be_a_projection(changes: dict[str, Any]) -> None:
     fields = {"is_stateful": True, "follows": (Follow("echo", "cart"),), **changes}
     with pytest.raises(RegistrationRefused):
         check_definitions([definition(SALES, **fields)])

@@ -62,7 +62,7 @@ def counting(actor: ActorAddress, **changes: Any) -> Any:
     return ticking(actor, is_stateful=True, state_type="crdtmesh.v1.PNCounter", **changes)
 
 
-def test_timer_beats_from_one_period_after_the_activation_on() -> None:
+def test_timer_first_fires_one_period_after_the_activation() -> None:
     node = Node()
     host = node.connect(ticking())
     node.advance(500)
@@ -75,7 +75,7 @@ def test_timer_beats_from_one_period_after_the_activation_on() -> None:
     assert [["echo"], [], ["tick"], [], ["tick"], [], ["tick"], [], ["tick"], []] == beats
 
 
-def test_beat_has_an_empty_payload_and_the_actor_itself_as_caller() -> None:
+def test_timer_call_has_an_empty_payload_and_the_actor_itself_as_caller() -> None:
     node = Node()
     host = node.connect(ticking())
     node.call(ECHO, "echo")
@@ -89,7 +89,7 @@ def test_beat_has_an_empty_payload_and_the_actor_itself_as_caller() -> None:
     )
 
 
-def test_timer_goes_on_when_its_actor_is_out_of_memory() -> None:
+def test_timer_continues_while_its_actor_is_passivated() -> None:
     node = Node()
     host = node.connect(definition(ECHO, timers=(("tick", 60_000),), actions=frozenset({"echo", "tick"})))
     node.call(ECHO, "echo")
@@ -100,7 +100,7 @@ def test_timer_goes_on_when_its_actor_is_out_of_memory() -> None:
     assert ["tick"] == answer_all(host)
 
 
-def test_beats_are_left_out_while_one_is_under_way_and_the_rate_stays() -> None:
+def test_timer_skips_occurrences_while_a_call_is_in_flight_and_keeps_its_rate() -> None:
     node = Node()
     host = node.connect(ticking())
     node.call(ECHO, "echo")
@@ -140,7 +140,7 @@ def test_timer_moves_with_its_actor() -> None:
     assert [0, 3] == sorted(beats.values())
 
 
-def test_call_for_later_is_acknowledged_when_it_is_on_disk_and_made_when_its_time_has_come() -> None:
+def test_delayed_call_is_acknowledged_when_on_disk_and_runs_when_due() -> None:
     node = Node()
     host = node.connect(definition(ECHO))
     node.is_disk_held = True
@@ -162,7 +162,7 @@ def test_call_for_later_is_acknowledged_when_it_is_on_disk_and_made_when_its_tim
     assert [] == host.take()
 
 
-def test_time_that_is_past_means_now() -> None:
+def test_call_with_a_past_due_time_runs_at_once() -> None:
     node = Node()
     host = node.connect(definition(ECHO))
     node.advance(0)
@@ -172,14 +172,14 @@ def test_time_that_is_past_means_now() -> None:
     assert ["echo"] == answer_all(host)
 
 
-def test_call_for_later_to_an_action_that_is_not_there_is_refused_at_once() -> None:
+def test_delayed_call_to_an_unknown_action_is_refused_at_once() -> None:
     node = Node()
     node.connect(definition(ECHO))
     call = node.call(ECHO, "ecko", extra=later(node, 1_000))
     assert (ErrorCode.UNKNOWN_ACTION, Outcome.NOT_APPLIED) == node.failure(call)[1:3]
 
 
-def test_call_for_later_is_made_by_one_node_and_outlives_the_one_that_took_it() -> None:
+def test_delayed_call_runs_at_one_node_and_outlives_the_node_that_accepted_it() -> None:
     a, b = Node("a"), Node("b")
     hosts = [node.connect(definition(ECHO)) for node in (a, b)]
     link_voters(a, b)
@@ -201,7 +201,7 @@ def test_call_for_later_is_made_by_one_node_and_outlives_the_one_that_took_it() 
 
 
 @pytest.mark.parametrize("ahead", ["a", "b"])
-def test_call_that_is_due_at_once_is_made_at_once_where_clocks_differ_by_minutes(ahead: str) -> None:
+def test_call_that_is_due_now_runs_at_once_if_clocks_differ_by_minutes(ahead: str) -> None:
     nodes = {name: Node(name) for name in "ab"}
     hosts = [node.connect(definition(ECHO)) for node in nodes.values()]
     link_voters(*nodes.values())
@@ -214,7 +214,7 @@ def test_call_that_is_due_at_once_is_made_at_once_where_clocks_differ_by_minutes
     assert 1 == sum(len(answer_all(host)) for host in hosts)
 
 
-def test_call_for_later_survives_a_restart() -> None:
+def test_delayed_call_survives_a_restart() -> None:
     node = Node()
     node.connect(definition(ECHO))
     node.call(ECHO, "echo", extra=later(node, 1_000))
@@ -224,7 +224,7 @@ def test_call_for_later_survives_a_restart() -> None:
     assert ["echo"] == answer_all(host)
 
 
-def test_call_that_is_overdue_after_a_restart_is_made_as_soon_as_the_host_is_back() -> None:
+def test_call_that_is_overdue_after_a_restart_runs_as_soon_as_the_host_is_back() -> None:
     node = Node()
     node.connect(definition(ECHO))
     node.call(ECHO, "echo", extra=later(node, 1_000))
@@ -237,7 +237,7 @@ def test_call_that_is_overdue_after_a_restart_is_made_as_soon_as_the_host_is_bac
     assert [] == answer_all(host)
 
 
-def test_call_for_later_waits_for_somebody_who_offers_the_actor() -> None:
+def test_delayed_call_waits_until_a_node_offers_the_actor() -> None:
     node = Node()
     host = node.connect(definition(ECHO))
     node.call(ECHO, "echo", extra=later(node, 1_000))
@@ -265,7 +265,7 @@ def test_timer_of_an_instance_runs_from_its_spawn_on_and_at_one_node() -> None:
     assert sorted(rooms) == sorted(beaten)
 
 
-def test_timers_of_an_instance_end_when_it_is_forgotten() -> None:
+def test_timers_of_an_instance_end_when_it_is_deleted() -> None:
     node = Node()
     room = ActorAddress(SYSTEM, "blue", "room")
     template = ticking(ActorAddress(SYSTEM, "room"), kind=Kind.UNNAMED)
@@ -311,7 +311,7 @@ def test_timers_go_on_after_a_restart_without_a_call() -> None:
     assert ["tick"] == answer_all(host)
 
 
-def test_call_for_later_whose_host_went_away_with_it_is_made_again() -> None:
+def test_delayed_call_is_retried_after_its_host_is_lost() -> None:
     node = Node()
     host = node.connect(definition(ECHO))
     node.call(ECHO, "echo", extra=later(node, 1_000))
@@ -325,7 +325,7 @@ def test_call_for_later_whose_host_went_away_with_it_is_made_again() -> None:
     assert [] == host.take()
 
 
-def test_call_for_later_that_found_no_room_in_memory_is_made_again() -> None:
+def test_delayed_call_is_retried_after_the_activation_limit_refused_it() -> None:
     node = Node(activations_max=1)
     host = node.connect(definition(ECHO), definition(STOCK))
     node.call(ECHO, "echo", extra=later(node, 1_000))
@@ -336,7 +336,7 @@ def test_call_for_later_that_found_no_room_in_memory_is_made_again() -> None:
     assert [ECHO] == [turn.actor for turn in host.take()]
 
 
-def test_call_for_later_that_was_undone_with_the_refused_one_before_it_is_made_again() -> None:
+def test_delayed_call_is_retried_after_an_earlier_refusal_undid_it() -> None:
     node = Node()
     host = node.connect()
     node.call(LIST, "add", b"milk", extra=later(node, 1_000))
@@ -349,7 +349,7 @@ def test_call_for_later_that_was_undone_with_the_refused_one_before_it_is_made_a
     assert ("milk",) == node.value(LIST_KEY)
 
 
-def test_call_for_later_that_kills_its_host_again_and_again_is_given_up() -> None:
+def test_delayed_call_that_keeps_crashing_its_host_becomes_a_dead_letter() -> None:
     node = Node()
     node.runtime.register([definition(ECHO)])
     node.call(ECHO, "echo", extra=later(node, 1_000))
@@ -362,7 +362,7 @@ def test_call_for_later_that_kills_its_host_again_and_again_is_given_up() -> Non
     assert CALL_DEFAULTS.policy.attempts == made
 
 
-def test_calls_for_later_behind_one_that_takes_all_their_time_are_made_again() -> None:
+def test_delayed_calls_that_time_out_after_a_slow_call_are_retried() -> None:
     node = Node()
     host = node.connect(definition(ECHO))
     for _ in range(3):
@@ -378,7 +378,7 @@ def test_calls_for_later_behind_one_that_takes_all_their_time_are_made_again() -
     assert ["echo"] * 2 == answer_all(host)
 
 
-def test_clock_that_was_ahead_does_not_put_off_what_is_looked_at_again() -> None:
+def test_clock_that_was_ahead_does_not_postpone_a_recheck() -> None:
     node = Node()
     node.runtime.register([definition(ECHO)])
     node.call(ECHO, "echo", extra=later(node, 1_000))
@@ -391,7 +391,7 @@ def test_clock_that_was_ahead_does_not_put_off_what_is_looked_at_again() -> None
     assert ["echo"] == answer_all(host)
 
 
-def test_call_for_later_whose_caller_is_none_is_made_without_one() -> None:
+def test_delayed_call_without_a_caller_runs_without_a_caller() -> None:
     node = Node()
     node.connect(definition(ECHO))
     key = EntryKey("_mesh", f"schedule\x1f{node.wall_ms:016x}\x1fx", "LWWRegister")
@@ -403,7 +403,7 @@ def test_call_for_later_whose_caller_is_none_is_made_without_one() -> None:
     assert not any(extra.caller for _, extra in columns.extras)
 
 
-def test_any_number_of_calls_for_later_may_be_due_at_once() -> None:
+def test_any_number_of_delayed_calls_may_be_due_at_once() -> None:
     node = Node(mailbox_max=IN_FLIGHT_PER_ACTOR_MAX)
     host = node.connect()
     other = ActorAddress(SYSTEM, "list")
@@ -421,7 +421,7 @@ def test_any_number_of_calls_for_later_may_be_due_at_once() -> None:
     assert [] == list(node.replica.entries("_mesh", "schedule"))
 
 
-def test_timers_go_on_when_an_actor_is_called_in_the_moment_in_which_it_is_stopped() -> None:
+def test_timers_continue_if_an_actor_is_called_while_it_is_being_stopped() -> None:
     node = Node()
     host = node.connect(counting(STOCK))
     node.call(STOCK, "echo")
@@ -453,7 +453,7 @@ def test_timer_that_a_new_version_removed_ends_without_a_call() -> None:
     assert not [event for event in node.events if isinstance(event, OneWayCallFailed)]
 
 
-def test_timer_of_a_replicated_state_beats_at_its_owner_only() -> None:
+def test_timer_of_a_replicated_state_fires_only_at_its_owner() -> None:
     a, b = Node("a"), Node("b")
     hosts = [node.connect(counting(STOCK)) for node in (a, b)]
     link(a, b)

@@ -74,7 +74,7 @@ def test_pipe_gives_the_next_actor_the_answer_and_the_caller_its_reply() -> None
     assert b"second" == node.reply(call).payload
 
 
-def test_forward_gives_the_next_actor_what_was_asked() -> None:
+def test_forward_gives_the_next_actor_the_original_payload() -> None:
     node = Node()
     host = node.connect(*ACTORS)
     call = node.call(ECHO, "echo", b"asked")
@@ -128,7 +128,7 @@ def test_failure_of_a_route_is_unknown_since_the_first_actor_ran() -> None:
     assert node.failure(call).message.startswith("actor shop/echo ran")
 
 
-def test_cycle_of_forwards_is_cut() -> None:
+def test_cycle_of_forwards_ends_at_the_hop_limit() -> None:
     node = Node()
     host = node.connect(*ACTORS)
     call = node.call(ECHO, "echo")
@@ -141,7 +141,7 @@ def test_cycle_of_forwards_is_cut() -> None:
     assert f"at most {HOPS_MAX} pipes and forwards in a row expected" in failure.message
 
 
-def test_effects_run_when_the_turn_is_on_disk_and_nobody_waits_for_them() -> None:
+def test_effects_run_as_one_way_calls_after_the_turn_is_on_disk() -> None:
     node = Node()
     host = node.connect(*ACTORS)
     node.is_disk_held = True
@@ -156,7 +156,7 @@ def test_effects_run_when_the_turn_is_on_disk_and_nobody_waits_for_them() -> Non
     assert b"done" == node.reply(call).payload
 
 
-def test_metadata_of_an_effect_lie_over_those_of_the_call() -> None:
+def test_metadata_of_an_effect_overrides_that_of_the_call() -> None:
     node = Node()
     host = node.connect(*ACTORS)
     node.call(ECHO, "echo", extra=CallExtra({"a": "1", "b": "1"}, None))
@@ -182,7 +182,7 @@ def listener(name: str, *channels: Channel, **changes: Any) -> ActorDefinition:
     return definition(ActorAddress(SYSTEM, name), channels=channels, actions=actions, **changes)
 
 
-def test_broadcast_reaches_every_listener_once_wherever_it_is() -> None:
+def test_broadcast_reaches_every_subscriber_once_on_any_node() -> None:
     a, b = Node("a"), Node("b")
     first = a.connect(definition(ECHO), listener("x", Channel("news")), listener("y", Channel("news", "heard")))
     second = b.connect(listener("z", Channel("news")), listener("deaf", Channel("olds")))
@@ -194,7 +194,7 @@ def test_broadcast_reaches_every_listener_once_wherever_it_is() -> None:
     assert [("x", "receive", b"hi"), ("y", "heard", b"hi"), ("z", "receive", b"hi")] == sorted(heard)
 
 
-def test_action_of_a_message_goes_before_that_of_the_subscription() -> None:
+def test_action_of_a_message_overrides_that_of_the_subscription() -> None:
     node = Node()
     host = node.connect(definition(ECHO), listener("y", Channel("news", "heard")))
     node.call(ECHO, "echo")
@@ -202,7 +202,7 @@ def test_action_of_a_message_goes_before_that_of_the_subscription() -> None:
     assert "other" == one(host).action
 
 
-def test_instance_listens_from_its_first_activation_on_out_of_memory_too() -> None:
+def test_instance_is_subscribed_from_its_first_activation_even_when_passivated() -> None:
     node = Node()
     template = listener("room", Channel("news"), kind=Kind.UNNAMED)
     host = node.connect(definition(ECHO), template)
@@ -216,7 +216,7 @@ def test_instance_listens_from_its_first_activation_on_out_of_memory_too() -> No
     assert (blue, "receive") == (turn.actor, turn.action)
 
 
-def test_instance_that_was_forgotten_listens_no_more() -> None:
+def test_deleted_instance_is_unsubscribed() -> None:
     node = Node()
     host = node.connect(definition(ECHO), listener("room", Channel("news"), kind=Kind.UNNAMED))
     blue, red = (ActorAddress(SYSTEM, name, "room") for name in ("blue", "red"))
@@ -231,7 +231,7 @@ def test_instance_that_was_forgotten_listens_no_more() -> None:
     assert (red, "receive") == (turn.actor, turn.action)
 
 
-def test_failure_of_an_effect_is_told_and_that_of_a_route_is_the_caller_s() -> None:
+def test_failed_effect_emits_an_event_and_failed_route_goes_to_the_caller() -> None:
     node = Node()
     host = node.connect(*ACTORS)
     nobody = ActorAddress(SYSTEM, "nobody")
@@ -247,7 +247,7 @@ def test_failure_of_an_effect_is_told_and_that_of_a_route_is_the_caller_s() -> N
     assert 1 == sum(isinstance(event, OneWayCallFailed) for event in node.events)
 
 
-def test_effects_are_done_when_too_few_voters_answered_in_time() -> None:
+def test_effects_run_even_if_too_few_voters_answered_in_time() -> None:
     a, b = Node("a"), Node("b")
     a.enlist("a", "b")
     a.meet(b)
@@ -262,7 +262,7 @@ def test_effects_are_done_when_too_few_voters_answered_in_time() -> None:
     assert ECHO == one(host).actor
 
 
-def test_caller_hears_of_a_call_for_later_when_it_is_on_disk() -> None:
+def test_reply_waits_until_a_delayed_effect_is_on_disk() -> None:
     node = Node()
     host = node.connect(*ACTORS)
     node.is_disk_held = True
@@ -274,7 +274,7 @@ def test_caller_hears_of_a_call_for_later_when_it_is_on_disk() -> None:
     assert node.reply(call)
 
 
-def test_messages_reach_who_listens_after_a_newer_host_has_left() -> None:
+def test_messages_reach_the_remaining_subscriber_after_a_newer_host_has_left() -> None:
     node = Node()
     old = node.connect(definition(STOCK, "PNCounter", channels=(Channel("news", "echo"),)), definition(ECHO))
     new = node.connect(definition(STOCK, "PNCounter"))
@@ -289,7 +289,7 @@ def test_messages_reach_who_listens_after_a_newer_host_has_left() -> None:
     assert 1 == publish()
 
 
-def test_effect_waits_for_long_behind_a_slow_turn_on_another_node_too() -> None:
+def test_effect_outwaits_a_slow_turn_on_another_node() -> None:
     a, b = Node("a"), Node("b")
     host, far = a.connect(definition(ECHO)), b.connect(definition(NEXT))
     link(a, b)
@@ -321,7 +321,7 @@ def test_an_effect_waits_for_a_host_that_went_away_before_it_began() -> None:
     assert (ECHO, b"kept") == (turn.actor, turn.payload)
 
 
-def test_a_full_mailbox_refuses_callers_before_effects() -> None:
+def test_full_mailbox_refuses_callers_before_it_refuses_effects() -> None:
     node = Node(mailbox_max=2, one_way_max=4)
     host = node.connect(*ACTORS)
     node.call(NEXT, "echo")

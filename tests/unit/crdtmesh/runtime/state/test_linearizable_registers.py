@@ -53,7 +53,7 @@ class Seats(Cluster):
         return [current(node.replica.read(key))[0] for node in self.nodes.values()]
 
 
-def test_of_two_nodes_that_expect_the_same_one_writes() -> None:
+def test_only_one_of_two_concurrent_compare_and_sets_succeeds() -> None:
     mesh = Seats()
     calls = {name: mesh.nodes[name] for name in "ab"}
     asked = {name: mesh.ask(name, "compare_and_set", None, name) for name in calls}
@@ -61,14 +61,14 @@ def test_of_two_nodes_that_expect_the_same_one_writes() -> None:
     assert ["a", "a", "a"] == mesh.values()
 
 
-def test_swap_tells_what_stood_there() -> None:
+def test_swap_returns_the_previous_value() -> None:
     mesh = Seats()
     mesh.take("a", "anna")
     assert (STATE_CHANGED, "anna") == mesh.told("b", mesh.ask("b", "swap", ["bob", 2]))
     assert [("bob", 2)] * 3 == mesh.values()
 
 
-def test_write_behind_a_cut_is_tried_again_on_what_the_others_wrote() -> None:
+def test_write_during_a_partition_is_retried_on_the_value_of_the_majority() -> None:
     mesh = Seats()
     mesh.take("a", "anna")
     mesh.cut("ab", "ac")
@@ -81,7 +81,7 @@ def test_write_behind_a_cut_is_tried_again_on_what_the_others_wrote() -> None:
     assert ["bob"] * 3 == mesh.values()
 
 
-def test_overtaken_write_with_a_later_time_is_shown_nowhere() -> None:
+def test_preempted_write_with_a_later_timestamp_is_never_visible() -> None:
     mesh = Seats()
     mesh.take("a", "anna")
     mesh.cut("ab", "ac")
@@ -103,7 +103,7 @@ def test_overtaken_write_with_a_later_time_is_shown_nowhere() -> None:
         assert ["stands"] * 4 == shown
 
 
-def test_what_stands_there_is_told_only_by_a_majority() -> None:
+def test_current_value_is_returned_only_after_a_majority_confirms_it() -> None:
     mesh = Seats()
     mesh.take("a", "anna")
     mesh.cut("ab", "ac")
@@ -122,7 +122,7 @@ def test_write_that_no_majority_confirms_in_time_is_unknown() -> None:
     assert (ErrorCode.TIMEOUT, Outcome.UNKNOWN) == mesh.nodes["a"].failure(lost)[1:3]
 
 
-def test_what_was_done_under_an_operation_id_is_not_done_again_at_another_node() -> None:
+def test_operation_id_is_deduplicated_at_another_node() -> None:
     mesh = Seats()
     assert STATE_CHANGED == mesh.take("a", "anna", operation_id="order-7")[0]
     mesh.ask("a", "swap", "bob")
@@ -145,7 +145,7 @@ def test_removed_state_is_not_brought_back_by_an_older_write_that_comes_late() -
     assert [None] * 3 == mesh.values(TILL_KEY)
 
 
-def test_end_of_a_value_that_lost_does_not_hide_the_one_that_stands() -> None:
+def test_expiry_of_a_losing_value_does_not_hide_the_winning_value() -> None:
     ends: tuple[tuple[str, tuple[str, ...], dict[str, Any]], ...]
     ends = (("clear", (), {}), ("swap", ("late",), {"ttl_ms": 500}))
     for operation, arguments, terms in ends:
@@ -162,7 +162,7 @@ def test_end_of_a_value_that_lost_does_not_hide_the_one_that_stands() -> None:
         assert ["bob"] * 3 == mesh.values()
 
 
-def test_versions_grow_past_removals_and_expiry_of_which_nothing_is_left() -> None:
+def test_versions_grow_across_removal_and_expiry_of_the_entry() -> None:
     mesh = Seats()
     calls = [("a", mesh.ask("a", "swap", 1))]
     calls += [("b", mesh.ask("b", "swap", None)), ("a", mesh.ask("a", "swap", 2, ttl_ms=500))]
@@ -177,7 +177,7 @@ def test_versions_grow_past_removals_and_expiry_of_which_nothing_is_left() -> No
     assert sorted(set(versions)) == versions
 
 
-def test_versions_grow_while_one_clock_is_ahead_and_nothing_is_left_between_two_writes() -> None:
+def test_versions_grow_across_a_removal_while_one_clock_is_ahead() -> None:
     mesh = Seats()
     mesh.nodes["c"].wall_ms += 3_600_000
     versions = []
@@ -203,7 +203,7 @@ def test_versions_grow_past_the_last_number_of_a_ballot() -> None:
     assert before.ballot < node.history(SEAT).ballot
 
 
-def test_version_that_an_older_node_made_by_the_time_is_followed_by_a_greater_one() -> None:
+def test_clock_based_version_of_an_older_node_is_followed_by_a_greater_version() -> None:
     mesh = Seats()
     mesh.take("a", "anna")
     node = mesh.nodes["a"]
@@ -215,7 +215,7 @@ def test_version_that_an_older_node_made_by_the_time_is_followed_by_a_greater_on
     assert later < mesh.version("b", mesh.ask("b", "swap", "carl"))
 
 
-def test_plain_write_of_a_node_that_had_not_heard_of_the_agreement_is_made_again() -> None:
+def test_plain_write_of_a_node_unaware_of_the_ballots_is_reproposed() -> None:
     mesh = Seats()
     mesh.cut("ab", "ac")
     mesh.take("b", "anna")
@@ -228,7 +228,7 @@ def test_plain_write_of_a_node_that_had_not_heard_of_the_agreement_is_made_again
 
 
 @pytest.mark.parametrize("is_written_to", [False, True])
-def test_plain_write_whose_node_is_gone_is_made_again_by_others(is_written_to: bool) -> None:
+def test_plain_write_of_a_dead_node_is_reproposed_by_others(is_written_to: bool) -> None:
     mesh = Seats()
     mesh.take("b", "anna")
     gone, b = Node("x"), mesh.nodes["b"]
@@ -253,7 +253,7 @@ def test_ttl_of_a_write_replaces_the_one_before() -> None:
     assert [None] * 3 == mesh.values()
 
 
-def test_plain_update_of_an_agreed_value_has_its_place_in_their_order() -> None:
+def test_plain_update_of_a_linearizable_register_is_ordered_with_the_other_writes() -> None:
     mesh = Seats()
     mesh.take("a", "anna")
     mesh.cut("ab", "ac")
@@ -274,7 +274,7 @@ def test_update_of_an_opaque_state_from_outside_is_seen_by_its_actor_elsewhere()
     assert b"92" == mesh.nodes["a"].reply(mesh.add("a", "2")).payload
 
 
-def test_actor_whose_state_was_removed_begins_anew() -> None:
+def test_actor_whose_state_was_removed_starts_without_a_state() -> None:
     mesh = Seats()
     mesh.add("a", "1")
     mesh.ask("b", "clear", key=TILL_KEY)
@@ -282,7 +282,7 @@ def test_actor_whose_state_was_removed_begins_anew() -> None:
     assert b"23" == mesh.nodes["c"].reply(mesh.add("c", "3")).payload
 
 
-def test_updates_that_wait_go_on_in_the_queue_of_an_actor_that_comes_into_memory() -> None:
+def test_waiting_updates_move_to_the_mailbox_of_a_newly_activated_actor() -> None:
     mesh = Seats()
     mesh.cut("ab", "ac")
     removal = mesh.ask("a", "swap", None, key=TILL_KEY)
@@ -294,7 +294,7 @@ def test_updates_that_wait_go_on_in_the_queue_of_an_actor_that_comes_into_memory
     assert b"1" == mesh.nodes["a"].reply(call).payload
 
 
-def test_activations_that_outbid_each_other_wait_for_times_of_their_own() -> None:
+def test_contending_activations_back_off_for_different_times() -> None:
     mesh = Seats()
     waits = set()
     for name, node in mesh.nodes.items():
@@ -312,7 +312,7 @@ def test_activations_that_outbid_each_other_wait_for_times_of_their_own() -> Non
     assert 3 == len(waits)
 
 
-def test_activation_that_hears_of_the_other_s_write_before_its_refusal_pauses_too() -> None:
+def test_activation_backs_off_if_it_sees_the_competing_write_before_its_refusal() -> None:
     # Else both take a higher ballot at once, again and again, until their callers' time is over.
     mesh = Seats()
     mesh.take("a", "anna")
@@ -327,7 +327,7 @@ def test_activation_that_hears_of_the_other_s_write_before_its_refusal_pauses_to
     assert 2 == activation.claim.preemptions
 
 
-def test_activation_that_only_looks_pauses_no_longer_when_a_majority_has_confirmed_that() -> None:
+def test_read_only_activation_stops_backing_off_after_a_confirmation() -> None:
     # Else whoever asks for a taken seat again and again pauses for ever longer.
     mesh = Seats()
     mesh.take("a", "anna")
@@ -339,7 +339,7 @@ def test_activation_that_only_looks_pauses_no_longer_when_a_majority_has_confirm
     assert 0 == activation.claim.preemptions
 
 
-def test_agreed_value_changes_alone() -> None:
+def test_linearizable_register_is_updated_only_on_its_own() -> None:
     mesh = Seats()
     mesh.take("a", "anna")
     node = mesh.nodes["a"]
@@ -348,14 +348,14 @@ def test_agreed_value_changes_alone() -> None:
     assert ["anna"] * 3 == mesh.values()
 
 
-def test_voters_that_compare_no_ballots_can_not_agree() -> None:
+def test_compare_and_set_is_refused_while_voters_do_not_compare_ballots() -> None:
     mesh = Seats()
     mesh.nodes["a"].runtime.use_ballots(has_ballots=False)
     refused = mesh.ask("a", "swap", "anna")
     assert (ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED) == mesh.nodes["a"].failure(refused)[1:3]
 
 
-def test_first_value_of_a_system_makes_its_node_count() -> None:
+def test_first_value_of_a_system_makes_its_node_count_toward_quorum() -> None:
     node = Node()
     node.runtime.use_ballots(has_ballots=True)
     call = node.update(SEAT, "swap", "anna")
@@ -364,7 +364,7 @@ def test_first_value_of_a_system_makes_its_node_count() -> None:
     assert STATE_CHANGED == node.reply(call).type_url
 
 
-def test_node_that_has_not_heard_of_the_voters_yet_takes_nothing_away() -> None:
+def test_node_without_a_voter_list_removes_nothing() -> None:
     held = to_plain(state_of("anna", 7), NO_LINEAGE.written(stamp(Ballot(7, b"r" * 16).encode(), 0)))
     for value in (held, "written without a majority"):
         node = Node()
@@ -375,7 +375,7 @@ def test_node_that_has_not_heard_of_the_voters_yet_takes_nothing_away() -> None:
         assert before == current(node.replica.read(SEAT))
 
 
-def test_node_that_founds_a_system_leaves_nothing_that_could_hide_what_it_has_not_seen() -> None:
+def test_bootstrapping_node_writes_nothing_that_could_hide_unseen_values() -> None:
     node = Node()
     node.runtime.use_ballots(has_ballots=True)
     node.update(SEAT, "compare_and_set", None, "bob")
@@ -389,6 +389,6 @@ def test_value_reads_as_it_was_written(value: Any) -> None:
     assert plain(kept) == (tuple(value) if isinstance(value, list) and len(value) == 2 else value)
 
 
-def test_register_that_holds_nothing_of_ours_reads_as_it_is() -> None:
+def test_register_in_a_foreign_format_is_read_unchanged() -> None:
     for value in (None, "anna", ["crdtmesh/value", b"", "no tags"], ["crdtmesh/value", b"", {}]):
         assert 0 == found_in(value).version

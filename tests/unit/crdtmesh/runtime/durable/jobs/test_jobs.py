@@ -63,7 +63,7 @@ def finish(host: Host, number: int, payload: bytes = b"done") -> None:
     host.answer([(number, TYPE_URL, payload, ())], [])
 
 
-def test_a_job_keeps_its_answer() -> None:
+def test_job_stores_its_result() -> None:
     node, host = node_with_host()
     call = submit(node)
     assert node.outcome(call) is not None
@@ -73,7 +73,7 @@ def test_a_job_keeps_its_answer() -> None:
     assert (JobPhase.DONE, (TYPE_URL, b"done")) == (job(node).phase, job(node).answer)
 
 
-def test_a_turn_asks_for_a_job_once_all_nodes_keep_jobs() -> None:
+def test_turn_can_submit_a_job_once_all_nodes_support_jobs() -> None:
     node, host = node_with_host()
     effect = Invocation(ECHO, "echo", TYPE_URL, b"film", True, None, {JOB_METADATA: "j1"}, node.wall_ms, ())
     for is_work_kept in (False, True):
@@ -102,7 +102,7 @@ def test_operators_see_that_a_job_runs_and_drop_it_by_its_own_id() -> None:
     assert JobPhase.FAILED is job(node, "film 7").phase
 
 
-def test_a_repeat_under_an_id_is_the_same_job() -> None:
+def test_resubmission_with_the_same_id_is_the_same_job() -> None:
     node, host = node_with_host()
     submit(node)
     submit(node)
@@ -111,7 +111,7 @@ def test_a_repeat_under_an_id_is_the_same_job() -> None:
     assert ErrorCode.INVALID_REQUEST == node.failure(other).code
 
 
-def test_other_calls_go_on_beside_a_job() -> None:
+def test_other_calls_run_concurrently_with_a_job() -> None:
     node, host = node_with_host()
     submit(node)
     (turn,) = host.take()
@@ -126,7 +126,7 @@ def test_other_calls_go_on_beside_a_job() -> None:
     assert JobPhase.DONE is job(node).phase
 
 
-def test_a_host_has_as_many_at_once_as_its_limit_says() -> None:
+def test_host_runs_at_most_its_limit_of_jobs_at_once() -> None:
     node, host = node_with_host(limits=(("echo", 2),))
     for name in ("j1", "j2", "j3", "j4"):
         submit(node, name)
@@ -145,7 +145,7 @@ def test_an_actor_with_a_state_refuses_jobs() -> None:
     assert "a job must be an action of a stateless actor" in failure.message
 
 
-def test_what_is_no_id_or_no_time_is_refused() -> None:
+def test_invalid_id_or_time_is_refused() -> None:
     node, _ = node_with_host()
     for call in (submit(node, ""), submit(node, "a\x1fb"), submit(node, ttl="soon"), submit(node, timeout="0")):
         assert ErrorCode.INVALID_REQUEST == node.failure(call).code
@@ -158,7 +158,7 @@ def test_a_mesh_with_an_older_node_takes_no_jobs() -> None:
     assert "older version" in node.failure(submit(node)).message
 
 
-def test_a_job_that_fails_is_told_and_can_be_retried_under_its_id() -> None:
+def test_failed_job_is_reported_and_can_be_retried_under_its_id() -> None:
     node, host = node_with_host()
     submit(node)
     (turn,) = host.take()
@@ -178,7 +178,7 @@ def test_a_job_that_fails_is_told_and_can_be_retried_under_its_id() -> None:
     assert JobPhase.DONE is job(node).phase
 
 
-def test_a_job_whose_host_is_lost_begins_again_until_it_has_ended_three() -> None:
+def test_job_restarts_after_a_lost_host_until_three_hosts_are_lost() -> None:
     node, host = node_with_host()
     submit(node)
     for _ in range(HOST_LOSSES_MAX):
@@ -193,7 +193,7 @@ def test_a_job_whose_host_is_lost_begins_again_until_it_has_ended_three() -> Non
     assert JobPhase.DONE is job(node, "j2").phase
 
 
-def test_a_host_that_is_to_end_gives_its_jobs_back() -> None:
+def test_leaving_host_gives_its_jobs_back() -> None:
     node, host = node_with_host()
     submit(node)
     (turn,) = host.take()
@@ -205,14 +205,14 @@ def test_a_host_that_is_to_end_gives_its_jobs_back() -> None:
     assert (1, 0) == (len(newer.take()), job(node).run.lost_count)
 
 
-def test_an_answer_that_is_too_long_is_told_and_set_aside() -> None:
+def test_oversized_result_fails_the_job_and_leaves_a_dead_letter() -> None:
     node, host = node_with_host()
     submit(node)
     finish(host, host.take()[0].number, bytes(ANSWER_BYTES_MAX + 1))
     assert "exceeds the limit of 1048576" in str(job(node).failure)
 
 
-def test_a_job_ends_when_its_own_time_is_over() -> None:
+def test_job_ends_when_its_timeout_expires() -> None:
     node, host = node_with_host()
     submit(node, timeout="7200000")
     (turn,) = host.take()
@@ -236,7 +236,7 @@ def test_a_cancelled_job_is_cancelled_at_its_host() -> None:
     assert JobPhase.FAILED is job(node).phase
 
 
-def test_who_follows_a_job_hears_of_each_step_and_of_its_end() -> None:
+def test_waiter_is_notified_of_each_progress_step_and_of_the_end() -> None:
     node, host = node_with_host()
     submit(node)
     (turn,) = host.take()
@@ -348,7 +348,7 @@ def test_delayed_job_of_a_turn_exists_at_once_and_starts_at_its_time():
     assert 1 == len(host.take())
 
 
-def test_calls_of_a_task_actor_go_on_beside_each_other() -> None:
+def test_calls_of_a_task_actor_run_concurrently() -> None:
     node, host = node_with_host(kind=Kind.TASK, limits=(("echo", 2),))
     calls = [node.call(ECHO, "echo", bytes([number])) for number in range(3)]
     first, second = host.take()
@@ -361,7 +361,7 @@ def test_calls_of_a_task_actor_go_on_beside_each_other() -> None:
     assert None not in [node.outcome(call) for call in calls]
 
 
-def test_a_task_nobody_waits_for_has_no_deadline() -> None:
+def test_one_way_call_of_a_task_actor_has_no_deadline() -> None:
     node, host = node_with_host(kind=Kind.TASK)
     node.call(ECHO, "echo", timeout_ms=ONE_WAY_TIMEOUT_MS)
     (turn,) = host.take()
@@ -382,7 +382,7 @@ def test_legacy_job_that_an_older_node_drops_ends() -> None:
     assert "an operator has dropped the job" in node.value(key_of("j1"))["end"][2]
 
 
-def test_answers_take_no_more_than_their_room(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_submissions_are_refused_when_stored_results_reach_their_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(submissions, "ANSWERS_BYTES_MAX", 1_000)
     node, host = node_with_host()
     submit(node)
@@ -390,7 +390,7 @@ def test_answers_take_no_more_than_their_room(monkeypatch: pytest.MonkeyPatch) -
     assert "stored job results take 1000 bytes" in node.failure(submit(node, "j2")).message
 
 
-def test_a_job_for_now_does_not_wait_until_a_clock_that_was_ahead_is_right() -> None:
+def test_job_without_a_delay_does_not_wait_for_a_clock_that_was_ahead() -> None:
     node, host = node_with_host(limits=(("echo", 1),))
     node.wall_ms += 3_600_000
     submit(node)

@@ -62,7 +62,7 @@ def names(node: Node, after: int = 0, most: int = BLOCK) -> list[tuple[int, str]
     return [(place, event.name) for place, event in events_after(node.replica, CART_KEY, after, most=most).events]
 
 
-def test_what_an_action_emits_is_in_the_history_with_its_place() -> None:
+def test_emitted_events_are_recorded_with_sequence_numbers() -> None:
     node, host = keeping()
     put(node, host, 1, "ItemPut", "Discounted")
     put(node, host, 2, "ItemPut")
@@ -70,7 +70,7 @@ def test_what_an_action_emits_is_in_the_history_with_its_place() -> None:
     assert [(3, "ItemPut")] == names(node, after=2)
 
 
-def test_without_events_the_call_itself_is_kept() -> None:
+def test_call_is_recorded_if_the_action_emits_no_events() -> None:
     node, host = keeping()
     put(node, host, 7)
     ((place, event),) = events_after(node.replica, CART_KEY, 0).events
@@ -85,7 +85,7 @@ def test_a_call_that_changes_nothing_is_no_event() -> None:
 
 
 @pytest.mark.parametrize("count", [PART - 1, PART, PART + 1, 3 * PART + 5, BLOCK, BLOCK + 1, 2 * BLOCK + 3 * PART])
-def test_all_events_are_found_wherever_they_lie(count: int) -> None:
+def test_events_are_read_from_blocks_parts_and_the_tail(count: int) -> None:
     node, host = keeping()
     for number in range(1, count + 1):
         put(node, host, number, str(number))
@@ -95,7 +95,7 @@ def test_all_events_are_found_wherever_they_lie(count: int) -> None:
     assert PART + 1 > len(events_after(node.replica, CART_KEY, tail_in(node.replica, CART_KEY).first - 1).events)
 
 
-def test_a_full_block_takes_the_place_of_its_parts() -> None:
+def test_full_block_replaces_its_parts() -> None:
     node, host = keeping()
     for number in range(BLOCK + PART + 2):
         put(node, host, number, "ItemPut")
@@ -126,7 +126,7 @@ def test_a_refused_turn_leaves_no_event() -> None:
     assert [] == names(node)
 
 
-def test_while_an_older_node_is_there_nothing_is_done_that_it_would_lose() -> None:
+def test_actor_with_a_history_refuses_turns_while_an_older_node_is_present() -> None:
     node, host = keeping()
     node.runtime.keep_calls(are_kept=True, is_work_kept=False)
     call = put(node, host, 1, "ItemPut")
@@ -134,7 +134,7 @@ def test_while_an_older_node_is_there_nothing_is_done_that_it_would_lose() -> No
     assert node.replica.read(CART_KEY) is None
 
 
-def test_events_that_are_over_are_cut() -> None:
+def test_expired_events_are_truncated() -> None:
     node, host = keeping()
     for number in range(BLOCK + PART + 3):
         put(node, host, number, str(number + 1))
@@ -150,7 +150,7 @@ def test_events_that_are_over_are_cut() -> None:
     assert 4 + 2 * BLOCK == len(names(node, most=3 * BLOCK))
 
 
-def test_a_host_folds_the_events_of_its_state_before_they_are_cut() -> None:
+def test_host_computes_a_base_snapshot_before_events_are_truncated() -> None:
     node, host = keeping(actions=frozenset({"add", FOLD_ACTION}))
     for number in range(3):
         put(node, host, number, "old")
@@ -167,7 +167,7 @@ def test_a_host_folds_the_events_of_its_state_before_they_are_cut() -> None:
     assert ("t", b"folded") == beginning_of(node.replica, CART_KEY, page)
 
 
-def test_a_client_cannot_have_events_cut() -> None:
+def test_client_cannot_truncate_a_history() -> None:
     node, host = keeping()
     put(node, host, 1, "ItemPut")
     node.call(CART, "add")
@@ -185,7 +185,7 @@ def beside(node: Node) -> list[str]:
     return [each.key.key for each in found if each is not None and each.value()]
 
 
-def test_an_event_that_would_weigh_on_each_write_is_refused() -> None:
+def test_oversized_event_is_refused() -> None:
     node, host = keeping()
     call = node.call(CART, "add")
     did = TurnEffects(
@@ -196,7 +196,7 @@ def test_an_event_that_would_weigh_on_each_write_is_refused() -> None:
     assert node.replica.read(CART_KEY) is None
 
 
-def test_of_a_call_with_a_long_argument_the_rest_is_kept() -> None:
+def test_call_with_a_large_argument_is_recorded_without_the_argument() -> None:
     node, host = keeping()
     node.call(CART, "add", b"x" * EVENT_BYTES_MAX + b"x")
     host.answer([(one(host).number, TYPE_URL, b"", TurnEffects(state=OpaqueState("t", b"x")))], [])
@@ -204,7 +204,7 @@ def test_of_a_call_with_a_long_argument_the_rest_is_kept() -> None:
     assert ("add", "", b"") == (event.action, event.type_url, event.payload)
 
 
-def test_a_change_beside_the_actor_is_in_its_history() -> None:
+def test_direct_state_update_is_recorded_in_the_history() -> None:
     node, host = keeping()
     put(node, host, 1, "ItemPut")
     call = node.update(CART_KEY, "set", ["t", b"7", {}])
@@ -245,7 +245,7 @@ def test_a_block_reads_as_it_was_written() -> None:
     assert unpacked(packed(parts[0][1:])) == []
 
 
-def test_a_time_is_found_in_a_history_by_a_look_at_its_ends_first(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_search_by_time_checks_both_ends_of_the_history_first(monkeypatch: pytest.MonkeyPatch) -> None:
     node, host = keeping(history_ms=0)
     for number in range(BLOCK + 3 * PART + 3):
         node.wall_ms += 1
@@ -279,7 +279,7 @@ def test_parts_that_earlier_builds_have_written_are_read() -> None:
 
 
 @pytest.mark.parametrize("actions", [{"add"}, {"add", FOLD_ACTION}], ids=["calls", "folded"])
-def test_events_of_an_actor_that_nobody_calls_go_in_time(actions: set[str]) -> None:
+def test_events_of_an_idle_actor_expire(actions: set[str]) -> None:
     node, host = keeping(actions=frozenset(actions))
     for number in range(BLOCK + PART + 3):
         put(node, host, number, "old")
@@ -297,7 +297,7 @@ def test_events_of_an_actor_that_nobody_calls_go_in_time(actions: set[str]) -> N
     assert state == node.value(CART_KEY)
 
 
-def test_blocks_of_a_state_that_expired_go_with_it() -> None:
+def test_blocks_are_removed_with_their_expired_state() -> None:
     node, host = keeping(history_ms=3_600_000)
     for number in range(BLOCK + PART + 3):
         put(node, host, number, "old")
