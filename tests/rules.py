@@ -168,7 +168,7 @@ ROWS: Final = (
         ),
         "crdtmesh/runtime/routing/lifecycle.py",
         (
-            "tests/unit/crdtmesh/runtime/registry/test_activation.py::test_idle_actor_is_put_out_of_memory_and_its_next_turn_brings_the_whole_state"
+            "tests/unit/crdtmesh/runtime/registry/test_activation.py::test_idle_actor_is_passivated_and_its_next_turn_gets_the_whole_state"
         ),
     ),
     Row(

@@ -1,4 +1,4 @@
-"""The life of an activation: on which host, until when, and what becomes of the host's copy."""
+"""The life cycle of an activation: the choice of its host, passivation, eviction and redefinition."""
 
 import re
 from pathlib import Path
@@ -11,7 +11,7 @@ from crdtmesh.runtime.registry.phases import TRANSITIONS, LifecycleEvent, Phase
 from tests.unit.crdtmesh.runtime.mesh import ECHO, LIST, SHOP, STOCK, STOCK_KEY, Node, definition
 
 
-def test_the_drawn_table_is_the_one_that_runs() -> None:
+def test_documented_transition_table_matches_the_code() -> None:
     text = Path(str(module.__file__)).read_text(encoding="utf-8")
     rows = [
         [cell.strip() for cell in line.split("|")[1:-1]]
@@ -28,7 +28,7 @@ def test_the_drawn_table_is_the_one_that_runs() -> None:
     assert set(LifecycleEvent) == set(happenings)
 
 
-def test_idle_actor_is_put_out_of_memory_and_its_next_turn_brings_the_whole_state() -> None:
+def test_idle_actor_is_passivated_and_its_next_turn_gets_the_whole_state() -> None:
     node = Node()
     host = node.connect()
     node.call(STOCK, "increment")
@@ -104,7 +104,7 @@ def test_second_registration_moves_the_actor_when_its_turns_in_flight_are_done()
     assert [False, False, True] == ["count" in offer.actions for offer in node.runtime.offers()]
 
 
-def test_definition_of_the_remaining_host_counts_when_the_newer_one_is_lost() -> None:
+def test_definition_reverts_to_the_remaining_host_when_the_newer_host_is_lost() -> None:
     node = Node()
     old = node.connect()
     new = node.connect(definition(STOCK, "PNCounter", actions=frozenset({"count"})))
@@ -127,7 +127,7 @@ def test_registration_with_another_type_works_on_another_entry() -> None:
     assert 1 == node.value(STOCK_KEY)
 
 
-def test_offers_are_what_has_a_host_and_each_change_is_announced() -> None:
+def test_node_offers_the_actors_that_have_a_host_and_announces_each_change() -> None:
     node = Node()
     assert [] == list(node.runtime.offers())
     node.runtime.register([definition(ActorAddress("shop", "dormant"))])
@@ -143,7 +143,7 @@ def named(count: int) -> list[ActorAddress]:
     return [ActorAddress("shop", f"echo-{index}") for index in range(count)]
 
 
-def test_the_longest_idle_actors_give_way_when_the_node_is_at_its_bound() -> None:
+def test_longest_idle_actors_are_evicted_at_the_activation_limit() -> None:
     node = Node(activations_max=2)
     actors = named(3)
     host = node.connect(*map(definition, actors))
@@ -158,7 +158,7 @@ def test_the_longest_idle_actors_give_way_when_the_node_is_at_its_bound() -> Non
     assert (2, 1) == (node.runtime.active, node.runtime.put_out_early)
 
 
-def test_call_to_one_more_actor_is_refused_while_all_that_are_in_memory_are_busy() -> None:
+def test_new_activation_is_refused_at_the_limit_while_all_activations_are_busy() -> None:
     node = Node(activations_max=2)
     actors = named(3)
     host = node.connect(*map(definition, actors))
@@ -172,7 +172,7 @@ def test_call_to_one_more_actor_is_refused_while_all_that_are_in_memory_are_busy
     assert all(node.reply(call) for call in (*busy, again))
 
 
-def test_relief_puts_a_tenth_of_the_idle_actors_out_of_memory_and_no_busy_one() -> None:
+def test_memory_pressure_evicts_a_tenth_of_the_actors_but_no_busy_actor() -> None:
     node = Node()
     actors = named(30)
     host = node.connect(*map(definition, actors))
@@ -190,7 +190,7 @@ def test_relief_puts_a_tenth_of_the_idle_actors_out_of_memory_and_no_busy_one() 
     assert 10 == node.runtime.active
 
 
-def test_host_that_wants_to_end_answers_what_it_has_and_the_rest_goes_to_another() -> None:
+def test_leaving_host_finishes_its_turns_and_queued_calls_go_to_another_host() -> None:
     node = Node()
     old, new = node.connect(), node.connect()
     first = node.call(STOCK, "increment")

@@ -1,4 +1,4 @@
-"""Hosts that mean different things by one name: who stays, who is refused, and who is told."""
+"""Conflicting definitions of one actor: which host wins, which is refused, and which are notified."""
 
 import pytest
 
@@ -12,7 +12,7 @@ SET = definition(STOCK, "ORSet")
 
 
 def conflicts(node: Node) -> list[DefinitionsConflict]:
-    """What hosts were told since the last look."""
+    """Returns the conflicts that were reported since the last call."""
     found = [event for event in node.events if isinstance(event, DefinitionsConflict)]
     node.events.clear()
     return found
@@ -28,7 +28,7 @@ def conflicts(node: Node) -> list[DefinitionsConflict]:
     ],
     ids=["another type", "a template", "without state", "opaque"],
 )
-def test_host_that_came_first_stays_and_both_are_told(other: ActorDefinition) -> None:
+def test_first_host_wins_a_conflict_and_both_hosts_are_notified(other: ActorDefinition) -> None:
     node = Node()
     first = node.connect(COUNTER)
     call = node.call(STOCK, "increment")
@@ -44,7 +44,7 @@ def test_host_that_came_first_stays_and_both_are_told(other: ActorDefinition) ->
     assert 2 == node.value(STOCK_KEY)
 
 
-def test_refused_host_is_taken_when_the_first_has_left() -> None:
+def test_refused_host_is_accepted_after_the_first_host_has_left() -> None:
     node = Node()
     first = node.connect(COUNTER)
     with pytest.raises(DefinitionConflict):
@@ -61,14 +61,14 @@ def test_refused_host_is_taken_when_the_first_has_left() -> None:
     [{"actions": frozenset({"count"})}, {"timers": (("echo", 100),)}, {"deactivation_timeout_ms": 1}],
     ids=["actions", "timers", "timeouts"],
 )
-def test_what_a_new_version_of_a_program_may_change_is_no_conflict(changes: dict[str, object]) -> None:
+def test_compatible_changes_of_a_definition_do_not_conflict(changes: dict[str, object]) -> None:
     node = Node()
     node.connect(COUNTER)
     node.connect(definition(STOCK, "PNCounter", **changes))
     assert [] == conflicts(node)
 
 
-def test_opaque_states_of_other_names_are_no_conflict_since_nobody_reads_them() -> None:
+def test_opaque_states_with_different_type_names_do_not_conflict() -> None:
     node = Node()
     for name in ("shop.Goods", "shop.v2.Goods"):
         node.connect(definition(STOCK, is_stateful=True, state_type=name))
@@ -82,7 +82,7 @@ def test_host_may_register_its_own_actor_as_something_else() -> None:
     assert ["crdtmesh.v1.ORSet"] == [offer.state_type for offer in node.runtime.offers()]
 
 
-def test_host_of_another_node_stays_and_is_told_too() -> None:
+def test_host_on_another_node_wins_a_conflict_and_is_notified() -> None:
     a, b = Node("a"), Node("b")
     first = a.connect(COUNTER)
     b.runtime.remote_offers_changed({"a": a.runtime.offers()})
@@ -97,7 +97,7 @@ def test_host_of_another_node_stays_and_is_told_too() -> None:
     assert "got a named actor with the state ORSet" in told.message
 
 
-def test_both_sides_of_a_split_keep_what_they_have_and_are_told_once_when_they_meet() -> None:
+def test_conflicting_hosts_stay_and_are_notified_once_when_a_partition_heals() -> None:
     a, b = Node("a"), Node("b")
     hosts = {"a": a.connect(COUNTER), "b": b.connect(SET)}
     for _ in range(2):

@@ -19,14 +19,14 @@ KEY = EntryKey(SYSTEM, "customer\x1feve", "LWWRegister")
 
 
 def alone() -> Node:
-    """A node that counts, and nobody else does."""
+    """Returns a node that is the only voter."""
     node = Node()
     node.enlist("a")
     return node
 
 
 def answer(host: Host, data: bytes) -> ActorAddress:
-    """Answers the one turn that is there with a new state; tells whose it was."""
+    """Answers the only pending turn with a new state, and returns its actor."""
     (turn,) = host.take()
     host.answer([(turn.number, TYPE_URL, b"", TurnEffects(state=OpaqueState("t", data)))], [])
     return turn.actor
@@ -57,7 +57,7 @@ def test_instance_that_was_called_with_its_parent_needs_no_spawn() -> None:
 
 @pytest.mark.parametrize("name", ["a\0b", "a\nb", "customer\x1feve", "x" * 10_000])
 @pytest.mark.parametrize("scheduled_ms", [0, 1])
-def test_no_call_spawns_an_instance_under_a_name_that_can_be_none(name: str, scheduled_ms: int) -> None:
+def test_call_does_not_spawn_an_instance_with_an_invalid_name(name: str, scheduled_ms: int) -> None:
     node = alone()
     node.connect(TEMPLATE)
     extra = CallExtra({}, None, scheduled_ms=scheduled_ms)
@@ -94,7 +94,7 @@ def test_template_is_called_by_its_own_name() -> None:
         assert CUSTOMER == answer(host, b"x")
 
 
-def test_parent_of_a_named_actor_says_nothing() -> None:
+def test_parent_of_a_named_actor_is_ignored() -> None:
     node = alone()
     host = node.connect(definition(ECHO))
     node.call(ActorAddress(SYSTEM, "echo", "other"), "echo")
@@ -102,7 +102,7 @@ def test_parent_of_a_named_actor_says_nothing() -> None:
     assert ECHO == turn.actor
 
 
-def test_spawn_of_an_unknown_template_is_refused_whole() -> None:
+def test_spawn_with_an_unknown_template_stores_no_instance() -> None:
     node = alone()
     node.connect(TEMPLATE)
     with pytest.raises(SpawnRefused, match="parent 'nobody' expected to be an actor"):
@@ -110,7 +110,7 @@ def test_spawn_of_an_unknown_template_is_refused_whole() -> None:
     assert ErrorCode.UNKNOWN_ACTOR == node.failure(node.call(BARE, "echo")).code
 
 
-def test_first_template_of_a_name_stays() -> None:
+def test_instance_name_keeps_its_first_template() -> None:
     node = alone()
     host = node.connect(TEMPLATE, definition(ActorAddress(SYSTEM, "guest"), kind=Kind.UNNAMED))
     spawn(node, EVE)
@@ -119,7 +119,7 @@ def test_first_template_of_a_name_stays() -> None:
     assert EVE == answer(host, b"x")
 
 
-def test_who_has_the_name_of_an_instance_is_told() -> None:
+def test_namesake_describes_the_other_actor_with_an_instances_name() -> None:
     node = alone()
     node.connect(TEMPLATE, definition(ActorAddress(SYSTEM, "guest"), kind=Kind.UNNAMED), definition(ECHO))
     assert "" == node.runtime.instances.namesake(EVE)
@@ -129,7 +129,7 @@ def test_who_has_the_name_of_an_instance_is_told() -> None:
     assert "an actor of its own" == node.runtime.instances.namesake(ActorAddress(SYSTEM, ECHO.name, "guest"))
 
 
-def test_template_that_is_registered_anew_ends_its_instances() -> None:
+def test_redefining_a_template_ends_the_activations_of_its_instances() -> None:
     node = alone()
     host = node.connect(TEMPLATE)
     node.call(EVE, "echo")
@@ -140,7 +140,7 @@ def test_template_that_is_registered_anew_ends_its_instances() -> None:
     assert EVE == answer(newer, b"y")
 
 
-def test_a_forgotten_instance_is_known_by_its_name_no_more_and_leaves_memory() -> None:
+def test_forgotten_instance_is_passivated_and_its_name_no_longer_resolves() -> None:
     node = alone()
     host = node.connect(TEMPLATE)
     spawn(node, EVE)
@@ -157,7 +157,7 @@ def test_a_forgotten_instance_is_known_by_its_name_no_more_and_leaves_memory() -
     assert not node.runtime.at(node.now_ns, node.wall_ms).forget(EVE)
 
 
-def test_calls_of_a_pool_run_at_once_by_members_that_take_turns() -> None:
+def test_pool_runs_calls_concurrently_on_its_members_round_robin() -> None:
     node = alone()
     pool = ActorAddress(SYSTEM, "workers")
     host = node.connect(definition(pool, kind=Kind.POOLED))

@@ -27,24 +27,24 @@ def opaque(actor: ActorAddress) -> ActorDefinition:
         ("stock.milk", False),
     ],
 )
-def test_pattern_says_which_actors_it_is_about(pattern: str, fits: bool) -> None:
+def test_rule_applies_only_to_actors_that_match_its_pattern(pattern: str, fits: bool) -> None:
     (found,) = TypeRules([(pattern, "PNCounter")]).applied([opaque(STOCK)])
     assert ("PNCounter" if fits else None) == found.type_name
 
 
-def test_first_rule_that_fits_counts() -> None:
+def test_first_matching_rule_wins() -> None:
     rules = TypeRules([("stock-milk", "GCounter"), ("stock-*", "PNCounter")])
     found = rules.applied([opaque(STOCK), opaque(ActorAddress(SYSTEM, "stock-tea"))])
     assert ["GCounter", "PNCounter"] == [each.type_name for each in found]
 
 
-def test_type_that_a_host_declares_and_actors_without_state_stay() -> None:
+def test_rules_do_not_change_declared_types_or_stateless_actors() -> None:
     rules = TypeRules([("*", "PNCounter")])
     found = rules.applied([definition(STOCK, "ORSet"), definition(STOCK)])
     assert ["ORSet", None] == [each.type_name for each in found]
 
 
-def test_host_of_such_an_actor_works_on_the_replicated_type() -> None:
+def test_host_of_a_matching_actor_works_on_the_replicated_type() -> None:
     node = Node(type_rules=(("stock-*", "PNCounter"),))
     host = node.connect(opaque(STOCK))
     call = node.call(STOCK, "increment")

@@ -1,4 +1,4 @@
-"""Calls to actors of other nodes: where they go, and what is told when they don't come back."""
+"""Calls to actors of other nodes: their routing, and the errors when no reply arrives."""
 
 import pytest
 
@@ -30,7 +30,7 @@ def test_call_without_local_host_runs_where_one_is() -> None:
     assert 321 == a.value(STOCK_KEY) == b.value(STOCK_KEY)
 
 
-def test_call_with_a_local_host_stays() -> None:
+def test_call_runs_locally_if_there_is_a_local_host() -> None:
     a, b = Node("a"), Node("b")
     host = a.connect()
     b.connect()
@@ -62,7 +62,7 @@ def test_a_caller_may_name_the_node() -> None:
     assert nobody.message.endswith("node 'c' has no host of actor shop/stock; nodes with a host: a, b")
 
 
-def test_failure_at_the_peer_comes_back_as_it_is() -> None:
+def test_failure_at_the_peer_is_returned_unchanged() -> None:
     a, b = Node("a"), Node("b")
     host = b.connect()
     link(a, b)
@@ -127,7 +127,7 @@ def test_call_that_a_peer_could_not_run_is_tried_at_another() -> None:
     assert all(a.reply(call) for call in calls)
 
 
-def test_lost_link_leaves_what_was_sent_unknown() -> None:
+def test_sent_calls_have_an_unknown_outcome_when_the_link_is_lost() -> None:
     a, b = Node("a"), Node("b")
     host = b.connect()
     link(a, b)
@@ -135,13 +135,13 @@ def test_lost_link_leaves_what_was_sent_unknown() -> None:
     deliver(a, b)
     unlink(a, b)
     assert (ErrorCode.PEER_LOST, UNKNOWN) == a.failure(call)[1:3]
-    # The other side was told of nobody who waits, and applies the turn all the same.
+    # The peer knows that the caller no longer waits, but still applies the turn.
     host.run_all()
     assert 1 == b.value(STOCK_KEY)
     assert [] == b.calls_to_peers
 
 
-def test_calls_that_nobody_waits_for_outlive_the_link_that_they_came_by() -> None:
+def test_one_way_calls_still_run_after_their_link_is_lost() -> None:
     a, b = Node("a"), Node("b")
     host = b.connect()
     link(a, b)
@@ -153,7 +153,7 @@ def test_calls_that_nobody_waits_for_outlive_the_link_that_they_came_by() -> Non
     assert {ErrorCode.PEER_LOST} == {a.failure(call).code for call in (heard, *unheard)}
     host.run(2)
     assert [first.number] == host.cancelled
-    b.lose(host)  # with the second of them, with which it may have begun
+    b.lose(host)  # the second call is lost with the host, which may have started it
     b.advance(1_000)
     host = b.connect()
     b.advance(1_000)
@@ -161,7 +161,7 @@ def test_calls_that_nobody_waits_for_outlive_the_link_that_they_came_by() -> Non
     assert 301 == b.value(STOCK_KEY)
 
 
-def test_a_call_that_nobody_waits_for_any_more_is_given_up_like_others() -> None:
+def test_overdue_call_is_abandoned_even_if_its_caller_is_gone() -> None:
     a, b = Node("a"), Node("b", timeout_one_way_ms=10_000)
     host = b.connect()
     link(a, b)
@@ -198,7 +198,7 @@ def link_without_delivery(a: Node, b: Node) -> None:
         node.runtime.peer_up(other.name)
 
 
-def test_actor_offered_out_of_reach_has_no_host_and_can_be_read() -> None:
+def test_actor_offered_only_by_an_unreachable_node_has_no_host_but_can_be_read() -> None:
     a, b = Node("a"), Node("b")
     b.connect()
     link(a, b)
@@ -220,11 +220,11 @@ def test_known_names_of_other_nodes_are_suggested() -> None:
     assert not a.failure(a.call(ActorAddress("shop", "lisst"), "add")).message.endswith("?")
 
 
-def test_a_name_that_only_looks_like_a_known_one_is_told_so() -> None:
+def test_hint_explains_a_name_that_differs_only_in_unicode_normalization() -> None:
     assert "did you mean 'café', which looks the same" in hint("cafe\u0301", ["tea", "café"])
 
 
-def test_link_that_takes_no_more_leaves_calls_not_applied() -> None:
+def test_calls_are_not_applied_if_the_link_is_full() -> None:
     a, b = Node("a"), Node("b")
     b.connect()
     link(a, b)
@@ -247,7 +247,7 @@ def test_too_many_calls_for_one_peer_are_refused() -> None:
     assert all(a.reply(call) for call in calls[:2])
 
 
-def test_deadline_of_a_sent_call_is_unknown_and_the_peer_is_told() -> None:
+def test_sent_call_that_times_out_is_unknown_and_is_cancelled_at_the_peer() -> None:
     a, b = Node("a"), Node("b")
     host = b.connect()
     link(a, b)
@@ -304,7 +304,7 @@ def test_large_payloads_are_spread_over_messages() -> None:
     assert all(len(a.reply(call.id).payload) == 200_000 for call in calls)
 
 
-def test_a_payload_that_no_message_of_a_link_holds_is_refused_and_reaches_nobody() -> None:
+def test_payload_too_large_for_a_link_is_refused_and_not_sent() -> None:
     a, b = Node("a"), Node("b")
     host = b.connect()
     link(a, b)
@@ -315,7 +315,7 @@ def test_a_payload_that_no_message_of_a_link_holds_is_refused_and_reaches_nobody
     assert [] == host.take()
 
 
-def test_an_answer_that_no_message_of_a_link_holds_is_told_as_unknown() -> None:
+def test_reply_too_large_for_a_link_fails_with_an_unknown_outcome() -> None:
     a, b = Node("a"), Node("b")
     host = b.connect()
     link(a, b)
@@ -348,7 +348,7 @@ def test_calls_with_much_metadata_are_spread_over_messages() -> None:
 @pytest.mark.parametrize(
     "payload", [b"", b"\xc1", b"\x92\x01\x00", b"\x92\x02\x00", bytes(100), b"\xdd\xff\xff\xff\xff"]
 )
-def test_message_that_is_none_is_counted_and_changes_nothing(payload: bytes) -> None:
+def test_malformed_message_is_counted_and_changes_nothing(payload: bytes) -> None:
     node = Node()
     host = node.connect()
     node.runtime.at(node.now_ns, node.wall_ms).peer_message("evil", payload)
@@ -391,7 +391,7 @@ def test_actor_without_host_and_reachable_peer_is_placed_nowhere() -> None:
     assert Place(Site.NOWHERE) == place
 
 
-def test_a_client_is_known_at_the_peer_by_the_name_that_its_own_node_gives_it() -> None:
+def test_peer_gets_the_client_name_that_the_clients_node_assigned() -> None:
     a, b = Node("a"), Node("b")
     names = CallerNames()
     a.runtime.name_callers(names.of)

@@ -1,4 +1,4 @@
-"""Calls that ask for more than this node's disk: when they are answered, and what a timeout says."""
+"""Calls at a consistency level above `local`: when they are answered, and what a timeout reports."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def write_at(level: str) -> CallExtra:
 
 
 def two_voters() -> tuple[Node, Node]:
-    """Two nodes that count, linked and agreed."""
+    """Returns two linked voters that have converged."""
     a, b = Node("a"), Node("b")
     a.enlist("a", "b")
     a.meet(b)
@@ -51,7 +51,7 @@ def test_level_that_is_not_reached_is_unknown_and_the_write_stays() -> None:
     assert 1 == a.value(STOCK_KEY)
 
 
-def test_turn_that_wrote_nothing_waits_for_nobody_else() -> None:
+def test_read_only_turn_does_not_wait_for_other_nodes() -> None:
     a = Node("a")
     a.enlist("a", "b")
     host = a.connect()
@@ -91,7 +91,7 @@ def test_update_without_effect_waits_until_what_it_saw_is_at_the_level() -> None
     assert ("milk",) == b.value(LIST_KEY)
 
 
-def test_read_action_at_a_level_joins_what_the_others_have() -> None:
+def test_read_action_at_a_level_joins_the_states_of_other_nodes() -> None:
     a, b = two_voters()
     a.connect(*SHOP)
     b.update(STOCK_KEY, "increment", 5)
@@ -103,7 +103,7 @@ def test_read_action_at_a_level_joins_what_the_others_have() -> None:
     assert (STATE_VALUE, ["PNCounter", 5]) == (reply.type_url, json.loads(reply.payload))
 
 
-def test_read_that_reaches_too_few_is_not_applied() -> None:
+def test_read_that_reaches_too_few_voters_is_not_applied() -> None:
     a = Node("a")
     a.enlist("a", "b")
     a.connect(*SHOP)
@@ -113,7 +113,7 @@ def test_read_that_reaches_too_few_is_not_applied() -> None:
     assert (ErrorCode.TIMEOUT, Outcome.NOT_APPLIED) == (failure.code, failure.outcome)
 
 
-def test_failed_disk_under_a_level_is_told_as_such() -> None:
+def test_disk_failure_is_reported_to_a_call_that_waits_for_a_level() -> None:
     a, _ = two_voters()
     a.is_disk_held = True
     call = a.update(LIST_KEY, "add", "milk", level=MAJORITY)

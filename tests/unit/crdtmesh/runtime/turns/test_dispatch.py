@@ -1,4 +1,4 @@
-"""Turns over a view: what hosts see, in which order, and when callers are told."""
+"""Turns over a view: what hosts see, in which order, and when callers get their replies."""
 
 import json
 
@@ -60,7 +60,7 @@ def test_at_most_a_window_of_turns_is_in_flight() -> None:
     assert all(node.reply(call) for call in calls)
 
 
-def test_remote_change_does_not_reach_turns_in_flight_and_waits_for_no_more_than_them() -> None:
+def test_remote_change_is_hidden_from_turns_in_flight_and_visible_to_the_next_turn() -> None:
     node, far = Node(), Node("b")
     host = node.connect()
     link(node, far)
@@ -70,7 +70,7 @@ def test_remote_change_does_not_reach_turns_in_flight_and_waits_for_no_more_than
     far.update(STOCK_KEY, "increment", 100)
     deliver(node, far)
     late = node.call(STOCK, "echo")
-    # The view is behind: nothing is handed out until the turns in flight were answered.
+    # The view is stale, so nothing is dispatched until the turns in flight have been answered.
     assert [] == host.take()
     host.run(2)
     assert [] == host.take()
@@ -118,13 +118,13 @@ def large_list_on_two_nodes() -> tuple[Node, Node, Host]:
 
 
 def receive_without_telling_the_runtime(node: Node, far: Node) -> None:
-    """What happens when a push and a call come in the same loop turn."""
+    """A push and a call arrive in the same loop iteration."""
     for push in far.pushes:
         node.replica.receive(push.payload, far.name, now_ns=node.now_ns, wall_ms=node.wall_ms)
     far.pushes.clear()
 
 
-def test_remote_change_that_the_runtime_was_not_told_of_yet_is_seen_by_the_next_turn() -> None:
+def test_next_turn_sees_a_remote_change_before_the_runtime_is_notified() -> None:
     node, far, host = large_list_on_two_nodes()
     far.update(LIST_KEY, "remove", "milk")
     receive_without_telling_the_runtime(node, far)
@@ -161,7 +161,7 @@ def test_removal_in_a_turn_does_not_remove_what_the_turn_could_not_see() -> None
     assert ["milk"] == json.loads(node.reply(call).payload)
 
 
-def test_failed_handler_leaves_nothing_and_its_words_reach_the_caller() -> None:
+def test_failed_handler_changes_nothing_and_its_message_reaches_the_caller() -> None:
     node = Node()
     host = node.connect()
     calls = [node.call(STOCK, action) for action in ("increment", "fail", "increment")]
@@ -171,7 +171,7 @@ def test_failed_handler_leaves_nothing_and_its_words_reach_the_caller() -> None:
     assert 2 == node.value(STOCK_KEY) == host.copies[STOCK]
 
 
-def test_refused_operations_undo_the_turns_behind_them_and_the_host_gets_the_whole_state() -> None:
+def test_refused_operations_undo_later_turns_and_the_host_gets_the_whole_state() -> None:
     node = Node()
     host = node.connect()
     calls = [node.call(LIST, action, payload) for action, payload in (("add", b"a"), ("break", b""), ("add", b"b"))]
@@ -186,7 +186,7 @@ def test_refused_operations_undo_the_turns_behind_them_and_the_host_gets_the_who
     assert {"a", "c"} == host.copies[LIST]
 
 
-def test_call_that_waited_behind_a_refused_turn_sees_the_state_put_right() -> None:
+def test_call_queued_after_a_refused_turn_sees_the_corrected_state() -> None:
     node = Node(window_max=2)
     host = node.connect()
     refused, undone, waiting = (
@@ -198,7 +198,7 @@ def test_call_that_waited_behind_a_refused_turn_sees_the_state_put_right() -> No
     assert ("b",) == node.value(LIST_KEY)
 
 
-def test_unreadable_operations_are_refused_in_their_place() -> None:
+def test_unreadable_operations_are_refused_in_turn_order() -> None:
     node = Node()
     host = node.connect()
     calls = [node.call(LIST, "add", name) for name in (b"a", b"b")]
@@ -210,7 +210,7 @@ def test_unreadable_operations_are_refused_in_their_place() -> None:
     assert "no mutations" == node.failure(calls[0]).message
 
 
-def test_replies_wait_for_the_commit_of_all_that_they_could_have_seen() -> None:
+def test_replies_wait_for_the_commit_of_all_writes_that_they_could_have_seen() -> None:
     node = Node()
     host = node.connect()
     node.is_disk_held = True
@@ -237,7 +237,7 @@ def test_reply_of_an_actor_without_state_waits_for_no_disk() -> None:
     assert TYPE_URL == node.reply(call).type_url
 
 
-def test_actor_without_state_that_answers_operations_is_told_so() -> None:
+def test_turn_of_a_stateless_actor_fails_if_it_returns_operations() -> None:
     node = Node()
     host = node.connect()
     call = node.call(ECHO, "echo")
@@ -262,7 +262,7 @@ def test_read_actions_are_answered_by_the_node_in_the_order_of_the_calls() -> No
     assert b'["PNCounter", 2]' == node.reply(second).payload
 
 
-def test_several_reads_behind_one_turn_are_all_answered_after_it() -> None:
+def test_reads_queued_after_a_turn_are_all_answered_when_it_ends() -> None:
     node = Node()
     host = node.connect()
     node.call(STOCK, "increment")
@@ -314,7 +314,7 @@ def test_broken_disk_leaves_writes_unknown_and_refuses_later_ones() -> None:
     assert (ErrorCode.STORAGE_FAILED, Outcome.NOT_APPLIED) == node.failure(late)[1:3]
 
 
-def test_answers_that_nobody_asked_for_change_nothing() -> None:
+def test_unsolicited_results_change_nothing() -> None:
     node = Node()
     host, other = node.connect(), node.connect()
     call = node.call(STOCK, "increment")
@@ -339,7 +339,7 @@ def test_second_answer_to_a_turn_is_ignored() -> None:
     assert b"1" == node.reply(call).payload
 
 
-def test_undone_turn_whose_answer_never_comes_does_not_hold_up_its_actor_for_ever() -> None:
+def test_undone_turn_that_is_never_answered_does_not_block_its_actor_forever() -> None:
     node = Node()
     host = node.connect()
     node.call(LIST, "break")
@@ -365,7 +365,7 @@ def test_undone_turn_whose_answer_never_comes_does_not_hold_up_its_actor_for_eve
         ("PNCounter", [Operation("reset")], None),
     ],
 )
-def test_host_hears_what_its_turn_led_to_where_it_can_not_tell(
+def test_host_gets_the_state_after_an_operation_whose_result_it_cannot_predict(
     type_name: str, operations: list[Operation], reads: PlainValue
 ) -> None:
     node = Node()

@@ -1,4 +1,4 @@
-"""Earlier states of an actor: which are kept, and how it starts from one again."""
+"""Earlier states of an actor: which revisions are stored, and how they are restored."""
 
 from typing import Any
 
@@ -47,7 +47,7 @@ def write(node: Node, host: Host, number: int) -> None:
 
 
 def written(count: int) -> tuple[Node, Host]:
-    """A node on which the till was written so often, one interval apart."""
+    """Returns a node on which the till was written repeatedly, one snapshot interval apart."""
     node = alone()
     host = node.connect(KEEPING)
     for number in range(1, count + 1):
@@ -84,7 +84,7 @@ def test_actor_starts_from_a_revision_once() -> None:
     assert state(9) == seen(node, host)
 
 
-def test_state_that_was_replaced_by_a_revision_is_one_itself() -> None:
+def test_restore_saves_the_replaced_state_as_a_revision() -> None:
     node, host = written(3)
     node.reply(restore(node, 2))
     assert state(2) == seen(node, host)
@@ -92,7 +92,7 @@ def test_state_that_was_replaced_by_a_revision_is_one_itself() -> None:
     assert state(3) == seen(node, host)
 
 
-def test_oldest_revision_goes_and_numbers_go_on() -> None:
+def test_oldest_revision_is_removed_and_numbers_keep_increasing() -> None:
     node, _ = written(5)
     failure = node.failure(restore(node, 2))
     assert (ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED) == (failure.code, failure.outcome)
@@ -112,7 +112,7 @@ def test_states_within_one_interval_are_one_revision() -> None:
     assert state(3) == seen(node, host)
 
 
-def test_clock_that_was_set_back_puts_no_revision_off() -> None:
+def test_clock_that_was_set_back_does_not_postpone_revisions() -> None:
     node, host = written(1)
     node.wall_ms -= 3_600_000
     write(node, host, 2)
@@ -153,7 +153,7 @@ def test_restore_is_done_where_the_actor_runs() -> None:
     ("actor", "message"),
     [(ECHO, "no opaque state"), (STOCK, "no opaque state"), (ActorAddress(SYSTEM, "nobody"), "not found")],
 )
-def test_what_has_no_revisions_is_told_so(actor: ActorAddress, message: str) -> None:
+def test_restore_fails_for_an_actor_that_cannot_have_revisions(actor: ActorAddress, message: str) -> None:
     node = alone()
     node.connect()
     failure = node.failure(restore(node, 1, actor))
@@ -161,7 +161,7 @@ def test_what_has_no_revisions_is_told_so(actor: ActorAddress, message: str) -> 
     assert Outcome.NOT_APPLIED == failure.outcome
 
 
-def test_actor_that_keeps_none_says_how_to_keep_some() -> None:
+def test_restore_error_explains_how_to_enable_revisions() -> None:
     node = alone()
     node.connect(definition(TEMPLATE, kind=Kind.UNNAMED, is_stateful=True))
     assert "tag crdtmesh.revisions" in node.failure(restore(node, 1)).message
@@ -173,16 +173,16 @@ def test_client_can_not_restore_by_a_call() -> None:
 
 
 @pytest.mark.parametrize("kept", [None, [1], {}, {"revision x": 1, "stamp": 2, "revision ": 3, "revision ٣": 4}])
-def test_whatever_stands_in_the_map_the_next_revision_is_the_first(kept: Any) -> None:
+def test_unrelated_map_contents_do_not_affect_revision_numbers(kept: Any) -> None:
     assert [Operation("put", ("revision 1", opaque.to_plain(state(1))))] == revisions.keep(kept, state(1), 2)
 
 
 @pytest.mark.parametrize("payload", [b"", b"-1", b"1.0", b"x", "٣".encode(), b"9" * 20])
-def test_what_is_no_number_names_no_revision(payload: bytes) -> None:
+def test_invalid_number_matches_no_revision(payload: bytes) -> None:
     assert 0 == revisions.number_in(payload)
 
 
-def test_of_large_states_as_many_are_kept_as_there_is_room_for_the_latest() -> None:
+def test_only_the_latest_large_revisions_that_fit_are_retained() -> None:
     keeping = definition(
         TEMPLATE, is_stateful=True, revisions_max=32, snapshot_interval_ms=INTERVAL_MS, write_level=LOCAL
     )

@@ -14,7 +14,7 @@ TILL = OpaqueState("type.example/shop.Till", b"\x01", {"aisle": "3"})
 
 
 def answer(host: Host, did: Any, count: int = 1) -> None:
-    """Takes the turns that are there, and answers each the same."""
+    """Answers all pending turns with the same result."""
     turns = host.take()
     assert count == len(turns)
     host.answer([(turn.number, TYPE_URL, b"done", did) for turn in turns], [])
@@ -32,7 +32,7 @@ def test_each_turn_comes_with_the_whole_state() -> None:
     assert [StateUpdate(STOCK, "PNCounter", True, 0), StateUpdate(STOCK, "PNCounter", True, 4)] == host.updates
 
 
-def test_a_set_is_sent_whole_too() -> None:
+def test_set_is_sent_whole_to_a_host_that_caches_no_state() -> None:
     node = Node()
     host = node.connect(keeps_state=False)
     for element in ("a", "b"):
@@ -45,7 +45,7 @@ def test_a_set_is_sent_whole_too() -> None:
     assert ("a", "b") == host.updates[-1].value
 
 
-def test_one_turn_of_an_actor_is_out_at_a_time() -> None:
+def test_actor_has_one_turn_in_flight_at_a_time() -> None:
     node = Node()
     host = node.connect(keeps_state=False)
     calls = [node.call(STOCK, "increment") for _ in range(3)]
@@ -57,7 +57,7 @@ def test_one_turn_of_an_actor_is_out_at_a_time() -> None:
     assert 3 == node.value(STOCK_KEY)
 
 
-def test_actors_work_beside_each_other() -> None:
+def test_different_actors_run_concurrently() -> None:
     node = Node()
     host = node.connect(keeps_state=False)
     node.call(STOCK, "increment")
@@ -81,7 +81,7 @@ def test_an_opaque_state_lasts_as_long_as_its_activation() -> None:
     assert [TILL, later, TILL] == [update.opaque for update in host.updates]
 
 
-def test_a_state_left_out_stays_and_its_tags_go() -> None:
+def test_result_that_omits_the_state_keeps_it_but_drops_its_tags() -> None:
     node = Node()
     host = node.connect(definition(ECHO, initial=TILL), keeps_state=False)
     node.call(ECHO, "echo")
@@ -92,7 +92,7 @@ def test_a_state_left_out_stays_and_its_tags_go() -> None:
     assert OpaqueState(TILL.type_url, TILL.data, {}) == host.updates[-1].opaque
 
 
-def test_a_read_gives_the_opaque_state_unread() -> None:
+def test_read_returns_the_opaque_state_without_decoding_it() -> None:
     node = Node()
     node.connect(definition(ECHO, initial=TILL), keeps_state=False)
 
@@ -101,7 +101,7 @@ def test_a_read_gives_the_opaque_state_unread() -> None:
     assert (TILL.type_url, TILL.data) == (reply.type_url, reply.payload)
 
 
-def test_a_failed_turn_leaves_the_opaque_state() -> None:
+def test_failed_turn_leaves_the_opaque_state_unchanged() -> None:
     node = Node()
     host = node.connect(definition(ECHO, initial=TILL), keeps_state=False)
     node.call(ECHO, "fail")
@@ -121,7 +121,7 @@ def test_an_opaque_state_does_not_replace_a_replicated_one() -> None:
     assert "change it by mutations" in node.failure(call).message
 
 
-def test_operations_beside_an_effect_are_applied() -> None:
+def test_operations_are_applied_if_the_result_also_has_an_effect() -> None:
     node = Node()
     host = node.connect(keeps_state=False)
     node.call(STOCK, "increment")
@@ -138,7 +138,7 @@ def test_operations_beside_an_effect_are_applied() -> None:
         (ErrorCode.TIMEOUT, Outcome.UNKNOWN),
     ],
 )
-def test_a_host_that_could_not_be_asked_or_did_not_answer(code: ErrorCode, outcome: Outcome) -> None:
+def test_unreachable_or_silent_host_fails_the_call_with_the_matching_outcome(code: ErrorCode, outcome: Outcome) -> None:
     node = Node()
     host = node.connect(keeps_state=False)
     call = node.call(STOCK, "increment")
@@ -148,7 +148,7 @@ def test_a_host_that_could_not_be_asked_or_did_not_answer(code: ErrorCode, outco
     assert (code, outcome, "no way") == node.failure(call)[1:4]
 
 
-def test_more_actors_of_the_same_host_keep_its_way() -> None:
+def test_host_still_caches_no_state_after_registering_more_actors() -> None:
     node = Node()
     host = node.connect(definition(STOCK, "PNCounter"), keeps_state=False)
     node.runtime.at(node.now_ns, node.wall_ms).host_connected(host.id, [definition(ECHO, initial=TILL)])

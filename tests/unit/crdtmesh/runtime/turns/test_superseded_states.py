@@ -1,4 +1,4 @@
-"""What is put aside of large opaque states: the latest, as far as there is room."""
+"""Eviction of superseded opaque states: the latest states that fit into the entry are retained."""
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
@@ -19,7 +19,7 @@ def kept(mesh: Mesh) -> list[str]:
     return sorted(value)
 
 
-def test_losers_give_way_to_later_ones_and_revisions_before_losers() -> None:
+def test_full_entry_evicts_revisions_first_and_then_the_oldest_siblings() -> None:
     mesh = Mesh("a")
     replica = mesh["a"].replica
     for name in ("0001-a", "revision 1", "0002-b"):
@@ -29,7 +29,7 @@ def test_losers_give_way_to_later_ones_and_revisions_before_losers() -> None:
     assert ["0002-b", "0003-c"] == kept(mesh)
 
 
-def test_of_what_is_larger_together_than_an_entry_the_last_is_kept() -> None:
+def test_last_state_is_retained_if_several_together_exceed_the_entry_size() -> None:
     mesh = Mesh("a")
     save_superseded(mesh["a"].replica, KEY, [put("0001-a"), put("0002-b"), put("0003-c")], wall_ms=mesh.wall_ms)
     assert ["0002-b", "0003-c"] == kept(mesh)
