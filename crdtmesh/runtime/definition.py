@@ -71,7 +71,7 @@ SNAPSHOT_INTERVAL_MS: Final = 2_000
 # A name is a key in the replicated state, is sent with every delta, and appears in error messages. 256 bytes hold a URN
 # with one or two UUIDs, and a thousand such names add 256 kB to the announcements.
 NAME_SIZE_BYTES_MAX: Final = 256
-# An SDK declares one action per method. 1,024 is far above any actor seen, and 256 KiB of names at worst.
+# Actions of one actor. An SDK declares one per method, so this is far above real use. The names take up to 256 KiB.
 ACTIONS_MAX: Final = 1_024
 # Subscriptions of one actor. They are limited because they are part of announcements, which every node stores.
 CHANNELS_MAX: Final = 256

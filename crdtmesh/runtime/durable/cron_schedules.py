@@ -154,7 +154,7 @@ class CronSchedules:
             self.changed(key)
 
     def __iter__(self) -> Iterator[CronSchedule]:
-        """All schedules, by actor."""
+        """Yields all schedules, grouped by actor."""
         return (known.schedule for found in list(self._known.values()) for known in list(found.values()))
 
     def find(self, key: EntryKey) -> CronSchedule | None:

@@ -1,4 +1,4 @@
-"""Which tasks a node may run without a majority: those that were submitted at this node.
+"""Decides which tasks a node may run without a majority: the tasks that were submitted at this node.
 
 A task that was written under a ballot belongs to no node. Another node may adopt the same value and relay the task too.
 """
@@ -11,7 +11,9 @@ from crdtmesh.runtime.state.opaque_state import lineage_in
 
 
 def is_own(kernel: Kernel, key: EntryKey, dot: Dot, state_key: str) -> bool:
-    """Whether this node, in this or an earlier run, wrote a task without a ballot, or is needed for any majority.
+    """Whether a task was submitted at this node, in this or an earlier run.
+
+    A task that was written under a ballot counts only if no majority can form without this node.
 
     Args:
         key: the entry that holds the task.

@@ -1,8 +1,8 @@
 """The stored form of durable and delayed calls, and the heap of their due times.
 
-A call is one replicated entry whose key contains its due time. A turn's calls are stored beside its state
-(`runtime.state.durable_calls`), and those of clients in the system `_mesh`. Every node keeps the due times of all calls
-in a heap, which is filled from the keys at the start and costs nothing until the first call is due. Cron schedules,
+A call is one replicated entry whose key contains its due time. A turn's calls are companion entries of its state
+(`runtime.state.durable_calls`), and clients' calls are in the system `_mesh`. Every node keeps the due times of all
+calls in a heap, which is filled from the keys at startup and costs nothing until the first call is due. Cron schedules,
 projections and retention put their own keys into the same heap.
 """
 
@@ -144,7 +144,7 @@ class ScheduledCalls:
     def end(
         self, tasks: Iterable[ScheduledCall], *, wall_ms: int
     ) -> list[tuple[EntryKey, EventRun | None, list[ScheduledCall]]]:
-        """Removes tasks, with one event for those of a shard. Returns each event with one of its keys and its tasks.
+        """Removes tasks, with one event for each shard. Returns each event with one of its keys and its tasks.
 
         Raises:
             ReplicationError: some of the tasks are still stored.

@@ -62,7 +62,7 @@ class Scheduler:
     """The timers and due times of one node.
 
     Attributes:
-        due_ms: when `tick` is wanted by this node's wall clock, which may jump; NEVER_NS for never.
+        due_ms: when `tick` must run, by this node's wall clock, which may jump; NEVER_NS for never.
         schedules: the stored calls.
         index: finds them by id.
         dead_letters: the dead letters.
@@ -316,7 +316,7 @@ class Scheduler:
             self._arm()
 
     def next_ns(self) -> int | None:
-        """Returns when `tick` is wanted; may be early."""
+        """Returns when `tick` must run next; may be early."""
         if self._router.is_draining:
             return None
         if self._timed.has_candidates or self.index.has_backlog:

@@ -50,7 +50,7 @@ class Consumer(NamedTuple):
 
 
 def shared_actions(definition: ActorDefinition) -> list[str]:
-    """Returns the listening actions whose messages all hosts of the actor share."""
+    """Returns the subscribing actions whose messages are shared among all hosts of the actor."""
     is_named = definition.kind is not Kind.TASK and not definition.has_instances and not definition.address.parent
     if definition.state is not StateKind.NONE or not is_named:
         return []

@@ -53,7 +53,7 @@ def stamp(ballot: bytes, number: int) -> bytes:
 
 
 class Lineage(NamedTuple):
-    """The record of the writes that led to a value.
+    """The record of the writes that led to a value, with the data that is embedded in it.
 
     Attributes:
         stamps: concatenated stamps, latest first; empty for a value that was written without a ballot.
@@ -87,7 +87,7 @@ class Lineage(NamedTuple):
 
     @property
     def number(self) -> int:
-        """The number of the write among those of its ballot."""
+        """The number of the value's write under its ballot."""
         return int.from_bytes(self.stamps[BALLOT_BYTES:_STAMP_BYTES], "big")
 
     def written(self, new: bytes) -> "Lineage":

@@ -151,7 +151,7 @@ def upserted(
 
 
 class RowProgress:
-    """The moving of rows by one activation.
+    """One activation's progress in moving rows to companion entries.
 
     Attributes:
         confirmed: rows up to this revision are in a value that a majority has confirmed.
