@@ -36,7 +36,7 @@ from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.progress import Progress
 from crdtmesh.sdk.actors.responses import Response, answered, refused
 from crdtmesh.sdk.actors.status_error import StatusError
-from crdtmesh.sdk.actors.system import System
+from crdtmesh.sdk.actors.system import ActionSpec, System
 from crdtmesh.sdk.errors import Refused
 from crdtmesh.sdk.host.actor_records import ActorRecord, OpaqueChange, Route, StateChange, Turn, Waiting, resume
 from crdtmesh.sdk.host.answers import ANSWER_SIZE_BYTES_MAX, Answers
@@ -334,7 +334,7 @@ class Turns:
         except BaseException as error:
             # A handler's exception must end only its turn. That includes `sys.exit` from an argument parser and a panic
             # in an extension module.
-            self._fail(cell, turn, error, context)
+            self._fail(cell, turn, error, context, route.action)
         return None
 
     def _as_job(self, route: Route, call: Callable[..., Any]) -> Callable[..., Any]:
@@ -382,7 +382,14 @@ class Turns:
             if effects is not None and cell.opaque is not None:
                 cell.opaque.commit()
 
-    def _fail(self, cell: ActorRecord, turn: int, error: BaseException, context: Context[Any] | None = None) -> None:
+    def _fail(
+        self,
+        cell: ActorRecord,
+        turn: int,
+        error: BaseException,
+        context: Context[Any] | None = None,
+        action: ActionSpec | None = None,
+    ) -> None:
         if cell.state is not None:
             cell.state.roll_back()
         if cell.opaque is not None:
@@ -391,7 +398,9 @@ class Turns:
         refusal = _refusal(error)
         if item is None:
             is_job = context is not None and context.steps is not None
-            traceback, is_final = traceback_of(error) if is_job else "", _is_excluded(cell, context, error)
+            if action is None and context is not None:  # invalid arguments fail before the context exists
+                action = cell.spec.actions.get(context.action)
+            traceback, is_final = traceback_of(error) if is_job else "", _is_excluded(action, error)
             self.answers.fail(turn, _describe(error), refusal=refusal, traceback=traceback, is_final=is_final)
         else:
             self.answers.add(turn, *payloads.encode(item), b"")
@@ -603,18 +612,11 @@ def _describe(error: BaseException) -> str:
     return f"{type(error).__name__}: {text}" if text else type(error).__name__
 
 
-def _is_excluded(cell: ActorRecord, context: Context[Any] | None, error: BaseException) -> bool:
-    """Whether the action's retry policy excludes this error.
-
-    A retry cannot fix invalid arguments. They fail before the context exists, so they are excluded if any action of
-    the actor has a policy.
-    """
-    if isinstance(error, BindingError):
-        return any(action.retry is not None for action in cell.spec.actions.values())
-    action = None if context is None else cell.spec.actions.get(context.action)
+def _is_excluded(action: ActionSpec | None, error: BaseException) -> bool:
+    """Whether the action's retry policy excludes this error. Invalid arguments are excluded by every policy."""
     if action is None or action.retry is None or isinstance(error, asyncio.CancelledError):
         return False
-    return not isinstance(error, action.retry.on)
+    return isinstance(error, BindingError) or not isinstance(error, action.retry.on)
 
 
 def _refusal(error: BaseException) -> str:

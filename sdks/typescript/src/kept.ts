@@ -9,7 +9,7 @@ import { ScheduleRequestSchema } from './wire/crdtmesh/v1/kept_calls_pb.js'
 export interface KeptCall {
   /** For `retryCalls` and `dropCalls`, and the same on every node. For a job, this is the job's id. */
   readonly id: string
-  readonly kind: 'call' | 'timer' | 'schedule' | 'job' | 'message'
+  readonly kind: 'call' | 'timer' | 'schedule' | 'job' | 'message' | 'event'
   /** `waiting` is for its due time or a host. `given up` is a dead letter, which is listed for a week. */
   readonly phase: 'waiting' | 'running' | 'given up'
   /** Such as `shop/report`. */

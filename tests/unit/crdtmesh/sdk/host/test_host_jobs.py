@@ -17,7 +17,7 @@ from crdtmesh.wire.gen.spawn.actors import actor_pb2
 
 MODULE = """
 import asyncio, concurrent.futures, ctypes, multiprocessing, os, pathlib, signal, subprocess, time
-from crdtmesh.sdk import Context, System, action
+from crdtmesh.sdk import Context, Retry, System, action
 
 system = System("s")
 
@@ -68,9 +68,15 @@ class A:
     @action
     def block(self, ctx: Context) -> None:
         time.sleep(60)
+
+    @action(retry=Retry(attempts=3))
+    def retried(self, ctx: Context, required: int) -> None: ...
+
+    @action
+    def unretried(self, ctx: Context, required: int) -> None: ...
 """
 
-ACTIONS = ["ping", "work", "fail", "fork", "spawn", "hold_gil", "block"]
+ACTIONS = ["ping", "work", "fail", "fork", "spawn", "hold_gil", "block", "retried", "unretried"]
 
 
 class Hosted:
@@ -150,6 +156,15 @@ async def test_failed_job_reports_the_traceback_of_its_handler(host):
     assert "StopIteration" in failure.message
     assert "in fail\n    next(iter(()))" in failure.traceback
     assert "job_turns.py" not in failure.traceback
+
+
+async def test_invalid_argument_is_final_only_for_an_action_with_a_retry_policy(host):
+    await host.start()
+    finals = []
+    for turn, action in enumerate(("retried", "unretried"), 1):
+        await host.send(turn, action)
+        finals += [failure.is_final for failure in (await host.stream.next()).failures]
+    assert [True, False] == finals
 
 
 async def test_terminating_a_fork_ends_the_fork_and_not_the_host(host):
