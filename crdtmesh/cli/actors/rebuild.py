@@ -71,7 +71,7 @@ async def command(client: Client, *, output: str, actor: str, parent: str, force
         count, events = await _rebuild_actors(client, ref, force=force, output=output)
     except UnknownAction:
         count, events = 1, await _rebuild_projection(client, ref, force=force, output=output)
-    text = f"rebuilt {count} of {events} events"
+    text = f"rebuilt {count} actor{'s' * (count != 1)} from {events} event{'s' * (events != 1)}"
     click.echo(json.dumps({"rebuilt": count, "events": events}) if output == "json" else text)
 
 
