@@ -77,7 +77,7 @@ class CommitTickets:
         elif isinstance(event, Committed):
             future.set_result(None)
         elif isinstance(event, LevelTimeout):
-            future.set_exception(LevelUnreached(event.acks, event.needed, is_overtaken=event.is_overtaken))
+            future.set_exception(LevelUnreached(event.acks, event.needed, is_preempted=event.is_preempted))
         else:
             future.set_exception(CommitLost(event.reason))
         return True

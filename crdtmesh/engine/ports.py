@@ -20,14 +20,14 @@ class LevelUnreached(Exception):
     Attributes:
         acks: how many voters were counted.
         needed: how many voters the level requires.
-        is_overtaken: whether the request was preempted, for example by a higher ballot, instead of timing out.
+        is_preempted: whether the request was preempted, for example by a higher ballot, instead of timing out.
     """
 
-    def __init__(self, acks: int, needed: int, *, is_overtaken: bool = False) -> None:
+    def __init__(self, acks: int, needed: int, *, is_preempted: bool = False) -> None:
         super().__init__(f"{acks} of {needed} required voters responded in time; use a lower level or retry later")
         self.acks = acks
         self.needed = needed
-        self.is_overtaken = is_overtaken
+        self.is_preempted = is_preempted
 
 
 class CallerSink(Protocol):

@@ -67,14 +67,14 @@ class LevelTimeout(NamedTuple):
     Attributes:
         acks: number of voters that acknowledged, including this node if it counts toward the quorum.
         needed: number of voters that the level requires.
-        is_overtaken: True if the write was preempted before its deadline: so many voters promised a higher ballot that
+        is_preempted: True if the write was preempted before its deadline: so many voters promised a higher ballot that
             the level cannot be reached. A later write shows whether this write took effect.
     """
 
     ticket: Hashable
     acks: int
     needed: int
-    is_overtaken: bool = False
+    is_preempted: bool = False
 
 
 class ReadAt(NamedTuple):

@@ -476,7 +476,7 @@ class Runtime:
         elif isinstance(event, CommitFailed):
             self._replies.commit_failed(ticket, event.reason)
         else:
-            self._replies.level_timeout(ticket, event.acks, event.needed, is_preempted=event.is_overtaken)
+            self._replies.level_timeout(ticket, event.acks, event.needed, is_preempted=event.is_preempted)
             self._in_doubt_writes.take(now_ns=now_ns)
             self._retry_turns()
 

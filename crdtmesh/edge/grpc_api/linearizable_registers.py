@@ -91,7 +91,7 @@ async def written_again(
     Raises:
         CommitLost, LevelUnreached: no value could be confirmed.
     """
-    if not error.is_overtaken:
+    if not error.is_preempted:
         raise error
     reply = await pending.update(Update(key, (), timeout_ms=timeout_ms))
     if isinstance(reply, CallFailure):

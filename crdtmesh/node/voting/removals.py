@@ -102,7 +102,7 @@ class Removals:
             if not target:
                 longest_s = (clock() - began_s + _PAUSE_S_MIN) * 2 ** min(attempt, _DOUBLINGS_MAX)
                 await asyncio.sleep(_part(ballot) * longest_s)
-        raise LevelUnreached(0, voters.majority, is_overtaken=True)
+        raise LevelUnreached(0, voters.majority, is_preempted=True)
 
     def awaited_for(self, node: str) -> list[str]:
         """Returns the sorted names of the voters that must be upgraded or removed before `node` can be removed."""
@@ -163,7 +163,7 @@ class Removals:
             assert written.event is not None
             await engine.requests.acknowledged(REMOVAL_KEY, written.event, ballot, timeout_ns=REQUEST_TIMEOUT_NS)
         except LevelUnreached as error:
-            if self._is_list(voters) and not error.is_overtaken:
+            if self._is_list(voters) and not error.is_preempted:
                 raise
             return ballot, ""
         return ballot, target if self._is_list(voters) else ""

@@ -376,7 +376,7 @@ class Coordinator:
             if acks - refusals >= needs:
                 self._kernel.answer(waiter.event)
             elif refusals and len(voters) - refusals - batch.unreachable(voters, self._kernel) < needs:
-                self._kernel.answer(LevelTimeout(waiter.ticket, acks - refusals, needs, is_overtaken=True))
+                self._kernel.answer(LevelTimeout(waiter.ticket, acks - refusals, needs, is_preempted=True))
             else:
                 waiting.append(waiter)
         batch.waiters = waiting

@@ -87,7 +87,7 @@ class VoterHandoff:
         """Fetches all events and promises of a majority of the voters; see `Replica.take_over`."""
         self.follow()
         if self._own is not None:  # preempt the earlier handoff; its caller retries
-            self._end(LevelTimeout(self._own.ticket, 0, self._needed(), is_overtaken=True))
+            self._end(LevelTimeout(self._own.ticket, 0, self._needed(), is_preempted=True))
         self._own = _HandoffRequest(self._next(), ticket=ticket)
         self._kernel.timers.arm_by((Timer.LEVEL, self._own.number), now_ns + timeout_ns)
         self._ask_all()
@@ -152,7 +152,7 @@ class VoterHandoff:
         self._recovery.handoff_id = 0
         self._pulls.clear()
         if self._own is not None:
-            self._end(LevelTimeout(self._own.ticket, 0, self._needed(), is_overtaken=True))
+            self._end(LevelTimeout(self._own.ticket, 0, self._needed(), is_preempted=True))
 
     def flush(self) -> bool:
         """Checks the catch-up targets. Returns True if a peer's removal can now be confirmed.

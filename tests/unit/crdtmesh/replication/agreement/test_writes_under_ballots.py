@@ -33,7 +33,7 @@ def test_write_of_a_lower_ballot_is_refused_also_by_a_voter_that_has_crashed_sin
     mesh.settle()
     mesh.advance()
     mesh.drain()
-    assert [LevelTimeout("write", 1, 2, is_overtaken=True)] == told(mesh, "a", "write")
+    assert [LevelTimeout("write", 1, 2, is_preempted=True)] == told(mesh, "a", "write")
 
 
 def test_voter_that_has_lost_its_disk_promises_again_what_a_majority_had_promised() -> None:
@@ -79,7 +79,7 @@ def test_write_is_preempted_if_only_an_unreachable_voter_could_break_the_tie() -
     assert [] == told(mesh, "a", "write")
     mesh.advance(LEVEL_TIMEOUT_NS / SECOND_NS / WIDEN_PART)
     mesh.drain()
-    assert [LevelTimeout("write", 2, 3, is_overtaken=True)] == told(mesh, "a", "write")
+    assert [LevelTimeout("write", 2, 3, is_preempted=True)] == told(mesh, "a", "write")
     assert promised(mesh, "a", "third") > first
 
 

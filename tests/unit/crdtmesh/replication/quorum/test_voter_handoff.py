@@ -11,7 +11,7 @@ def test_handoff_is_preempted_by_the_next_handoff() -> None:
     for ticket in ("first", "second"):
         mesh["a"].replica.take_over(ticket, timeout_ns=SECOND_NS, now_ns=mesh.now_ns)
     mesh.drain()
-    assert [("first", True)] == [(event.ticket, event.is_overtaken) for event in mesh["a"].of(LevelTimeout)]
+    assert [("first", True)] == [(event.ticket, event.is_preempted) for event in mesh["a"].of(LevelTimeout)]
     mesh.advance(2)
     mesh.drain()
     assert ["first", "second"] == [event.ticket for event in mesh["a"].of(LevelTimeout)]
