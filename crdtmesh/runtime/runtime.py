@@ -109,7 +109,7 @@ class Runtime:
     # --- hosts
 
     def register(self, definitions: Sequence[ActorDefinition]) -> None:
-        """Declares actors without a host, as `Actors.Register` does; known ones are overwritten.
+        """Declares actors without a host, as `Actors.Register` does. Existing definitions are overwritten.
 
         Raises:
             RegistrationRefused: a definition is invalid or conflicts with a connected host, or there are too many. None
@@ -573,7 +573,7 @@ class Runtime:
         self._replies.seal()
 
     def _run_requested_work(self) -> None:
-        """Carries out the calls, messages and jobs that finished turns have asked for."""
+        """Starts the calls, messages and jobs that finished turns have requested."""
         self._kernel.lease.notify()
         if self._replies.awaiting_relay:
             self._relay.run(now_ns=self._kernel.now_ns)
@@ -581,7 +581,8 @@ class Runtime:
         self._workflows.run(now_ns=self._kernel.now_ns)
         self._scheduler.settle()
         self.jobs.settle()
-        # A call that these two have started may have ended at once, and `take_outgoing` would drop its reply.
+        # A call that the scheduler or the jobs have just started may have ended at once. Without this second run,
+        # `take_outgoing` would drop its reply.
         self._workflows.run(now_ns=self._kernel.now_ns)
 
     def tick(self, *, now_ns: int, wall_ms: int) -> None:
