@@ -6,6 +6,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.quorum.lease import LeaseState
 from crdtmesh.replication.quorum.voter_clock import VoterClock
 from crdtmesh.runtime.durable.attempts import Attempts
+from crdtmesh.runtime.durable.cancellation import Cancellation
 from crdtmesh.runtime.durable.dispatcher import Dispatcher, _Run
 from crdtmesh.runtime.durable.ownership import Ownership, Permit, Queue
 from crdtmesh.runtime.durable.retry import Retry
@@ -101,6 +102,12 @@ def cancel_without_asking_the_owner(patch: Patch) -> None:
     patch.setattr(Dispatcher, "withhold", withhold)
 
 
+def withhold_only_the_calls_that_have_arrived(patch: Patch) -> None:
+    """A node that is asked to withhold a call does not start it when it arrives later."""
+    original = Cancellation.withhold
+    patch.setattr(Cancellation, "withhold", lambda self, system, call_id, expected: original(self, system, call_id, ()))
+
+
 def count_no_attempt(patch: Patch) -> None:
     """Failed attempts count toward the retry policy."""
 
@@ -126,5 +133,6 @@ PLANTED: Sequence[Planted] = (
     Planted(take_over_by_the_own_view, history=stories.isolated_node_returns_during_a_long_call),
     Planted(transfer_a_busy_queue, history=stories.owner_returns_during_a_long_call),
     Planted(trust_the_own_clock, history=stories.one_clock_jumps),
+    Planted(withhold_only_the_calls_that_have_arrived, history=stories.call_is_cancelled_in_transit),
 )
 """All of them."""

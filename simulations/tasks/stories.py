@@ -200,6 +200,18 @@ def running_call_is_cancelled(seed: int) -> list[str]:
         return story.verdict(running) + ([] if waiting.cancelled_ns else ["the waiting call was not cancelled"])
 
 
+def call_is_cancelled_in_transit(seed: int) -> list[str]:
+    """Calls are cancelled as soon as they are acknowledged, so the request may reach the owner before the call does."""
+    with _story(seed) as story:
+        story.advance(10)
+        tasks = []
+        for _ in range(40):
+            tasks.append(story.submit(story.others[0], work_ms=20, cancel_ms=0))
+            story.advance(0.05)
+        story.advance(6)
+        return story.verdict() + ([] if any(task.cancelled_ns for task in tasks) else ["no call was cancelled"])
+
+
 def call_fails_twice(seed: int) -> list[str]:
     """A handler raises in two attempts of three, and another in all."""
     with _story(seed) as story:

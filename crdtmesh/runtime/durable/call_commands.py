@@ -3,6 +3,7 @@
 Each command is answered like a call, after its changes are committed.
 """
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
@@ -108,8 +109,9 @@ class CallCommands:
             self._replies.reply(turn, "", witnesses.LINKED if is_linked else witnesses.UNLINKED)
             return
         if request.startswith(_WITHHOLD):
-            system, name = request.removeprefix(_WITHHOLD).partition("\x1f")[::2]
-            found = LocalCallReport([*self._withhold(system, name)], {})
+            expected, rest = request.removeprefix(_WITHHOLD).partition("\x1f")[::2]
+            system, name = rest.partition("\x1f")[::2]
+            found = LocalCallReport([*self._withhold(system, name, expected.split())], {})
         elif request.startswith(_REMOVE):
             found = LocalCallReport([], {})
             with suppress(ReplicationError):  # the other nodes remove it
@@ -172,7 +174,7 @@ class CallCommands:
             self._replies.hold(turn, STATE_CHANGED, b"")
         else:  # only the owner of a projection knows that an event fails
             turn.phase = TurnPhase.HELD
-            self._ask_all(_SKIP + name, partial(self._skipped, turn, name))
+            self._ask_all(_SKIP + name, lambda rows, _: self._skipped(turn, name, rows))
 
     def _skip(self, name: str) -> Sequence[ListedCall]:
         """Skips the failing event of a projection that this node owns. Returns one row if there is such an event."""
@@ -201,14 +203,29 @@ class CallCommands:
             self._cancel(turn, rows, forbids)
             return
         turn.phase = TurnPhase.HELD
-        rows = [*self._withhold(system, name)]
-        request = f"{_WITHHOLD}{system}\x1f{name}"
-        self._ask_all(request, lambda reported: self._cancel(turn, [*rows, *reported], forbids))
+        self._withhold_everywhere(system, name, (), lambda rows: self._cancel(turn, rows, forbids))
 
-    def _withhold(self, system: str, name: str) -> Sequence[ListedCall]:
+    def _withhold_everywhere(
+        self, system: str, name: str, expected: Sequence[str], done: Callable[[Sequence[ListedCall]], None]
+    ) -> None:
+        """Calls `done` with every node's rows, once each node that answers withholds the calls or has started them."""
+        own = self._withhold(system, name, expected)
+
+        def reported(theirs: Sequence[ListedCall], peers: int) -> None:
+            rows = [row for row in (*own, *theirs) if not expected or row.id in expected]
+            started = {row.id for row in rows if row.phase == RUNNING}
+            holders = Counter(row.id for row in rows if row.id not in started)
+            if not expected and any(count <= peers for count in holders.values()):
+                self._withhold_everywhere(system, name, sorted(holders), done)
+            else:
+                done(rows)
+
+        self._ask_all(f"{_WITHHOLD}{' '.join(expected)}\x1f{system}\x1f{name}", reported)
+
+    def _withhold(self, system: str, name: str, expected: Sequence[str]) -> Sequence[ListedCall]:
         return [
             row_of(call, call.key, RUNNING if has_started else WAITING, 0, "")._replace(id=id_of(call.key), payload=b"")
-            for call, has_started in self._scheduler.cancellation.withhold(system, name)
+            for call, has_started in self._scheduler.cancellation.withhold(system, name, expected)
         ]
 
     def _cancel(self, turn: Turn, rows: Sequence[ListedCall], forbids: Callable[[ActorAddress, str], str]) -> None:
@@ -223,22 +240,26 @@ class CallCommands:
         if all(self._scheduler.index.keys(name) for name in waiting):
             self._change(turn, change)
         else:  # the call has not reached this node yet
-            self._ask_all(_REMOVE + " ".join(waiting), lambda _: self._change(turn, change))
+            self._ask_all(_REMOVE + " ".join(waiting), lambda rows, peers: self._change(turn, change))
 
     def _remove(self, names: Iterable[str]) -> None:
         self._scheduler.cancellation.remove([key for name in names for key in self._scheduler.index.keys(name)])
 
-    def _ask_all(self, request: str, done: Callable[[Sequence[ListedCall]], None]) -> None:
-        """Sends a request to all linked nodes, and calls `done` with their rows when each has answered or timed out."""
+    def _ask_all(self, request: str, done: Callable[[Sequence[ListedCall], int], None]) -> None:
+        """Sends a request to all linked nodes. After each has answered or timed out, `done` gets the rows.
+
+        Its second argument is the number of nodes that have answered.
+        """
         rows = LocalCallReport([], {}).rows
-        awaited = 1 + len(self._routes.reachable)
+        awaited, answered = 1 + len(self._routes.reachable), 0
 
         def received(payload: bytes) -> None:
-            nonlocal awaited
+            nonlocal awaited, answered
             awaited -= 1
+            answered += bool(payload)
             rows.extend(read_report(payload).rows)
             if not awaited:
-                done(rows)
+                done(rows, answered)
 
         for node in sorted(self._routes.reachable):
             self._workflows.learn(

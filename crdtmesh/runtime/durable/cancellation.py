@@ -2,7 +2,8 @@
 
 A call that is far from due is simply removed. Otherwise its owner may be about to start it, so the node first asks all
 linked nodes to *withhold* the call. Each node reports whether it has started the call, and if none has, it is removed.
-An unreachable node cannot be asked, so cancelling is best effort during a partition.
+A node that has not received the call yet might start it on arrival, so then all nodes are asked again, with the call's
+stored id. An unreachable node cannot be asked, so cancelling is best effort during a partition.
 
 A turn's cancellation is an outbox call that names the keys to remove (`turns.outbox_calls`), so it takes effect only if
 the turn does. The node that wrote it carries it out at once, and any other node does if it is still there later.
@@ -41,8 +42,13 @@ class Cancellation:
             return []
         return [call for call in map(self._calls.find, keys) if call is not None]
 
-    def withhold(self, system: str, call_id: str) -> list[tuple[ScheduledCall, bool]]:
-        """Keeps the calls with this id from starting here. Returns each with whether it has started here."""
+    def withhold(self, system: str, call_id: str, expected: Iterable[str]) -> list[tuple[ScheduledCall, bool]]:
+        """Keeps the calls with this id from starting here. Returns each with whether it has started here.
+
+        Args:
+            expected: the `id_of` calls that other nodes store under this id, and that may still arrive here.
+        """
+        self._dispatcher.withhold_ids(expected)
         calls = [call for call in map(self._calls.find, self._index.named(system, call_id)) if call is not None]
         found = [(call, not self._dispatcher.withhold(call.key)) for call in calls]
         return [*found, *[(call, True) for call in self._dispatcher.recently_ended(system, call_id)]]

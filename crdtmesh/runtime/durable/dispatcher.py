@@ -6,7 +6,7 @@ covers conditions that depend on time alone, and any missed wake-up.
 """
 
 from collections import Counter, deque
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
 from typing import Final, NamedTuple
@@ -19,6 +19,7 @@ from crdtmesh.replication.quorum.lease import LeaseState
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.durable.attempts import Attempts, Failures
+from crdtmesh.runtime.durable.call_index import id_of
 from crdtmesh.runtime.durable.completions import Completions
 from crdtmesh.runtime.durable.ownership import Ownership, Permit, Queue
 from crdtmesh.runtime.durable.parking import Parking
@@ -143,7 +144,8 @@ class Dispatcher:
         self._lost: list[tuple[_Run, CallFailure]] = []
         self._suspect: EntryKey | None = None
         self._suspects: deque[_Run] = deque()
-        self._withheld: dict[EntryKey, int] = {}
+        # Until when tasks must not start, by `id_of` their keys.
+        self._withheld: dict[str, int] = {}
         self._recent: deque[ScheduledCall] = deque(maxlen=RECENT_MAX)
         self._lease_seen = LeaseState.WAITING, -1
         self._sweep_ns = 0
@@ -163,10 +165,14 @@ class Dispatcher:
         """Keeps a task from starting for `WITHHOLD_NS`. Returns False if its handler has already started."""
         if key in self._runs and not self._recall(self._runs[key]):
             return False
+        self.withhold_ids([id_of(key)])
+        return True
+
+    def withhold_ids(self, ids: Iterable[str]) -> None:
+        """Keeps the tasks with these `id_of` from starting for `WITHHOLD_NS`, even if they have not arrived yet."""
         now_ns = self._kernel.now_ns
         self._withheld = {each: until_ns for each, until_ns in self._withheld.items() if until_ns > now_ns}
-        self._withheld[key] = now_ns + WITHHOLD_NS
-        return True
+        self._withheld.update(dict.fromkeys(ids, now_ns + WITHHOLD_NS))
 
     def recently_ended(self, system: str, call_id: str) -> list[ScheduledCall]:
         """Returns the calls with this id that have ended here recently, without their payloads."""
@@ -224,6 +230,7 @@ class Dispatcher:
         if now_ns >= self._sweep_ns:
             self._sweep_ns = now_ns + SWEEP_NS
             self.attempts.sweep(SWEEP_MAX, self._is_open)
+            self.withhold_ids(())  # drops the expired ids, so that `_admit` stops hashing keys
             probed = parking.probe(SWEEP_MAX)
         self._serve_ready()
         return probed
@@ -292,8 +299,9 @@ class Dispatcher:
         key = run.task.key
         if key in self._runs:
             return  # it was removed and stored again while it ran, and the end of that run decides
-        if self._withheld and self._withheld.get(key, 0) > self._kernel.now_ns:
-            self.attempts.pause(self.attempts.of(run.partition, run.task), self._withheld[key])
+        withheld_ns = self._withheld.get(id_of(key), 0) if self._withheld else 0
+        if withheld_ns > self._kernel.now_ns:
+            self.attempts.pause(self.attempts.of(run.partition, run.task), withheld_ns)
         elif not self.attempts.is_suspect(key):
             self._start(run)
         elif self._suspect is None:
