@@ -113,6 +113,8 @@ class Replica:
         self._quorum: Final = Quorum(kernel, self._updates, rng)
         self.bootstrap: Final = self._quorum.bootstrap
         self.lease: Final = self._quorum.lease
+        self._updates.agreed_ms = lambda wall_ms: self.lease.clock.median_ms(kernel.now_ns, wall_ms)
+        self.ids_now_ms: Final = self._updates.ids_now_ms
         self._tokens: Final = Tokens(kernel)
         self._polls: Final = Polls(kernel, self._quorum, self._expiry)
         self._removal: Final = ExpiryRemoval(kernel, self._expiry, self._quorum.voters, self._polls, self._updates)
@@ -558,15 +560,17 @@ class Replica:
 
     def has_done(self, key: EntryKey, operation_id: str, *, wall_ms: int) -> bool:
         """Returns True if this replica knows of an update of the entry with this operation id."""
-        return operation_ids.is_repeated(self.read(operation_ids.beside(key)), operation_id, wall_ms=wall_ms)
+        kept = self.read(operation_ids.beside(key))
+        return operation_ids.is_repeated(kept, operation_id, wall_ms=self.ids_now_ms(wall_ms))
 
     def answer_to(self, key: EntryKey, operation_id: str, *, wall_ms: int) -> operation_ids.Answer:
         """Returns the reply that is stored for an operation id, or NO_ANSWER."""
-        return operation_ids.answer_to(self.read(operation_ids.beside(key)), operation_id, wall_ms=wall_ms)
+        kept = self.read(operation_ids.beside(key))
+        return operation_ids.answer_to(kept, operation_id, wall_ms=self.ids_now_ms(wall_ms))
 
     def ids_until_ms(self, wall_ms: int) -> int:
         """Returns the wall-clock time until which an operation id that is recorded now will be remembered."""
-        return operation_ids.kept_until_ms(self._systems.clock, wall_ms)
+        return self._updates.ids_until_ms(wall_ms)
 
     def changes(self, key: EntryKey, count: int) -> list[EntryChange]:
         """Returns up to `count` of an entry's latest changes in this run, oldest first. Each costs O(entry)."""

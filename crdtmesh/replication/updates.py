@@ -82,6 +82,16 @@ class Updates:
         self._untouched_max = UNTOUCHED_MAX
         # Returns the companion entries that must be removed together with an expired entry.
         self.companions_of: Callable[[EntryKey], Sequence[EntryKey]] = lambda _: ()
+        # Returns the voters' median clock for a reading of the local wall clock.
+        self.agreed_ms: Callable[[int], int] = lambda wall_ms: wall_ms
+
+    def ids_now_ms(self, wall_ms: int) -> int:
+        """Returns the time by which operation ids expire. One clock that is ahead must not make a node forget them."""
+        return min(wall_ms, self.agreed_ms(wall_ms))
+
+    def ids_until_ms(self, wall_ms: int) -> int:
+        """Returns the wall-clock time until which an operation id that is recorded now will be remembered."""
+        return operation_ids.kept_until_ms(self._systems.clock, max(wall_ms, self.agreed_ms(wall_ms)))
 
     def apply(self, update: Update, *, ticket: Hashable | None, wall_ms: int) -> UpdateResult:
         """Applies an update as one event; see `Replica.apply`."""
@@ -260,10 +270,10 @@ class Updates:
             operation_ids.check_operation_id(operation_id)
             beside = operation_ids.beside(updates[0][0])
             kept = self._systems.entry(beside)
-            if update.is_batch and operation_ids.is_repeated(kept, operation_id, wall_ms=wall_ms):
+            now_ms, until_ms = self.ids_now_ms(wall_ms), self.ids_until_ms(wall_ms)
+            if update.is_batch and operation_ids.is_repeated(kept, operation_id, wall_ms=now_ms):
                 return None
-            until_ms = operation_ids.kept_until_ms(self._systems.clock, wall_ms)
-            note = operation_ids.noting(kept, operation_id, answer=update.answer, wall_ms=wall_ms, until_ms=until_ms)
+            note = operation_ids.noting(kept, operation_id, answer=update.answer, wall_ms=now_ms, until_ms=until_ms)
             updates = [*updates, (beside, note)]
         updates += update.beside
         keys = [key for key, _ in updates]

@@ -57,13 +57,13 @@ def write_state(  # noqa: PLR0913 - options by name
         written = stamp(activation.claim.ballot_bytes, activation.claim.write_count)
         lineage = lineage.written(written)
         if operation_id:
-            ids_ms = replica.ids_until_ms(wall_ms)
-            lineage = lineage.noting(operation_id, wall_ms=wall_ms, until_ms=ids_ms)
+            now_ms, ids_ms = replica.ids_now_ms(wall_ms), replica.ids_until_ms(wall_ms)
+            lineage = lineage.noting(operation_id, wall_ms=now_ms, until_ms=ids_ms)
             if any(answer):
                 ids = operation_ids.beside(activation.key)
                 answer = answer._replace(stamp=written)
                 kept = replica.read(ids)
-                note = operation_ids.noting(kept, operation_id, answer=answer, wall_ms=wall_ms, until_ms=ids_ms)
+                note = operation_ids.noting(kept, operation_id, answer=answer, wall_ms=now_ms, until_ms=ids_ms)
                 beside.append((ids, note))
             operation_id = ""
     elif lineage.stamps:

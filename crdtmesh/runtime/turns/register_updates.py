@@ -181,7 +181,7 @@ class RegisterUpdates:
         """Returns whether an update is a change, no change or a duplicate, and the resulting value."""
         before = current.found.value
         if update.operation_id and (
-            current.lineage.has_done(update.operation_id, wall_ms=wall_ms)
+            current.lineage.has_done(update.operation_id, wall_ms=self._replica.ids_now_ms(wall_ms))
             or self._replica.has_done(update.key, update.operation_id, wall_ms=wall_ms)
         ):
             return STATE_REPEATED, before

@@ -240,7 +240,8 @@ class StateAccess:
             if turn.is_clients_own:
                 self.refuse_id(turn)
             return turn.is_clients_own  # other calls run; the handler sees the id, which is not stored
-        if activation.claim.is_agreed and self._lineage(key).has_done(turn.operation_id, wall_ms=wall_ms):
+        now_ms = self._replica.ids_now_ms(wall_ms)
+        if activation.claim.is_agreed and self._lineage(key).has_done(turn.operation_id, wall_ms=now_ms):
             self._results.show(activation, turn, *self._answer(turn, key, wall_ms), now_ns=now_ns, wall_ms=wall_ms)
             return True
         if not self._replica.has_done(key, turn.operation_id, wall_ms=wall_ms):

@@ -6,6 +6,8 @@ The module is long because each case is a history of the one `Cluster`, whose me
 from dataclasses import replace
 from typing import Any
 
+import pytest
+
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
@@ -271,6 +273,18 @@ def test_in_doubt_write_is_not_resolved_by_an_earlier_value_of_its_own_activatio
     mesh.add("b", "2")
     assert "1xy2" == mesh.seen("c")
     assert b"1xy" == mesh.nodes["a"].reply(refused).payload
+
+
+@pytest.mark.parametrize(("wrong", "error_ms"), [("b", 3_600_000), ("a", -3_600_000)])
+def test_retry_is_deduplicated_although_one_of_three_clocks_is_wrong(wrong: str, error_ms: int) -> None:
+    mesh = Cluster()
+    mesh.nodes[wrong].wall_ms += error_ms
+    for _ in range(3):
+        mesh.advance(500)
+    assert mesh.nodes["a"].reply(mesh.add("a", "x", operation="order-7"))
+    assert mesh.nodes["b"].reply(mesh.add("b", "y", operation="order-8"))
+    assert mesh.nodes["b"].reply(mesh.add("b", "x", operation="order-7"))
+    assert "xy" == mesh.seen("b")
 
 
 def test_lost_operation_is_applied_when_it_is_retried() -> None:
