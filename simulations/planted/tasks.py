@@ -1,12 +1,13 @@
 """Planted bugs of the delivery core: each leaves out one rule of durable calls (`runtime.durable`)."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.quorum.lease import LeaseState
 from crdtmesh.replication.quorum.voter_clock import VoterClock
 from crdtmesh.runtime.durable.attempts import Attempts
-from crdtmesh.runtime.durable.cancellation import Cancellation
+from crdtmesh.runtime.durable.call_commands import CallCommands
+from crdtmesh.runtime.durable.call_list import ListedCall
 from crdtmesh.runtime.durable.dispatcher import Dispatcher, _Run
 from crdtmesh.runtime.durable.ownership import Ownership, Permit, Queue
 from crdtmesh.runtime.durable.retry import Retry
@@ -104,8 +105,12 @@ def cancel_without_asking_the_owner(patch: Patch) -> None:
 
 def withhold_only_the_calls_that_have_arrived(patch: Patch) -> None:
     """A node that is asked to withhold a call does not start it when it arrives later."""
-    original = Cancellation.withhold
-    patch.setattr(Cancellation, "withhold", lambda self, system, call_id, expected: original(self, system, call_id, ()))
+
+    def ask_all(self: CallCommands, request: str, done: Callable[[Sequence[ListedCall], int], None]) -> None:
+        original(self, request, lambda rows, peers: done(rows, 0))  # so no node seems to lack the call
+
+    original = CallCommands._ask_all
+    patch.setattr(CallCommands, "_ask_all", ask_all)
 
 
 def count_no_attempt(patch: Patch) -> None:
