@@ -92,6 +92,7 @@ def owner_returns_during_a_long_call(seed: int) -> list[str]:
         story.cluster.crash(story.owner, wipe=False)
         task = story.submit(story.others[0], work_ms=14_000)
         story.wait_for(lambda: task.runs, 20)
+        stalled = [] if task.runs else ["no node took over the queue"]
         story.cluster.restart(story.owner)
         story.advance(8)
         behind = story.submit(story.others[0])
@@ -99,7 +100,7 @@ def owner_returns_during_a_long_call(seed: int) -> list[str]:
         later = story.submit(story.others[0])
         story.advance(3)
         moved = [] if [run.node for run in later.runs] == [story.owner] else ["the queue was not transferred back"]
-        return story.verdict(task, behind, later) + moved
+        return story.verdict(task, behind, later) + stalled + moved
 
 
 def isolated_node_returns_during_a_long_call(seed: int) -> list[str]:
