@@ -59,7 +59,7 @@ class JobEndpoint:
             metadata[JOB_TIMEOUT_METADATA] = str(order.timeout_ms)
         order.submitted_at.setdefault(node.name, self._scheduler.now_ns)
         type_url, payload = payloads.encode(order.number)
-        extra = CallExtra(metadata, None, scheduled_ms=node.wall_ms() + order.delay_ms)
+        extra = CallExtra(metadata, None, scheduled_ms=node.engine.agreed_ms() + order.delay_ms)
         reply = await self._calls_of(node).invoke(
             OVEN, BAKE, type_url=type_url, payload=payload, timeout_ms=TIMEOUT_MS, extra=extra
         )

@@ -319,8 +319,8 @@ class JobWork(Workload):
             job = node.engine.runtime.jobs.find(order.id)
             if job is None and len(self._mesh.nodes) < len(self._mesh.names):
                 return  # the only copy may be on the node that is down
-            if job is not None and job.due_ms > min(each.wall_ms() for each in self._ready_nodes()) + DELAY_MS_MAX:
-                return  # a clock was wrong when the due time was set, or is wrong now
+            if job is not None and job.due_ms > node.engine.agreed_ms() + DELAY_MS_MAX:
+                return  # the voters' clock is wrong, or the node that set the due time had no reading of it
             if job is not None and self._waits_for_a_stopped_node(node, job):
                 return
             if job is None or not job.is_final:

@@ -326,7 +326,7 @@ class Dispatcher:
             is_open = partial(self._sources[run.partition.kind].is_open, task)
             guard = TaskGuard(pin_of(task.key), is_open, partial(self._is_only_task, task.actor))
         # A call that a turn has requested with a job id submits that job.
-        submitted_ms = kernel.wall_ms if JOB_METADATA in metadata else 0
+        submitted_ms = kernel.agreed_ms if JOB_METADATA in metadata else 0
         run.number = self._workflows.call(
             task.actor,
             task.action,

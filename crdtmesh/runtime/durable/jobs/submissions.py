@@ -71,9 +71,10 @@ class Submissions:
         except ValueError as error:
             self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, str(error))
             return
-        asked_ms = max(extra.scheduled_ms, numbers.pop("due_ms", 0), self._kernel.wall_ms)
+        now_ms = self._kernel.agreed_ms
+        asked_ms = max(extra.scheduled_ms, numbers.pop("due_ms", 0), now_ms)
         # A job without a delay is stored with due time 0, so that it is due on every node even if this clock is ahead.
-        at_ms = asked_ms if asked_ms > self._kernel.wall_ms + AT_ONCE_MS else 0
+        at_ms = asked_ms if asked_ms > now_ms + AT_ONCE_MS else 0
         job = Job(name, actor, action, at_ms, self._kernel.placement.node, asked_ms=asked_ms, due_ms=at_ms)
         known = self._store.find(name)
         problem = self._problem(job) if known is None else _conflict(known.job, job)

@@ -113,7 +113,8 @@ class Cluster:
         metadata = {JOB_METADATA: job, **{f"crdtmesh.job-{key}": text for key, text in options.items()}}
         if is_new:
             metadata[JOB_NEW_METADATA] = job
-        extra = CallExtra(metadata, None, scheduled_ms=node.wall_ms + delay_ms)
+        now_ms = node.replica.lease.clock.median_ms(node.now_ns, node.wall_ms)  # as the edge reads it
+        extra = CallExtra(metadata, None, scheduled_ms=now_ms + delay_ms)
         node.reply(node.call(ECHO, "echo", job.encode(), extra=extra))
 
     def finish(self, name, result=b"done", index=-1):

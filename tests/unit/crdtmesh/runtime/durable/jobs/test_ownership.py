@@ -283,6 +283,17 @@ def test_delayed_jobs_do_not_keep_work_away_from_their_node():
     assert [1, 1] == cluster.started()
 
 
+@pytest.mark.parametrize("error_ms", [3_600_000, -3_600_000])
+def test_delayed_job_starts_on_time_at_a_node_with_a_wrong_clock(error_ms):
+    cluster = Cluster()
+    cluster["a"].wall_ms += error_ms
+    cluster.submit("a", delay_ms=3_000)
+    cluster.run(2_500)
+    assert [0, 0, 0] == cluster.started()
+    cluster.run(1_000)
+    assert [1, 0, 0] == cluster.started()
+
+
 def test_job_for_now_does_not_wait_for_a_clock_that_is_behind():
     cluster = Cluster("ab")
     cluster["a"].wall_ms += 3_600_000
