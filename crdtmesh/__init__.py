@@ -3,7 +3,7 @@
     async with crdtmesh.embedded("home") as mesh:
         await mesh.invoke("home", "shopping", "add", "milk")
 
-This module stays light: importing `crdtmesh.crdts` runs it, and a pure data type must not pull in gRPC.
+Keep the imports of this module minimal: importing `crdtmesh.crdts` executes it, and the data types must not load gRPC.
 """
 
 from __future__ import annotations

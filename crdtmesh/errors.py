@@ -1,11 +1,11 @@
-"""The errors of a node. Each package's own errors stay in that package; users of a node see these first.
+"""Errors in configuring and starting a node. Every package defines its other errors itself.
 
     MeshError
     ├── ConfigError            a setting is unknown, malformed or contradicts another; nothing was started
-    └── StartError             the node can't start: a port is taken, a data directory refused
+    └── StartError             the node can't start, for example because a port is in use or the data directory is bad
 
-Errors of calls carry `outcome`, which is "not_applied" or "unknown"; they live with the code that raises them, in the
-`errors` modules of `runtime`, `replication`, `persistence`, `links`, `crdts` and `sdk`.
+Errors of calls have an `outcome`, which is "not_applied" or "unknown". They are defined next to the code that raises
+them, in the `errors` modules of `runtime`, `replication`, `persistence`, `links`, `crdts` and `sdk`.
 """
 
 

@@ -1,4 +1,4 @@
-"""The version of this program, as `crdtmesh --version` prints it and nodes tell each other."""
+"""The version of this program, which `crdtmesh --version` prints and nodes report to each other."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ __version__: Final = "0.1.0"
 def is_compiled() -> bool:
     """Whether the cores of this installation are compiled, as those of a released wheel are.
 
-    Looks for a file: to import a core takes a command longer than all that it has to say.
+    Checks for a file, because importing a core would take longer than the rest of a short command.
     """
     from pathlib import Path
 
@@ -20,5 +20,5 @@ def is_compiled() -> bool:
 
 
 def cores() -> str:
-    """The same for people."""
+    """Describes for users whether the cores are compiled."""
     return "compiled cores" if is_compiled() else "plain cores"

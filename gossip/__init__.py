@@ -4,8 +4,18 @@
         async for event in agent.events():
             print(event)
 
-`Agent` runs a node in an event loop. `Swim` is the machine inside it, without I/O: bytes and time in, packets and
-events out. Names are imported on first use, so that the machine can be used without asyncio and sockets.
+The protocol is SWIM (Das, Gupta, Motivala 2002) with the Lifeguard extensions (arXiv:1707.00788). A probe goes:
+
+    A -> B        ping; an ack ends the round
+    A -> others   if there is no ack: indirect pings, which they relay to B
+    A -> all      if there is still no ack: gossip that B is suspect
+    B -> all      gossip that B is alive, with a higher incarnation; otherwise B is declared dead after a timeout
+
+Only a member itself raises its incarnation, so claims about it are ordered without clocks.
+
+`Agent` runs a node in an event loop. `Swim` is the state machine inside it, without I/O: bytes and time in, packets and
+events out. Read `swim` first, then `rules`. Names are imported on first use, so that the state machine can be used
+without asyncio and sockets.
 """
 
 import importlib

@@ -1,8 +1,8 @@
-"""Admission control of the member table: which nodes may enter, and which incarnations are believed.
+"""Admission control of the member table: which nodes may enter, and which incarnations are accepted.
 
-There is no authentication by node on this wire: any sender of a valid packet may claim anything. These checks
-bound the harm of such a claim: bad versions would break real agents, a flood of names would fill memory, an
-incarnation far ahead would take its owner's means to refute.
+The protocol does not authenticate individual nodes, so any sender of a valid packet can claim anything. These checks
+limit the damage: invalid versions would break memberlist agents, a flood of names would fill memory, and an incarnation
+far ahead would leave its owner unable to refute.
 """
 
 import ipaddress

@@ -1,7 +1,7 @@
 """An agent: one node of the cluster in the current event loop.
 
-Glue only. The rules are in `swim`, packets and streams in `transport`, candidates in `discovery`; this file hands
-values from one to the other, resolves names, counts and logs.
+This module is only glue. The rules are in `swim`, packets and streams in `transport`, and candidates in `discovery`.
+The agent passes values between them, resolves names, and records metrics and logs.
 """
 
 import asyncio
@@ -466,8 +466,8 @@ class Agent:
     async def _seek(self) -> None:
         """Joins by the list while this node is alone, and contacts candidates.
 
-        Endpoints on the list become candidates: when both sides of a split were restarted, nobody is alone and nobody
-        remembers the other side, so the list is all that leads there.
+        Endpoints on the join list also become candidates. If both sides of a partition were restarted, no node is alone
+        and none remembers the other side, so only the list can reconnect them.
         """
         while True:
             swim, driver = self._running()

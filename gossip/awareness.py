@@ -1,4 +1,4 @@
-"""Local health: how much this node should doubt itself before it doubts others.
+"""Local health: a node's estimate of how likely it is that failed probes are its own fault.
 
 Source: Lifeguard (arXiv:1707.00788), section on the local health multiplier.
 """

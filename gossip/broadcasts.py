@@ -1,7 +1,7 @@
-"""The broadcast queue: updates that ride on other packets, each sent a limited number of times.
+"""The broadcast queue: updates that are piggybacked on other packets, each a limited number of times.
 
-For one packet the queue picks the updates that were sent least often, among these the longest that still fits, among
-these the newest. So fresh news travels first, and packets are filled well.
+To fill a packet, the queue prefers the updates that were sent least often, then the largest that still fits, then the
+newest. New updates therefore spread first, and packets are well filled.
 
 Source: SWIM (Das, Gupta, Motivala 2002), section 4.1, and memberlist's picking order.
 """

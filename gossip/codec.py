@@ -1,9 +1,9 @@
-"""Message bodies: memberlist's bytes to messages and back, with every limit checked first.
+"""Encodes and decodes memberlist's message bodies, checking every limit first.
 
-A body is a msgpack map in the dialect of the other implementations: strings and bytes both in the *old raw family*
-(never str8, never bin), struct keys sorted. Reading is lenient where the others are (any key order, unknown keys,
-missing keys, trailing bytes, wider integers) and strict on types and ranges, so that nothing unchecked reaches the
-machine.
+A body is a msgpack map in the dialect of the other implementations: both strings and bytes use the *old raw family*
+(never str8 or bin), and struct keys are sorted. Decoding is lenient where the other implementations are (any key order,
+unknown keys, missing keys, trailing bytes, wider integers). It is strict about types and ranges, so that no unchecked
+value reaches the state machine.
 
 Layers around a message are in `packets` (datagrams) and `streams`.
 """

@@ -1,7 +1,7 @@
 """Options of the protocol, and the three presets.
 
-Seconds as floats here; the machine turns them into integer nanoseconds once. All members of one cluster should run
-with the same intervals: a node suspects others by its *own* timing.
+Durations are float seconds here, and the state machine converts them once to integer nanoseconds. All members of a
+cluster should use the same intervals, because a node suspects others according to its *own* timing.
 """
 
 import ipaddress

@@ -1,7 +1,7 @@
-"""Spreading news: the gossip rhythm, whole-table exchanges, and attempts to reach the lost.
+"""Dissemination: periodic gossip, push/pull exchanges of the whole table, and attempts to reconnect to lost members.
 
-Source: SWIM (Das, Gupta, Motivala 2002), section 4.1; memberlist for the rhythm, the push/pull period and gossip to
-the dead; Serf for reconnecting.
+Source: SWIM (Das, Gupta, Motivala 2002), section 4.1; memberlist for the gossip interval, the push/pull period and
+gossip to dead members; Serf for reconnecting.
 """
 
 from collections.abc import Callable

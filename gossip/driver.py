@@ -1,8 +1,8 @@
-"""Runs a core without I/O under asyncio: one timer, and a flush after every input.
+"""Runs a sans-I/O core under asyncio, with one timer and a flush after every input.
 
-Cores have four verbs in common: `tick`, `next_deadline_ns`, `take_outgoing`, `take_events`. Their inputs differ, so
-the owner calls those on the core itself and then `flush`, or `wake` to have one flush for many inputs of one loop
-turn.
+All cores have four methods in common: `tick`, `next_deadline_ns`, `take_outgoing` and `take_events`. Their input
+methods differ, so the owner calls those directly on the core. It then calls `flush`, or `wake` to share one flush among
+all inputs of a loop iteration.
 """
 
 import asyncio

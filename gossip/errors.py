@@ -7,7 +7,7 @@
     ├── JoinError           no endpoint answered; the agent keeps running
     └── DecodeError         bytes that are no valid message; never leaves `Swim`, which turns it into an event
 
-Nothing here is raised for a message of a peer, except inside the codec: the machine counts it by `RejectReason`.
+A peer's bad message raises an exception only inside the codec. The state machine counts it by `RejectReason`.
 """
 
 import enum

@@ -1,7 +1,8 @@
-"""Streams: whole-table exchanges, pings over TCP, and user messages too long for a packet.
+"""Streams: push/pull exchanges of the whole table, pings over TCP, and user messages too large for a packet.
 
-Each stream carries one request and at most one answer. The machine numbers them; the driver connects, writes, reports
-which bytes come in, and when it ends. A stream that takes too long is closed by a timer of its own.
+Each stream carries one request and at most one response. The state machine assigns stream ids. The driver connects,
+writes, and reports received bytes and the end of the stream. Each stream has a timer that closes it if it takes too
+long.
 """
 
 import enum

@@ -1,7 +1,7 @@
 """Names, endpoints and the limits of incarnations.
 
-A node is known by its name; its address and port may change between runs. The *start id* that tells two runs of one
-node apart travels inside the metadata and is the application's: gossip carries metadata unread.
+A node is identified by its name; its address and port may change between runs. The *start id* that distinguishes two
+runs of a node belongs to the application and travels in the metadata, which gossip does not interpret.
 """
 
 import ipaddress

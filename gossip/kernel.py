@@ -1,7 +1,7 @@
 """Shared state of the membership machine: the table, the timers, the queues, and the assembly of packets.
 
-The parts share this object: `probing` (failure detection), `rules` and `refutation` (claims), `dissemination` (their
-spread) and `exchange` (streams). `swim` makes the parts.
+These parts share the kernel: `probing` (failure detection), `rules` and `refutation` (claims about members),
+`dissemination` (spreading claims) and `exchange` (streams). `swim` creates the parts.
 """
 
 import enum
@@ -112,9 +112,9 @@ class Kernel:
         self.outgoing.append(SendDatagram(destination, self.layers.seal(parts, crc=crc)))
 
     def send_direct(self, destination: Endpoint, message: Message) -> None:
-        """Sends a message, with updates in the room that it leaves if a member is at that endpoint.
+        """Sends a message, and piggybacks updates on it if the endpoint belongs to a member.
 
-        Strangers get the bare message, so that a forged source address can't be flooded with more than was sent.
+        Other endpoints get only the message, so that a forged source address cannot be used for amplification.
         """
         encoded = encode(message)
         parts = [encoded]

@@ -1,7 +1,7 @@
-"""The member table: entries, the random probe order, random choices, forgetting.
+"""The member table: its entries, the random probe order, random sampling, and the removal of old entries.
 
-Entries are immutable values, so a member that was handed out never changes under its reader. `swim` decides which
-claims may change an entry.
+Entries are immutable, so a member that was returned to a caller never changes. `swim` decides which claims may change
+an entry.
 """
 
 from collections.abc import Callable, Iterator
@@ -109,7 +109,7 @@ class MemberTable:
     def packed_entries(self) -> dict[bytes, NodeState]:
         """All entries by the bytes with which a table exchange shows them.
 
-        Complexity: O(members); made anew each time, since keeping it up to date would cost more than that.
+        Complexity: O(members); rebuilt on each call, because keeping it up to date would cost more.
         """
         return {member.packed_entry: member.entry for member in self._members.values()}
 

@@ -1,7 +1,7 @@
 """The messages of the protocol as values.
 
-One dataclass per message type of the wire; field names are ours, the codec knows the wire's. Addresses stay bytes, as
-they came: other implementations compare them literally, so a message that is gossiped on must not change.
+There is one dataclass per wire message type. The codec maps our field names to those on the wire. Addresses are kept as
+the received bytes, because other implementations compare them literally and a forwarded message must not change.
 """
 
 import enum

@@ -1,6 +1,6 @@
 """Outputs of the membership machine: directives for its driver, and events for its user.
 
-Directives are carried out in order. Stream ids are the machine's own and never used again.
+The driver executes directives in order. The state machine assigns stream ids and never reuses them.
 """
 
 import enum

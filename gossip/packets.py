@@ -1,7 +1,8 @@
 """The layers of a datagram.
 
-Outgoing: message or compound, compressed if that is shorter, checksum if the receiver takes it, sealed if there is a
-key, label in front. Incoming the reverse; compounds and compressed messages may nest, to a depth and a total size.
+An outgoing message or compound message is compressed if that makes it shorter, given a checksum if the receiver
+supports it, encrypted if there is a key, and prefixed with the label. Incoming packets are unwrapped in reverse order.
+Compound and compressed messages may nest, within limits on depth and total size.
 """
 
 import struct

@@ -1,11 +1,11 @@
 """Failure detection: one probe round at a time, and pings on behalf of others.
 
-A round asks the next member of a shuffled list directly; if it is silent, asks others to ask, and tries a stream; if
-nobody reached it by the deadline, it is reported to the rules as suspect. All timing is stretched by this node's own
-health.
+A round pings the next member of a shuffled list. If there is no ack, it asks other members to ping indirectly, and also
+tries a TCP ping. If no ack has arrived by the deadline, the member is reported to `rules` as suspect. All timing is
+scaled by this node's local health.
 
-Source: SWIM (Das, Gupta, Motivala 2002), sections 3.1 and 4.3; Lifeguard (arXiv:1707.00788) for health, nacks and the
-buddy.
+Source: SWIM (Das, Gupta, Motivala 2002), sections 3.1 and 4.3; Lifeguard (arXiv:1707.00788) for local health, nacks and
+the buddy system.
 """
 
 from collections.abc import Callable

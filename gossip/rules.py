@@ -1,11 +1,11 @@
 """The state transitions of the member table: how a claim about another member changes its entry.
 
-Every node keeps a table of members. Three kinds of *claims* about a member travel between nodes: it is alive, it is
-suspect, it is dead; a claim of death by the member itself means that it left. Each claim carries the member's
-*incarnation*, a number that only the member itself raises. A claim counts if its incarnation is high enough for the
-state it meets (`TRANSITIONS`): doubt wins at the same incarnation, life needs a higher one. So a member that hears a
-false claim about itself can *refute* it by announcing itself with a higher incarnation (`refutation`), and every other
-claim is put in order without clocks. A claim that changes the table is sent on.
+Every node keeps a table of members. Nodes exchange three kinds of *claims* about a member: alive, suspect and dead. A
+dead claim made by the member itself means that it left. Each claim carries the member's *incarnation*, a number that
+only that member raises. A claim is applied if its incarnation is high enough for the entry's current state
+(`TRANSITIONS`): suspect and dead claims win at the same incarnation, whereas an alive claim needs a higher one. A
+member can therefore *refute* a false claim by announcing itself with a higher incarnation (`refutation`), and all
+claims are ordered without clocks. A claim that changes the table is gossiped further.
 
 Source: SWIM (Das, Gupta, Motivala 2002); Lifeguard (arXiv:1707.00788); the rules of memberlist.
 """
@@ -244,8 +244,8 @@ def is_first_hand(claim: Alive, source: Endpoint) -> bool:
 def claims_in(states: Iterable[NodeState], *, receiver: NodeName) -> Iterator[Alive | Suspect | Dead]:
     """Entries of a peer's table as claims.
 
-    The dead of others become suspects, never directly dead: the peer may be the one that is cut off, so the member
-    gets its time to refute. So a restarted node learns the others' opinion of it, too.
+    A member that the peer lists as dead becomes only suspect, because the peer itself may be partitioned. This gives
+    the member time to refute. It is also how a restarted node learns the old claims about itself.
 
     Source: memberlist's merge of a push/pull.
     """

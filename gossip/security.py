@@ -1,7 +1,7 @@
 """Packet encryption with a key ring, and the label that names a cluster: the two outermost layers.
 
-Sealing is AES-GCM. The label is the associated data, so a packet sealed for one label does not open under another.
-There is no replay protection on this wire: `swim` must stay harmless under replays, and does so by comparing
+Encryption is AES-GCM. The label is the associated data, so a packet encrypted for one label cannot be decrypted under
+another. The protocol has no replay protection. `swim` must therefore tolerate replays, and does so by comparing
 incarnations.
 """
 

@@ -1,7 +1,7 @@
-"""Messages on streams: one request per connection, at most one answer, both without length framing unless encrypted.
+"""Messages on streams: one request and at most one response per connection, length-prefixed only if encrypted.
 
-`StreamReader` takes chunks as they come and gives the message when it is complete. Sizes are checked as soon as they
-are announced, before anything is kept.
+`StreamReader` accepts chunks as they arrive, and returns the message when it is complete. Sizes are checked as soon as
+they are announced, before the data is buffered.
 """
 
 import struct

@@ -1,6 +1,7 @@
-"""The suspicion timeout: how long a member may stay suspect. Arithmetic, no timers.
+"""Computes the suspicion timeout: how long a member may stay suspect. This module has no timers.
 
-Without confirmation the time is long, since the accuser may be the slow one; each independent accuser shortens it.
+Without confirmations the timeout is long, because the accuser itself may be slow. Each independent confirmation
+shortens it.
 
 Source: Lifeguard (arXiv:1707.00788), section on local health aware suspicion; bounds as memberlist computes them.
 """

@@ -2,21 +2,21 @@
 
 Theory of operation
 -------------------
-Nodes tell each other claims about members; how a claim changes the table of members is decided in `rules`, by one
-table of transitions, and claims about a node itself in `refutation`.
+Nodes exchange claims about members. The transition table in `rules` decides how a claim changes the member table, and
+`refutation` handles claims about the local node.
 
-A claim that changes the table is sent on, a limited number of times, in the free room of probe packets and in packets
-of its own (`broadcasts`). Whole tables are exchanged on joining and now and then (`exchange`), which repairs the gaps
-that gossip left. Doubt comes from probing (`probing`): a member that does not answer, and that no other member can
-reach either, becomes suspect. It is dead when a time that depends on the number of accusers has passed (`suspicion`).
+A claim that changes the table is retransmitted a limited number of times, piggybacked on probe packets and in dedicated
+gossip packets (`broadcasts`). Nodes exchange whole tables on joining and periodically (`exchange`), which repairs what
+gossip missed. `probing` detects failures: a member becomes suspect if it responds neither to this node nor to indirect
+pings. It is declared dead after a timeout that depends on the number of accusers (`suspicion`).
 
-A restarted node starts at incarnation 1 and learns from the first table exchange the others' old claims about it; it
-refutes these and is back. On another port it has to wait until the others have declared the old address dead: the
-established holder of a name keeps it.
+A restarted node starts at incarnation 1. In its first table exchange it learns the old claims about itself, refutes
+them, and is a member again. If it restarts on another port, it must wait until the others have declared the old address
+dead, because the established holder of a name keeps it.
 
-Driven from `agent` over real sockets and from simulations under virtual time: the same class, byte for byte.
+`agent` drives this class over real sockets, and simulations drive the same class in virtual time.
 
-Source: SWIM (Das, Gupta, Motivala 2002); Lifeguard (arXiv:1707.00788); the wire and the rules of memberlist.
+Source: SWIM (Das, Gupta, Motivala 2002); Lifeguard (arXiv:1707.00788); memberlist's wire format and rules.
 """
 
 from collections.abc import Callable, Sequence

@@ -1,11 +1,11 @@
-"""Version compatibility: which members can live together.
+"""Version compatibility: which members can be in one cluster.
 
-One member with an incompatible version breaks the push/pull of every real agent that knows it, so we refuse it at the
-door. They check whole tables before a push/pull and then refuse all of it; we refuse the misfits one by one, so that a
-single one can't cut us off from everybody else.
+A single member with an incompatible version breaks the push/pull of every memberlist agent that knows it, so we do not
+admit such a member. Those agents check a whole table before a push/pull and reject all of it. We reject incompatible
+members individually, so that one of them cannot isolate us from the rest.
 
-A member that announces no versions, or some of them, does the same harm: a real agent takes a missing one for 0, below
-every minimum. So such a member is passed on with the versions that it lives with here.
+A member that announces no versions, or only some, does the same harm, because memberlist treats a missing version as 0,
+which is below every minimum. We therefore fill in the missing versions from our own before gossiping such a member.
 """
 
 from gossip.codec import VERSIONS_SIZE

@@ -1,4 +1,4 @@
-"""Metadata that a node or a host adds to one call. Pipes and forwards pass them on; effects don't have them."""
+"""Metadata keys that a node or a host adds to a call. Pipes and forwards inherit them; effects do not."""
 
 from typing import Final
 
@@ -11,11 +11,11 @@ HEADERS_METADATA: Final = "crdtmesh.headers"
 """The key of the headers of a contract's request, as a JSON object. Its caller takes headers and a status, too."""
 
 WAITING_METADATA: Final = "crdtmesh.waiting"
-"""The key of the turns that wait for a call, which one of them has made: each as the run of its node and its number."""
+"""The key of the chain of turns that wait for this call, each identified by its node's run and its number."""
 
 EVENT_METADATA: Final = "crdtmesh.event"
-"""So begin the keys of the facts that a follower gets beside an event's content: `.place`, `.at` in Unix milliseconds,
-`.name`, `.action` and `.caller`."""
+"""Prefix of the keys that describe a history event to a projection: `.place` (sequence number), `.at` (Unix
+milliseconds), `.name`, `.action` and `.caller`."""
 
 SKIP_METADATA: Final = f"{EVENT_METADATA}.skip"
 """Makes a node advance a projection's offset past the event of this call without running the handler."""
@@ -24,10 +24,10 @@ OMITTED_METADATA: Final = f"{EVENT_METADATA}.omitted"
 """Marks the event of a sourceable actor whose state or metadata was too large to be stored."""
 
 JOB_METADATA: Final = "crdtmesh.job"
-"""The key of the id of a job: the call is kept, and so is its answer (`crdtmesh.runtime.durable.jobs`)."""
+"""The key of a job's id. The call is durable, and its result is stored (`crdtmesh.runtime.durable.jobs`)."""
 
 FOLD_METADATA: Final = "crdtmesh.fold"
-"""The key of the place up to which a host is to fold the events of an actor, which are then cut."""
+"""The key of the sequence number up to which a host must fold an actor's events before they are truncated."""
 
 UPCAST_ACTION: Final = "crdtmesh.upcast"
 """The action by which a host converts stored events to their present classes: a `HistoryResponse` in and out."""
@@ -46,16 +46,16 @@ INEXACT_BASE: Final = "inexact:"
 """Prefix of the type URL of a base snapshot that lacks changes. It stands alone if no snapshot could be stored."""
 
 FAILURE_METADATA: Final = "crdtmesh.failure"
-"""The key of how a listener failed to take a kept message, for the publisher's action that is told of answers."""
+"""The key of a subscriber's failure to handle a durable message, passed to the publisher's reply action."""
 
 MESSAGE_METADATA: Final = "crdtmesh.message"
-"""The key of the name that the publisher gives a kept message, for the publisher's action that is told of answers."""
+"""The key of the name that the publisher gives a durable message, passed to the publisher's reply action."""
 
 ANSWERED_SEPARATOR: Final = "\x1f"
-"""Between the name of that action and that of the message, where both are one text."""
+"""Separates the name of the reply action from the name of the message when both are stored in one string."""
 
 TICK_METADATA: Final = "crdtmesh.tick"
-"""The key of the time that a call of a schedule is for, in ISO 8601 by the schedule's zone; it may run later."""
+"""The key of a schedule's occurrence, in ISO 8601 in the schedule's time zone. The call may run later than that."""
 
 CALLER_METADATA: Final = "crdtmesh.caller"
 """The key of the name of a client, on its way from the node that let it in to the one that runs its call."""
@@ -88,13 +88,13 @@ ONE_CALL: Final = frozenset(
         TICK_METADATA,
     }
 )
-"""All of them."""
+"""The keys that apply to a single call."""
 
 NOT_INHERITED: Final = frozenset({OPERATION_METADATA, NODE_METADATA, CONSUMER_METADATA})
 """The keys that neither effects nor pipes and forwards inherit: the next call is another operation, on any node."""
 
 JOB_TTL_METADATA: Final = "crdtmesh.job-ttl"
-"""With the id of a job: for how many milliseconds its answer is kept."""
+"""With the id of a job: for how many milliseconds its result is kept."""
 
 JOB_PRIORITY_METADATA: Final = "crdtmesh.job-priority"
 """With the id of a job: an integer. Among the waiting jobs of one action, a higher priority starts first."""

@@ -1,4 +1,4 @@
-"""Lengths of time as people write them, `90s`, `15 min`, `1h30m`; and how long an update may wait for the disk."""
+"""Parses durations such as `90s`, `15 min` and `1h30m`, and durability settings (the longest wait for a disk sync)."""
 
 import re
 from typing import Final

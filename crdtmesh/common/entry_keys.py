@@ -1,4 +1,4 @@
-"""Keys of actors' states, for every layer: an actor's name, and for an instance of a template that template's too."""
+"""Storage keys of actor states: the actor's name, combined with the template's name for an instance of a template."""
 
 import base64
 from typing import Final

@@ -1,4 +1,4 @@
-"""Consistency levels as people write them, for every layer; `crdtmesh.replication.levels` defines their meaning."""
+"""The names of consistency levels, shared by all layers. `crdtmesh.replication.levels` defines their meaning."""
 
 import enum
 import re

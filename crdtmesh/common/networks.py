@@ -1,4 +1,4 @@
-"""Addresses: entries of allow-lists, as settings write them; sockets that listen, and why a port can't be had."""
+"""Network helpers: allow-list entries from settings, listening sockets, and messages for addresses that fail."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""Certificates and keys in PEM as people save them.
+"""Reads PEM certificates and keys, tolerating the damage that copying and saving commonly cause.
 
-Mail programs quote, indent and wrap them, editors put a byte-order mark in front, `cat` joins two files within a line,
-and a secret of a build system has everything on one line. OpenSSL passes over text that it does not recognise without a
-word, such as the second authority of a file. So the blocks are found here, and handed on as OpenSSL writes them.
+Mail programs quote, indent and wrap PEM text, editors prepend a byte-order mark, `cat` joins two files in the middle of
+a line, and CI secrets put everything on one line. OpenSSL silently skips text that it does not recognise, such as the
+second authority in a file. This module therefore finds the blocks itself, and returns them in OpenSSL's own format.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ def pem(data: bytes) -> bytes:
     """The certificates and keys of a PEM file as OpenSSL and gRPC want them, without the text around them.
 
     Raises:
-        UnreadableText: there are none, one is cut off, or the file is not in the encoding that its mark names.
+        UnreadableText: there is no block, a block is truncated, or the encoding contradicts the byte-order mark.
     """
     text = decode(data) if has_mark(data) else data.decode(errors="replace")
     marks = list(_MARK.finditer(text))

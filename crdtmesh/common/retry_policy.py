@@ -1,4 +1,4 @@
-"""The retry policy that an action declares, and its form in a host's registration."""
+"""The retry policy that an action declares, and its encoding in a host's registration."""
 
 import json
 from collections.abc import Mapping

@@ -1,4 +1,4 @@
-"""Users' names and values in SQLite, and queries that may only read. Used by the mirror and by views."""
+"""Converts users' names and values for SQLite, and restricts queries to reading. Used by the mirror and by views."""
 
 from __future__ import annotations
 

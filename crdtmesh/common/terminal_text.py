@@ -1,8 +1,8 @@
-r"""Users' text where people read it: characters that a terminal obeys, or that reorder a line, become escapes.
+r"""Makes users' text safe to display, by escaping terminal control characters and characters that reorder a line.
 
-A key or an error text may hold `\x1b[2J`, which clears the screen, a line feed that begins a forged line, U+009B, which
-begins commands as escape does, or U+202E, which turns the rest of the line around. Joiners stay: Persian needs them,
-and so do families of emoji.
+A key or an error message may contain `\x1b[2J`, which clears the screen; a line feed, which can forge a line; U+009B,
+which starts a control sequence; or U+202E, which reverses the rest of the line. Joiners are not escaped, because
+Persian text and composed emoji need them.
 """
 
 from __future__ import annotations

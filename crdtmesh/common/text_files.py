@@ -1,7 +1,7 @@
-"""Text files as people save them: finds the encoding that a file marks, and names the byte that can't be read.
+"""Decodes text files according to their byte-order mark, and reports the byte that cannot be decoded.
 
-Text without a mark is UTF-8. Editors on Windows put a byte-order mark in front of UTF-8, and PowerShell writes UTF-16
-with one: all of these read alike, without the mark, and every line ends with a line feed.
+Text without a mark is UTF-8. Windows editors prepend a mark to UTF-8, and PowerShell writes UTF-16 with a mark. All of
+these give the same text: the mark is removed, and line endings become line feeds.
 """
 
 from __future__ import annotations

@@ -1,7 +1,11 @@
-"""Replicated data types that merge without conflict, usable on their own: pure values, no I/O, no clock, no randomness.
+"""Delta-state CRDTs that can be used without a mesh: pure values, with no I/O, clock or randomness.
 
-`State` holds one value of any type; `registry.get(name)` finds a type; each type's module says who wins. Names are
-loaded on first use, so that importing this package costs nothing and pulls in nothing but msgpack.
+Every type is a dot store under a causal context (Almeida, Shoker, Baquero 2018, "Delta state replicated data types").
+Joins are commutative, associative and idempotent, and equal states have equal bytes. Read `core.base` first, then
+`core.stores`.
+
+`State` holds one value of any type, and `registry.get(name)` finds a type. Each type's module describes how it resolves
+conflicts. Names are loaded on first use, so importing this package is cheap and loads no dependency except msgpack.
 
 ## Values
 

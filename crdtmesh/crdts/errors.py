@@ -1,15 +1,15 @@
 # The names say what is wrong, as the glossary has them; a suffix would only repeat the base class.
-"""The errors of the data types. None of them is raised after anything was changed or any dot was taken.
+"""The errors of the data types. All are raised before any state is changed or any dot is allocated.
 
 CrdtError
-├── UnknownType            no data type of this name; the message has the nearest known one
-├── InvalidOperation       the type has no such operation, or its arguments don't fit
-│   ├── InsufficientRights a bounded counter's replica may not spend that much; the message says who could give
+├── UnknownType            no data type has this name; the message suggests the closest name
+├── InvalidOperation       the type has no such operation, or the arguments are wrong
+│   ├── InsufficientRights a bounded counter's replica has too few rights; the message names a replica that has some
 │   └── InvalidValue       a value that the mesh can't hold: NaN, a set, an integer beyond 64 bits, too deep, too large
-├── DataTypeMismatch       a state was joined with one of another type, or with what is no state
-├── CodecError             bytes that are not an encoding of what was expected
+├── DataTypeMismatch       a state was joined with a state of another type, or with something that is not a state
+├── CodecError             the bytes are not a valid encoding of the expected item
 ├── ReplicaTableFull       more replica ids than the table's capacity
-└── ReplicaTableMismatch   values of two replica tables were put together
+└── ReplicaTableMismatch   values from two different replica tables were combined
 """
 
 from typing import ClassVar, Literal

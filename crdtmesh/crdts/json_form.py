@@ -1,8 +1,9 @@
-"""JSON form of the values of states: strict JSON, which every parser reads.
+"""Converts the values of states to strict JSON, which every parser accepts.
 
-The form is for people and other programs to read, and is never read back. Bytes are hexadecimal digits. An infinity is
-the text "Infinity" or "-Infinity", as in the JSON mapping of protobuf, since JSON has neither. Integers keep all their
-digits: a sum over replicas may need more than 64 bits, or than the 53 that some parsers keep. NaN is in no state.
+This format is for output only and is never read back. Bytes become hexadecimal strings. Infinities become the strings
+"Infinity" and "-Infinity", as in protobuf's JSON mapping, because JSON has no such numbers. Integers keep all their
+digits, although a sum over replicas may exceed 64 bits, or the 53 bits that some parsers preserve. No state contains
+NaN.
 """
 
 import json

@@ -1,7 +1,7 @@
-"""The data types by name: the one list that wire adapters, nodes and the tests of the laws go by.
+"""The registry of data types by name, shared by wire adapters, nodes and the tests of the CRDT laws.
 
-A type's module is imported when its name is first asked for. So this module imports none of them, and a map, whose
-entries name their types, can import it.
+A type's module is imported on the first lookup of its name. This avoids an import cycle with the maps, which look up
+the types of their entries here.
 """
 
 import importlib

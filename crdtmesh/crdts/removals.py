@@ -1,4 +1,4 @@
-"""Removals among operations: some leave nothing of an entry, some a mark in its place, some make it smaller."""
+"""Classifies operations by their effect on an entry: whether they empty it, replace its content, or shrink it."""
 
 from typing import Final
 

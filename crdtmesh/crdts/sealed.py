@@ -1,13 +1,14 @@
-"""Sealed stores: values of types that not every node knows, written so that a node without the type can keep them.
+"""Sealed stores: an encoding that lets a node store and replicate values of a type that it does not know.
 
-The built-in types are known to all that read this format. The store of any other type, such as one that a package
-registers, is *sealed* where a name says its type: its live dots come first, then the store as one item, the canonical
-bytes that it has under the context of its own dots. A node that knows the type opens it. One that does not keeps it as
-it came, in an `Opaque` store: it knows the dots, so joins, removals and repairs are exact, and passes it on.
+Every node that reads this format knows the built-in types. The store of any other type, such as one that a package
+registers, is *sealed* wherever it is written with its type name. Its live dots come first, followed by one item with
+the store's canonical bytes under the context of those dots. A node that knows the type decodes the item. Other nodes
+keep it unchanged in an `Opaque` store and replicate it. Joins, removals and repairs are still exact, because they need
+only the dots.
 
-Stores from several deltas stay several *parts* of an opaque store, since only the type can join them; a node that
-knows the type does so. One dot means the same in every part that holds it. Two opaque stores are therefore equal when
-their dots are, whatever parts spell them; their bytes become canonical again when a node that knows the type writes
+Stores from several deltas remain separate *parts* of an opaque store, because only a node that knows the type can join
+them. A dot has the same meaning in every part that holds it. Two opaque stores are therefore equal if their dots are
+equal, however they are divided into parts. Their bytes become canonical again when a node that knows the type writes
 them.
 """
 

@@ -1,7 +1,8 @@
 """The authority of a cluster: a P-256 key that signs the certificates of its nodes and clients.
 
-Decides the contents of a certificate. Imports `cryptography`, which takes a tenth of a second, so it is imported where
-a command or a node needs it. Existing authorities may sign instead, if their certificates carry the same names.
+This module decides the contents of certificates. It imports `cryptography`, which takes a tenth of a second, so import
+it only where it is needed. An existing external authority can be used instead, if its certificates carry the same
+names.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Errors of identity: all are shown to an operator.
+"""Errors of the identity package. Their messages are shown to operators.
 
 MeshError
 └── IdentityError          a certificate, key or token can't be made or used; no file was changed

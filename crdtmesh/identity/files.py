@@ -1,6 +1,6 @@
-"""Files with secrets: mode 0600 in folders of mode 0700, written whole or not at all.
+"""Files with secrets: mode 0600 in folders of mode 0700, written atomically.
 
-The names in an identity folder are decided here.
+This module also defines the file names in an identity folder.
 """
 
 from __future__ import annotations

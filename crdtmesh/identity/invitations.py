@@ -1,8 +1,8 @@
-"""Invitations: one-time tokens by which a new machine gets a certificate, and the book of open invitations.
+"""Invitations: one-time tokens with which a new machine gets a certificate, and the file of open invitations.
 
-A token holds the address where it is redeemed, the authority's fingerprint, and a secret of 128 bits. The book on disk
-keeps a hash of the secret, the uses left, and the wrong tries left. Each change is synced before the answer is sent, so
-a crash may lose an answer, but never grants a use twice.
+A token contains the address where it is redeemed, the authority's fingerprint, and a secret of 128 bits. The file
+stores a hash of the secret, the remaining uses, and the remaining failed attempts. Each change is synced before the
+response is sent, so a crash may lose a response, but never grants a use twice.
 """
 
 from __future__ import annotations

@@ -1,14 +1,15 @@
 """Enrolment: a new machine gets its identity from the node that holds the authority's key.
 
-The server shows its certificate and the authority's. The new machine compares the authority with the fingerprint in
-its token, and the server's certificate with the authority, before it sends anything; then its signing request goes up
-with the secret, and certificate, gossip keys and the cluster's secret come down. Private keys never travel.
+The server presents its certificate and the authority's. Before the new machine sends anything, it checks the authority
+against the fingerprint in its token, and the server's certificate against the authority. It then sends its signing
+request with the secret, and receives its certificate, the gossip keys and the cluster secret. Private keys are never
+sent.
 
     server   {authority}                              PEM
     client   {id, secret, name, request}              hexadecimal, hexadecimal, text, PEM
     server   {certificate, authority, gossip_keys, cluster_secret, cluster, gossip}   or {error}
 
-Each message is a length of four bytes and JSON. The port answers only while an invitation is open.
+Each message is a four-byte length followed by JSON. The port responds only while an invitation is open.
 """
 
 from __future__ import annotations
@@ -120,7 +121,7 @@ class JoinServer:
         return int(self._listener.getsockname()[1])
 
     async def aclose(self) -> None:
-        """Stops; exchanges under way are cut."""
+        """Stops the server, and aborts the exchanges in progress."""
         if self._listener is None or self._accepting is None:
             return
         tasks = {self._accepting, *self._open}

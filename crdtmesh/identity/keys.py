@@ -1,8 +1,8 @@
-"""The key file of gossip: one key a line in base64; the first key encrypts, and every key decrypts.
+"""The gossip key file: one base64 key per line. The first key encrypts, and every key decrypts.
 
-A rotation changes the file in three steps, each done on every node before the next: `add` a key at the end, `use` it,
-`remove` the old keys. Nodes that run read the file again by themselves. Serf's keyring files hold the
-same keys as a JSON list; that form is read too.
+A rotation has three steps, each completed on every node before the next begins: `add` a key at the end, `use` it, and
+`remove` the old keys. Running nodes reload the file automatically. Serf's keyring format, a JSON list of the same keys,
+is accepted too.
 """
 
 from __future__ import annotations

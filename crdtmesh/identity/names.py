@@ -1,7 +1,8 @@
-"""Names that certificates prove: `spiffe://CLUSTER/ROLE/NAME`, in a URI of the subject's alternative names.
+"""Names in certificates: `spiffe://CLUSTER/ROLE/NAME`, as a URI in the subject alternative names. No I/O.
 
-Pure. A name is bound to its cluster and to its role, so the certificate of a client can't open a peer link, and that of
-another cluster signed by the same authority opens nothing. Names are compared byte by byte, without any folding.
+A name is bound to its cluster and role. A client's certificate therefore cannot open a peer link, and a certificate of
+another cluster grants no access even if the same authority signed it. Names are compared byte by byte, without case
+folding or normalisation.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Tickets: rights that an application gives to a web page for some minutes; signed, so any node can check one alone.
+"""Access tickets: short-lived, signed rights for a browser client, which any node can verify locally.
 
-An application asks its node for a ticket and hands it to a page, which shows it as a bearer token. It names only
-keys and rights, and never allows more than its application may do. Nodes sign with the first key that they
-share, and check with all of them, so tickets outlive a rotation. No I/O.
+An application requests a ticket from its node and passes it to a browser client, which presents it as a bearer token. A
+ticket lists only keys and rights, and never allows more than its application may do. Nodes sign with the first of their
+shared keys and verify with all of them, so tickets stay valid across a key rotation. No I/O.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Bearer tokens of clients, for endpoints beyond loopback; the file keeps their hashes.
+"""Bearer tokens of clients, for endpoints beyond loopback. The token file stores only their hashes.
 
-A token has 256 random bits, so a plain hash is enough: there is nothing to guess. `revoke` deletes the token's entry,
-and a running node reads the file again when it changes.
+A token has 256 random bits and cannot be guessed, so a plain hash is sufficient. `revoke` deletes the token's entry,
+and a running node reloads the file when it changes.
 """
 
 from __future__ import annotations

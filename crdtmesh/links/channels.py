@@ -1,9 +1,9 @@
 """Flow control of one channel of a link session: its send queue, and the credit of both sides.
 
-Flow control is by bytes that the *receiver* grants. A sender may start a message while its credit is positive, so
-one message may overdraw it and the window need not hold the largest message. Both sides compute the same sums; a
-peer that sends beyond them has broken the protocol. A channel without credit stops alone: the other channels have
-their own.
+The *receiver* grants credit in bytes. A sender may start a message while its credit is positive, so one message may
+overdraw the credit and the window can be smaller than the largest message. Both sides compute the same totals, and
+sending without credit is a protocol violation. Each channel has its own credit, so a blocked channel does not block the
+others.
 
 Used by `session` only.
 """

@@ -1,9 +1,9 @@
-"""TCP dialling with a time limit that never cuts a connection which has come about.
+"""TCP dialling with a timeout that never cancels an established connection.
 
-`asyncio.timeout` around `create_connection` can end the call after `connection_made`, when the process stood still for
-longer than the limit: the peer has answered, and both the connection and the end of the limit wait to be handled.
-uvloop then closes the transport without calling `connection_lost`, and the protocol believes in its connection for
-ever. So the limit covers the socket alone, and the protocol gets a socket that is connected.
+`asyncio.timeout` around `create_connection` can cancel the call after `connection_made`. This happens if the process
+was paused for longer than the timeout, so that the connection and the timeout become ready together. uvloop then closes
+the transport without calling `connection_lost`, and the protocol never learns that its connection is gone. The timeout
+therefore covers only the socket's connect, and the protocol is given a connected socket.
 """
 
 import asyncio

@@ -8,7 +8,8 @@ LinkError
 └── RemoteProtocolError    the peer broke a rule; stays inside `links`, where it becomes a close reason
 ```
 
-What a peer does never raises out of a session: it becomes a `CloseReason`, which is also the metric attribute.
+A peer's misbehaviour never raises an exception out of a session. It becomes a `CloseReason`, which is also the metric
+attribute.
 """
 
 import enum
@@ -37,7 +38,7 @@ class CloseReason(enum.StrEnum):
     NOT_A_PEER = "not_a_peer"  # membership does not name this node, or not this start of it
     DUPLICATE = "duplicate"  # another connection to the same peer is kept
     NOT_YET = "not_yet"  # one of the two has to do something before there can be a link
-    REPLACED = "replaced"  # the peer dialled anew, so this connection is of no use to it
+    REPLACED = "replaced"  # the peer dialled again, so it no longer uses this connection
     PROTOCOL_VERSION = "protocol_version"
     CLUSTER = "cluster"
     SELF_CONNECTION = "self_connection"

@@ -1,21 +1,21 @@
-"""Frames: the bytes of a peer link.
+"""The wire format of a peer link.
 
 A frame is a big-endian u32 length and that many bytes of msgpack, an array whose first element is the kind:
 
-| kind | frame | what it is |
+| kind | frame | meaning |
 |---|---|---|
-| 0 | `[0, magic, version, version_min, cluster, node, start_id, window, capabilities]` | hello: first of each side |
+| 0 | `[0, magic, version, version_min, cluster, node, start_id, window, capabilities]` | hello: each side's first |
 | 1 | `[1, token]` | ping |
 | 2 | `[2, token]` | pong: the token of the newest ping |
-| 3 | `[3, channel, bytes]` | credit: so much more may be sent on the channel |
-| 4 | `[4, reason, detail]` | goodbye: last frame of a side |
+| 3 | `[3, channel, bytes]` | credit: this many more bytes may be sent on the channel |
+| 4 | `[4, reason, detail]` | goodbye: a side's last frame |
 | 5 | `[5, channel, [message, ...]]` | several small messages of one channel |
 | 6 | `[6, channel, message]` | one message too large for a batch |
 
-Hostile input. A length is checked before anything is allocated for it, and bytes are kept only as they arrive. A
-msgpack array of empty arrays is 64 times larger in memory than on the wire, so no frame above 128 KiB ever reaches
-the general decoder: the kind is read from its fixed place first, each kind has its own size limit, and a kind-6
-frame must show a `bin` header where its message belongs. Maps and extension types are refused everywhere.
+Input is untrusted. A length is checked before any memory is allocated for it, and buffers grow only as bytes arrive. A
+msgpack array of empty arrays is 64 times larger in memory than on the wire, so no frame above 128 KiB ever reaches the
+general decoder. The kind is read first from its fixed offset, each kind has its own size limit, and a kind-6 frame must
+have a `bin` header at the start of its message. Maps and extension types are always rejected.
 
 `session` acts on frames; `handshake` checks hellos.
 """

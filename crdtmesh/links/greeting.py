@@ -1,4 +1,4 @@
-"""Greeting: the capabilities in the hello of a link, and whether two nodes may have a link yet."""
+"""The hook through which a node supplies the capabilities for its hello, and decides whether a link may open yet."""
 
 from collections.abc import Sequence
 from typing import Protocol

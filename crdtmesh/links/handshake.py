@@ -1,10 +1,10 @@
-"""The handshake of a link session: checks a hello, and says in a refusal which value was expected. Pure functions.
+"""Pure functions that validate the hello of a link session. A refusal states which value was expected.
 
-The dialler speaks first. The accepting side answers only when its owner *admits* the peer, so a stranger learns
-nothing but the reason of its refusal, and a link is up on both sides or on none.
+The dialler sends its hello first. The acceptor responds only after its owner *admits* the peer. An unadmitted peer
+therefore learns only the reason for its refusal, and the dialler never uses a link that the acceptor has not admitted.
 
-Versions: each side states the newest protocol version it speaks and the oldest it understands; the session runs at
-the lower of the two newest ones, if both understand it. So a cluster can be upgraded node by node.
+Versions: each side states the newest and the oldest protocol version that it supports. The session uses the lower of
+the two newest versions, if both sides support it. This allows rolling upgrades.
 """
 
 from typing import Final

@@ -10,7 +10,7 @@ from crdtmesh.links.tcp import Connection
 
 @dataclass(slots=True)
 class LinkedPeer:
-    """A peer as membership names it, with its link or the dial that is under way."""
+    """A peer known from membership, with its link or its dial in progress."""
 
     name: str
     address: PeerAddress

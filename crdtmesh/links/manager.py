@@ -1,10 +1,10 @@
-"""The link manager: keeps one link to each peer. It listens, dials, and dials again after a failure.
+"""The link manager: maintains one link to each peer. It listens, dials, and redials after a failure.
 
-Glue only: the rules are in `peering`, the protocol in `session`.
+This module is only glue: the rules are in `peering`, and the protocol is in `session`.
 
-The node tells the manager its peers (`set_peers`, from membership), and is called when a link to a peer is up or down
-and when a message comes. The `peer` of every callback is the name that the handshake established for that connection,
-never a field of a message: acknowledgements counted by it cannot be forged for another node.
+The node passes its peers from membership to `set_peers`, and gets callbacks when a link goes up or down and when a
+message arrives. The `peer` of every callback is the name that the handshake established for that connection, never a
+field of a message, so a peer cannot forge another node's acknowledgements.
 """
 
 import asyncio
@@ -32,7 +32,7 @@ from crdtmesh.observability.logs import RateLimit, RepeatFilter, event
 
 _LOG: Final = logging.getLogger("crdtmesh.links")
 
-# A link that lived this long was a real one: its loss starts the back-off anew. Shorter ones count as failed dials,
+# Losing a link that lasted this long resets the back-off. Links that end sooner count as failed dials,
 # so that two nodes which disagree about something do not connect and part in a tight loop.
 _STABLE_NS: Final = 1_000_000_000
 
@@ -198,7 +198,7 @@ class LinkManager:
         return self._peers[peer].heard_ns if peer in self._peers else 0
 
     def troubles(self) -> dict[str, str]:
-        """Peers without a link that were dialled in vain several times: where, and why the last time."""
+        """Returns the address and the last error of each unlinked peer for which several dials have failed."""
         return {
             name: f"{record.address.host}:{record.address.port}: {record.trouble}"
             for name, record in sorted(self._peers.items())

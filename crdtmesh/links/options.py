@@ -5,7 +5,7 @@ from typing import Final
 
 NAME_BYTES_MAX: Final = 128
 START_ID_BYTES_MAX: Final = 32
-# A hello is the only frame a stranger may send, and all of it has to fit HANDSHAKE_FRAME_SIZE_BYTES_MAX (1,024): two
+# A hello is the only frame an unadmitted peer may send, and it must fit HANDSHAKE_FRAME_SIZE_BYTES_MAX (1,024): two
 # names of 128, a start id of 32, 16 capabilities of 32 and their msgpack headers make 860 bytes.
 CAPABILITIES_MAX: Final = 16
 CAPABILITY_BYTES_MAX: Final = 32
@@ -66,7 +66,7 @@ class LinkOptions:
         repair_queue_size_bytes_max: likewise on the channel REPAIR, where all parts of one large message are queued at
             once; at least the largest message of replication (`replication.options.MESSAGE_BYTES_MAX`).
         keepalive_interval_s: a ping is sent after this long without hearing from the peer.
-        idle_timeout_s: the link is given up after this long without hearing from the peer; leave room for at
+        idle_timeout_s: the link is closed after this long without data from the peer; leave room for at
             least two pings. Membership detects dead nodes faster: this is for dead *connections*.
         handshake_timeout_s: from the start of a dial, or from an accepted connection, to an admitted hello; above
             connect_timeout_s. Also how long an unknown node waits for membership to learn of it.

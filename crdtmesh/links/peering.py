@@ -1,22 +1,22 @@
-"""Connection arbitration: which node dials, and which of two connections stays. Pure functions for `manager`.
+"""Connection arbitration: which node dials, and which of two connections is kept. Pure functions for `manager`.
 
-There is one connection for each pair of nodes, and both sides must pick the same one without talking about it:
+Each pair of nodes has one connection, and both sides must choose the same connection without negotiating:
 
-- The node with the lower name dials at once, the other `dial_delay_s` later: so a pair comes up at once where both
-  can reach each other, and also where only the higher one can.
-- A node never dials a peer while it has a link to it. So a hello from a peer that is linked means one of two
-  things: the peer has lost that link and we do not know it yet, or its dial crossed ours.
-- When dials cross, the *lower name's* connection stays. The higher one admits it at once and drops its own; the
-  lower one parks what comes in until its own dial has ended. Nobody decides by arrival order, which the two sides
-  see differently.
-- Dials that cross do so within the time limit of a handshake. A later one is of a peer that has lost the link, and
-  noticed that first, as after a cut in which it gave us up. Messages that are sent over that link until its idle
-  timeout are lost, and their callers are told `unknown`.
-- A parked connection is admitted when the link or dial that it waits for is gone, else it ends by the handshake
-  timeout.
+- The node with the lower name dials immediately, and the other node dials `dial_delay_s` later. A link therefore comes
+  up at once if both nodes can reach each other, and still comes up if only the higher node can dial.
+- A node never dials a peer to which it has a link. A hello from a linked peer therefore means either that the peer has
+  lost the link and we have not noticed yet, or that its dial crossed ours.
+- When dials cross, the connection dialled by the *lower name* is kept. The higher node admits it immediately and drops
+  its own. The lower node parks the incoming connection until its own dial has ended. Arrival order is not used, because
+  the two sides see different orders.
+- Dials can cross only within the handshake timeout. A later hello comes from a peer that noticed the loss of the link
+  first, for example during a partition, and replaces the old link. Otherwise messages sent over the old link would be
+  lost until its idle timeout, and their callers would get `unknown`.
+- A parked connection is admitted when the link or dial that it waits for has ended. If that does not happen, the
+  handshake timeout closes it.
 
-A hello whose name or start id membership does not know is parked as well: gossip may be a moment behind the dial. An
-old start and a new one cannot be told apart by their ids, so membership alone decides which start is meant.
+A hello with a name or start id that membership does not know is also parked, because gossip may lag behind the dial.
+Start ids are not ordered, so only membership can decide which start of a node is current.
 """
 
 import enum
@@ -29,7 +29,7 @@ from crdtmesh.links.options import LinkOptions
 class Verdict(enum.Enum):
     """What to do with a good hello on an accepted connection."""
 
-    ADMIT = "admit"  # and drop our own dial, if one is under way
+    ADMIT = "admit"  # and drop our own dial, if one is in progress
     REPLACE = "replace"  # admit, and close the link there is: the peer has lost it
     PARK = "park"  # judge again when something changes
 
@@ -47,7 +47,7 @@ def judge_inbound(*, is_lower: bool, is_known_start: bool, has_crossed: bool | N
         is_known_start: membership knows the peer, and at this start id.
         has_crossed: None without an established link to the peer; else whether we dialled it, and so lately that the
             peer's dial may have crossed ours.
-        is_dialling: a dial of ours to the peer is under way.
+        is_dialling: we are currently dialling the peer.
     """
     if not is_known_start:
         return Verdict.PARK

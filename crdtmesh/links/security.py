@@ -1,7 +1,7 @@
-"""The interface of encrypted channels, and the test for addresses that do without.
+"""The interface of encrypted channels, and the check for loopback addresses, which need no encryption.
 
-A link without certificates proves nothing about its peer, so beyond loopback the operator has to allow it:
-`crdtmesh.node.security` sees to that.
+A link without certificates does not authenticate its peer, so the operator must explicitly allow such links beyond
+loopback. `crdtmesh.node.security` enforces this.
 """
 
 from __future__ import annotations

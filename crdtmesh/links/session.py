@@ -2,29 +2,29 @@
 
 Theory of operation
 -------------------
-Both sides run the same machine. The *dialler* sends its hello at once; the *acceptor* judges it (`handshake`),
-tells its owner (`HelloReceived`) and answers with its own hello when the owner admits the peer. Until then a
-connection may send one frame of at most 1 KiB, and anything more is a violation: a stranger cannot make us hold
-more.
+Both sides run the same state machine. The *dialler* sends its hello immediately. The *acceptor* validates it
+(`handshake`), emits `HelloReceived`, and responds with its own hello when its owner admits the peer. Until then a
+connection may send only one frame of at most 1 KiB, and anything more is a violation. This bounds the memory that an
+unadmitted peer can use.
 
-Up, a session carries messages on four channels. Each channel has a bounded queue (`send` refuses, it never blocks)
-and its own credit, so a receiver that is slow on one channel stops that channel only. `take_outgoing` writes
-protocol frames first and then at most one frame of each channel, lower channels first: control is never behind more
-than one frame of data, and no channel starves. Waiting messages share frames, so the cost of a message falls as load
-grows.
+An established session carries messages on four channels. Each channel has a bounded queue (`send` refuses a message
+instead of blocking) and its own credit, so a receiver that is slow on one channel blocks only that channel.
+`take_outgoing` writes protocol frames first and then at most one frame of each channel, lower channels first. A control
+message therefore never waits for more than one frame of data, and no channel starves. Queued messages share frames, so
+the cost per message falls as load grows.
 
-A peer that is silent for `keepalive_interval_s` is pinged; silent for `idle_timeout_s`, the session is given up.
-Any bytes count as a sign of life, so a long transfer needs no pings. However many pings a peer sends, one pong per
-write answers.
+A peer that is silent for `keepalive_interval_s` is pinged, and after `idle_timeout_s` of silence the session is closed.
+Any received bytes reset both timers, so a long transfer needs no pings. Each write contains at most one pong, however
+many pings have arrived.
 
-`close` is orderly: queued messages go first, for at most `drain_timeout_s`, then a goodbye with the reason. A
-violation closes at once, with a goodbye that says what was expected. Messages are delivered at most once and in
-order within a channel; messages in flight when a session ends are lost, and the layers above repair.
+`close` is graceful: it sends the queued messages, for at most `drain_timeout_s`, and then a goodbye with the reason. A
+violation closes the session immediately, with a goodbye that says what was expected. Messages are delivered at most
+once and in order within a channel. Messages in flight when a session ends are lost, and higher layers must recover.
 
-Left out: the list of peers, reconnecting, and the choice between two connections (`peering`, `manager`); encryption
-(below the session: its bytes travel inside TLS).
+Handled elsewhere: the list of peers, reconnecting, and the choice between two connections (`peering`, `manager`), and
+encryption (the session's bytes travel inside TLS).
 
-Every permitted move is in the table of `states`.
+The table in `states` lists all permitted transitions.
 """
 
 from typing import Final

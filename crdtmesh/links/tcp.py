@@ -1,11 +1,11 @@
 """The asyncio driver of one link session: a TCP connection, and one timer.
 
-Writes are coalesced. The messages of one loop turn leave in one `write` at its end, and answers to received
-bytes leave when all of those were handled. While the transport is full, messages stay in the bounded queues of the
-session, where a control message can still overtake them.
+Writes are coalesced. The messages of one loop iteration are sent in one `write` at its end, and responses to received
+bytes are sent after all those bytes have been handled. While the transport is full, messages stay in the session's
+bounded queues, where a control message can still get ahead of them.
 
-With a `TlsChannel` the bytes of the session travel inside it. The session's own deadline for the handshake covers that
-of TLS, and the connection counts as pending from its first moment.
+With a `TlsChannel`, the session's bytes travel inside TLS. The session's handshake deadline includes the TLS handshake,
+and the connection counts as pending from the moment it opens.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 # waits behind a quarter of a megabyte at most.
 _WRITE_BUFFER_BYTES_MAX: Final = 2 * BATCH_SIZE_BYTES_MAX
 
-# A message of many megabytes should not stop the loop for long, nor should a closing transport linger for ever.
+# A message of many megabytes should not stop the loop for long, nor should a closing transport linger forever.
 _FLUSH_ON_CLOSE_S: Final = 1.0
 
 
@@ -38,7 +38,7 @@ class ConnectionOwner(Protocol):
         """The transport is there; nothing was received yet."""
 
     def secured(self, connection: Connection) -> None:
-        """The encrypted channel is up; no byte of the session was read yet. A stranger is refused here."""
+        """Called when TLS is up, before any session byte is read. An unauthenticated peer is refused here."""
 
     def hello_received(self, connection: Connection, peer: LinkIdentity) -> None:
         """A good hello came on an accepted connection: admit, close, or wait."""
@@ -101,7 +101,7 @@ class Connection(asyncio.Protocol):
         address = transport.get_extra_info("peername")
         self.peer_host = str(address[0]) if address else "?"
         self._owner.opened(self)
-        if self.session.is_closed:  # given up while it connected, or refused just now
+        if self.session.is_closed:  # closed while it was connecting, or refused just now
             self._shut()
         self.pump()
 
@@ -135,9 +135,9 @@ class Connection(asyncio.Protocol):
     # --- commands
 
     def cut(self, *, is_cut: bool) -> None:
-        """Let nothing in or out until told otherwise, as if the cable was pulled (`node.members.injected_partitions`).
+        """Blocks or unblocks all traffic, to simulate a partition (`node.members.injected_partitions`).
 
-        Bytes under way wait, as they do until TCP sends them again; the session's own timeouts end a longer cut.
+        Bytes in flight are delayed, as by TCP retransmission. In a longer partition the session times out.
         """
         if is_cut == self._is_cut or self._transport is None or self._transport.is_closing():
             return
@@ -149,7 +149,7 @@ class Connection(asyncio.Protocol):
             self._flush()
 
     def send(self, channel: Channel, payload: bytes) -> bool:
-        """Queue a message; it leaves at the end of this loop turn. See `LinkSession.send`."""
+        """Queue a message; it is sent at the end of this loop iteration. See `LinkSession.send`."""
         if not self.session.send(channel, payload):
             return False
         if not self._flush_is_due:
@@ -247,7 +247,7 @@ class Connection(asyncio.Protocol):
                 goodbye = b""  # not a word in the clear, nor an alert that says why
             transport.write(goodbye)
         transport.close()
-        # A peer that reads nothing would keep the transport, and our descriptor, for ever.
+        # A peer that reads nothing would keep the transport, and our descriptor, forever.
         self._loop.call_later(_FLUSH_ON_CLOSE_S, transport.abort)
 
     def _set_timer(self) -> None:

@@ -1,11 +1,11 @@
-"""TLS 1.3 between two nodes, as a state machine of bytes: no sockets, no timers.
+"""Mutual TLS 1.3 between two nodes, as a state machine over bytes, without sockets or timers.
 
-Both sides show a certificate that the cluster's authority signed and that names a node of this cluster. The
-certificate is checked as soon as the channel is up, before the first byte of a session is read. A peer that fails is
-cut off without an alert, so only the log of the side that checked says why.
+Both sides present a certificate that the cluster's authority signed and that names a node of this cluster. The
+certificate is checked as soon as the channel is up, before the first byte of a session is read. A peer that fails the
+check is disconnected without an alert, so only the checking side logs the reason.
 
-Bytes of TLS pass through memory here rather than through asyncio's own TLS, which hides failed handshakes from the
-side that accepted, begins to count a connection only when it is secured, and holds 256 KiB for each.
+This module uses memory buffers instead of asyncio's TLS support, which hides failed handshakes from the accepting side,
+reports a connection only after it is secured, and holds 256 KiB for each connection.
 """
 
 from __future__ import annotations

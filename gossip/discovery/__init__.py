@@ -1,1 +1,1 @@
-"""Discovery: ways to find nodes. They yield candidates, never trust."""
+"""Discovery of nodes by static lists, DNS and multicast DNS. Results are untrusted candidates. Read `base` first."""

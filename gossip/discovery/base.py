@@ -1,7 +1,7 @@
 """The discovery interface: an announcement goes in, candidates come out.
 
-Discovery yields *candidates*: endpoints where a node of the cluster may listen. Any host that answers on a local
-network can forge them, so a candidate gives no trust, only a bounded number of attempts to contact it.
+Discovery yields *candidates*: endpoints where a node of the cluster may be listening. Any host on the local network can
+forge them, so a candidate is not trusted, and gets only a bounded number of contact attempts.
 """
 
 import abc

@@ -1,6 +1,6 @@
-"""Caps and back-off for candidates: which ones to contact, and how often, in spite of forged announcements.
+"""Limits and back-off for candidates: which to contact and how often, given that announcements may be forged.
 
-A decision without I/O, driven by the agent.
+This module does no I/O; the agent drives it.
 """
 
 from collections.abc import Callable
@@ -30,9 +30,9 @@ class _Candidate:
 class Candidates:
     """Endpoints worth contacting until they show up as members.
 
-    A candidate that does not answer is tried ever more rarely. When the book is full, a new one replaces one that was
-    tried three times in vain; if there is none, the new one is refused: a flood can't push out a candidate that has not
-    been tried yet.
+    A candidate that does not respond is retried with growing delays. When the table is full, a new candidate replaces
+    one that has failed three times, or is refused if there is none. A flood therefore cannot evict a candidate that has
+    not been tried yet.
     """
 
     def __init__(self) -> None:

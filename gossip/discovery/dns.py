@@ -1,10 +1,10 @@
 """Discovery by DNS: names that an operator or an orchestrator keeps up to date.
 
-A plain name (`mesh.example`) gives its A and AAAA records with the port that stands beside it; a name that begins with
-an underscore (`_crdtmesh._udp.mesh.example`) is a service: its SRV records give names and ports. Names are looked up
-again and again, since the addresses behind them change.
+A plain name (`mesh.example`) is resolved to its A and AAAA records, combined with the port given with the name. A name
+that begins with an underscore (`_crdtmesh._udp.mesh.example`) is a service, whose SRV records give names and ports.
+Names are resolved periodically, because their addresses change.
 
-An attacker who can forge answers can only cause a bounded number of contacts: candidates give no trust.
+Candidates are not trusted, so forged DNS responses can cause only a bounded number of contact attempts.
 """
 
 import asyncio
@@ -81,9 +81,9 @@ class DnsDiscovery(Rounds):
 async def _resolve_target(target: Endpoint) -> list[Endpoint]:
     """The addresses of a machine that a service names.
 
-    Its name is whole, and the dot says so: `mesh.example` would else be looked up as `mesh.example.DOMAIN` first, for
-    each domain of the search list, and a wildcard record there answers with a stranger's address. A hosts file has
-    names without the dot.
+    The name is fully qualified, so it is first resolved with a trailing dot. Otherwise `mesh.example` would be tried as
+    `mesh.example.DOMAIN` for each domain of the search list, where a wildcard record could return an unrelated address.
+    The name without the dot is the fallback, because hosts files list names that way.
     """
     if not _is_address(target.host):
         with contextlib.suppress(OSError):

@@ -1,7 +1,7 @@
-"""Interface selection for multicast: the addresses of this machine that take part, and the networks around them.
+"""Selects the local addresses that are used for multicast, and finds their networks.
 
-One address speaks for each interface and family, since a group is joined once per interface. A link-local IPv6 address
-is none: members announce addresses that mean the same on every machine.
+One address is used for each interface and address family, because a group is joined once per interface. Link-local IPv6
+addresses are excluded, because an announced address must have the same meaning on every machine.
 """
 
 import ipaddress

@@ -1,13 +1,13 @@
 """Discovery on the local network by multicast DNS (zeroconf).
 
-The node browses first and registers in the background. A newcomer finds the others within a tenth of a second, while
-they hear of it only after its registration has been probed for a second: so the node that finds another makes contact,
-and nobody waits.
+The node browses first and registers in the background. A new node finds the others within a tenth of a second, but they
+see it only after its registration has been probed for a second. To avoid that wait, whichever node finds another makes
+contact.
 
-Packets go out by IPv4 and by IPv6. Interfaces that come, go, or are plugged in again are followed.
+Packets are sent over both IPv4 and IPv6. Interfaces that are added, removed or reconnected are tracked.
 
-Multicast answers can be forged: records of other clusters, of more than a bounded number of names, and with addresses
-outside the networks of our interfaces are ignored.
+Multicast responses can be forged. Records are therefore ignored if they belong to another cluster, exceed the limit on
+the number of names, or have addresses outside the networks of our interfaces.
 """
 
 import asyncio

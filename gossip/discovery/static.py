@@ -25,7 +25,7 @@ async def resolve(endpoint: Endpoint) -> list[Endpoint]:
 
 
 class Seeds:
-    """A join list, whose names are looked up anew each time: their addresses may change, or not be there yet.
+    """A join list, whose names are resolved on every use, because their addresses may change or not exist yet.
 
     Args:
         on_unresolved: told each time of a name without an address, and why. The log has it once, until there is one.

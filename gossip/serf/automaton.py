@@ -1,7 +1,7 @@
-"""A nondeterministic automaton over characters: all places that a text may have reached are followed at once.
+"""A nondeterministic finite automaton over characters, which tracks all reachable states at once.
 
-So a search takes at most as many steps as the automaton has states, for each character: no expression makes it
-exponential. That is how RE2 and Go search too.
+For each character, a search takes at most as many steps as the automaton has states, so no expression takes exponential
+time. RE2 and Go search in the same way.
 
 Source: Thompson, "Regular Expression Search Algorithm" (CACM 1968).
 """

@@ -1,6 +1,6 @@
 r"""Named sets of characters in regular expressions: `\d`, `[[:alpha:]]`, `\pL`.
 
-Those with a short or a POSIX name are of ASCII, as in RE2: `\d` is no Arabic digit.
+As in RE2, the shorthand and POSIX classes contain only ASCII: `\d` does not match Arabic-Indic digits.
 """
 
 import unicodedata

@@ -1,4 +1,4 @@
-"""The logical clock that puts the messages of a Serf cluster in order."""
+"""The Lamport clock that orders the messages of a Serf cluster."""
 
 TIME_MAX = 2**63
 """Times are u64 on the wire. Those in the upper half are refused, so a forged one can't make anyone's clock wrap."""
@@ -7,8 +7,8 @@ TIME_CLAIM_MAX = 2**62
 """The highest time believed of anyone: above it there is room for more messages of our own than anybody can send."""
 
 TIME_JUMP_MAX = 2**32
-"""How far ahead of ours a time may be. A split cluster needs 50 days of 1,000 events a second to drift that far apart;
-a forger of times needs a thousand million messages to use up the range."""
+"""How far a received time may be ahead of ours. A partitioned cluster needs 50 days at 1,000 events a second to drift
+that far apart, and an attacker needs a billion forged messages to exhaust the range."""
 
 
 class LamportClock:

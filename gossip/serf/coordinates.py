@@ -1,11 +1,11 @@
-"""Network coordinates: where each member stands in a space in which distance is round-trip time.
+"""Vivaldi network coordinates: each member has a position in a space where distance estimates round-trip time.
 
-Every answer to a direct ping brings the answerer's coordinate, and its round trip moves ours a little, as a spring
-would whose rest length is the round trip. So places come to fit all that was measured. Eight dimensions stand for the
-core of the network, a height for the access link that all paths of a node share, and an adjustment for the delay that
-fits neither.
+Every ack of a direct ping carries the responder's coordinate. Our coordinate then moves a little, as if connected to it
+by a spring whose rest length is the measured round trip. Over time the coordinates fit all measurements. Eight
+dimensions model the core of the network, a height models the access link that all paths of a node share, and an
+adjustment covers the remaining delay.
 
-Source: Dabek, Cox, Kaashoek, Morris, "Vivaldi" (SIGCOMM 2004); height, adjustment and gravity as Serf has them.
+Source: Dabek, Cox, Kaashoek, Morris, "Vivaldi" (SIGCOMM 2004); height, adjustment and gravity follow Serf.
 """
 
 import math
@@ -142,7 +142,10 @@ class Vivaldi:
         self.own = moved if moved.is_valid else Coordinate()
 
     def _move(self, other: Coordinate, rtt_s: float) -> Coordinate:
-        """Pulled to `other` if the distance is too long, pushed off if it is too short; the less sure one gives way."""
+        """Returns our coordinate, moved so that its distance to `other` is closer to `rtt_s`.
+
+        The step is larger the less certain our coordinate is compared with `other`.
+        """
         own = self.own
         distance_s = own.distance_s(other)
         wrong = abs(distance_s - rtt_s) / rtt_s

@@ -1,4 +1,4 @@
-"""The deduplication ring of user events and queries: each message counts once and spreads on once."""
+"""The deduplication ring of user events and queries: each message is delivered once and rebroadcast once."""
 
 from collections.abc import Hashable
 from typing import Generic, TypeVar

@@ -1,12 +1,12 @@
-r"""Regular expressions in the syntax of RE2, which Serf's agents have: text to an automaton.
+r"""Compiles regular expressions in RE2 syntax, which Serf agents use, to an automaton.
 
-Python's own differ in meaning (`$` fits before a last line break, `\d` is any digit of Unicode) and in syntax
-(`[[:alpha:]]`, `\z`, `\pL`, `\Q...\E` are unknown there), and take exponential time on some. The only question here is
-whether a text fits, so groups need no memory, and greed makes no difference.
+Python's `re` differs in meaning (`$` matches before a final line break, `\d` matches any Unicode digit) and in syntax
+(it lacks `[[:alpha:]]`, `\z`, `\pL` and `\Q...\E`), and takes exponential time on some expressions. Filters only test
+whether a text matches, so groups do not capture and greediness is irrelevant.
 
-Left out: names of scripts after `\p`.
+Not supported: script names after `\p`.
 
-Source: RE2's syntax, as Go's package `regexp` has it.
+Source: RE2's syntax, as implemented by Go's package `regexp`.
 """
 
 import re

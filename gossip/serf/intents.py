@@ -1,7 +1,8 @@
 """Member status in the Serf layer: alive, leaving, left or failed, decided by intents.
 
-SWIM says that a member is gone; whether it *left* depends on a leave intent that arrived first. Intents carry the
-time of the member clock: a later one wins, and one for a member that is not known yet waits for it.
+SWIM reports that a member is gone. The member counts as having *left* only if a leave intent arrived first. Intents
+carry a time of the member clock, and the later intent wins. An intent for a member that is not known yet is buffered
+until the member appears.
 """
 
 import enum

@@ -1,14 +1,15 @@
-"""The Serf layer around the membership machine: the same five verbs, with intents, events and queries on top.
+"""The Serf layer: wraps the SWIM state machine with the same interface, and adds intents, user events and queries.
 
 Theory of operation
 -------------------
-A Serf cluster is a memberlist cluster whose members send each other a second kind of news in user messages, each
-stamped with one of three logical clocks. *Intents* tell a departure from a failure: a member that leaves says so
-first, and only then is its notice of leaving believed. *User events* reach everybody once: a member that sees one for
-the first time spreads it on. *Queries* do the same, and each member answers straight to the asker. Clocks, events and
-the status of members ride along with the tables of an exchange, so that a newcomer catches up.
+A Serf cluster is a memberlist cluster whose members send additional messages inside user messages, each stamped with
+one of three Lamport clocks. *Intents* distinguish a departure from a failure: a member announces its intent to leave
+first, and only then does its SWIM leave message count as a departure. *User events* are delivered to every member once:
+a member rebroadcasts an event when it first sees it. *Queries* spread in the same way, and each member responds
+directly to the originator. Push/pull exchanges also carry the clocks, events and member statuses, so that a new member
+catches up.
 
-A message that is not of this layer passes through to the application.
+A message that does not belong to this layer is passed through to the application.
 """
 
 from collections.abc import Callable, Sequence

@@ -1,7 +1,7 @@
-"""The messages of the Serf layer as values, and their bytes: a type byte, then one msgpack map.
+"""The messages of the Serf layer and their encoding: a type byte, then one msgpack map.
 
-They travel inside user messages of the membership protocol, and as the user state of a table exchange. Reading is
-lenient in form and strict in types and ranges, as in `codec`.
+They travel inside user messages of the membership protocol, and as the user state of a push/pull exchange. As in
+`codec`, decoding is lenient about layout and strict about types and ranges.
 """
 
 import enum
@@ -93,7 +93,7 @@ class ResponseMessage:
 
 @dataclass(frozen=True, slots=True)
 class RelayMessage:
-    """A message that the receiver is to hand on."""
+    """A message that the receiver must forward to `destination`."""
 
     destination: Endpoint
     message: bytes

@@ -1,7 +1,7 @@
-"""Queries: questions to the whole cluster, and the answers to those of others.
+"""Serf queries: sends requests to the whole cluster, and responds to the queries of other members.
 
-Answers go straight to the asker, by its announced endpoint. Only members get any: a forged question must not aim the
-answers of a whole cluster at somebody else.
+Responses go directly to the endpoint that the originator announced. Only members get responses, so that a forged query
+cannot direct the responses of a whole cluster at a third party.
 """
 
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""Tags: how a Serf cluster reads the metadata of a member."""
+"""Tags: the key-value pairs that Serf encodes in a member's metadata."""
 
 from collections.abc import Mapping
 

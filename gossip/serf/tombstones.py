@@ -1,7 +1,7 @@
-"""Tombstones of the Serf layer: members that failed or left, for as long as its tools show them.
+"""Tombstones of the Serf layer: members that failed or left, kept so that Serf's tools can still list them.
 
-The machine below forgets them after half a minute, so that a name is soon free again. An operator who looks in the
-morning still sees which members failed at night.
+The SWIM layer drops such members after half a minute, so that their names are soon free again. Tombstones let an
+operator see in the morning which members failed during the night.
 """
 
 from collections.abc import Iterable

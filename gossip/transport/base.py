@@ -1,6 +1,6 @@
 """The transport interface: an agent's requests to a transport, and the transport's reports.
 
-A transport has one endpoint for datagrams and streams alike. It knows nothing of the bytes that it carries.
+A transport has one endpoint for both datagrams and streams. It does not interpret the bytes that it carries.
 """
 
 from typing import Protocol

@@ -1,6 +1,6 @@
 """The in-memory transport: a network inside one event loop, without sockets.
 
-For tests of an agent and of its applications. It loses packets on demand and can be cut; it has no virtual time.
+It is meant for tests of an agent and its applications. It can drop packets and be partitioned, but has no virtual time.
 """
 
 import asyncio
@@ -31,7 +31,7 @@ class MemoryNetwork:
         self._bound: dict[Endpoint, MemoryTransport] = {}
         self._next_port = _PORT_FIRST
         self.is_cut: Callable[[Endpoint, Endpoint], bool] = lambda source, destination: False
-        """Decides which pairs are cut off; a test may replace it at any time."""
+        """Decides which pairs are partitioned; a test may replace it at any time."""
 
     def transport(self, bind: Endpoint) -> "MemoryTransport":
         """A transport that will bind to that endpoint; port 0 takes a free one."""

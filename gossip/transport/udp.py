@@ -1,7 +1,6 @@
 """The UDP part of the socket transport: a non-blocking socket, drained on every wake-up.
 
-asyncio's datagram endpoint reads one packet per turn of the loop, which makes it five times slower than a socket that
-is drained on every wake-up.
+asyncio's datagram endpoint reads only one packet per loop iteration, which makes it five times slower.
 """
 
 import asyncio

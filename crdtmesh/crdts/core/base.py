@@ -1,11 +1,12 @@
-"""The protocol of a data type: a pure, stateless description of how its stores are joined, changed, read and encoded.
+"""The interface of a data type: a pure, stateless description of how to join, mutate, read and encode its stores.
 
-A *store* is a tree of `DotSet`, `DotFun` and `DotMap` (`stores`) whose leaves are named by dots. A shard holds many
-entries under one causal context, so a type works on stores and is told the contexts. A dot that a context holds and a
-store does not was removed or superseded: there are no tombstones.
+A *store* is a tree of `DotSet`, `DotFun` and `DotMap` (`stores`) whose leaves are identified by dots. A shard holds
+many entries under one causal context, so a type operates on stores and receives the contexts as arguments. A dot that
+is in the context but not in the store was removed or superseded; there are no tombstones.
 
-The laws that every type keeps are in `tests/property/test_crdt_laws.py`; the registry test fails for a type without
-them.
+`tests/property/test_crdt_laws.py` checks the laws that every type must satisfy. The registry test fails for a type that
+is missing there.
+
 Source: Almeida, Shoker, Baquero 2018, "Delta state replicated data types".
 """
 
@@ -57,7 +58,7 @@ class Mutation(Protocol):
     Attributes:
         table: the table of the holder's dots.
         replica: the holder's own replica, as interned there.
-        keeps_deleted: whether what is deleted in a Yjs document stays in it when it is written anew.
+        keeps_deleted: whether a Yjs document keeps its deleted content when its updates are rewritten.
     """
 
     @property

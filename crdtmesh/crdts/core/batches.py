@@ -1,7 +1,7 @@
-"""Several operations on one store as one delta, each computed on what the ones before it left.
+"""Combines several operations on one store into one delta. Each operation sees the result of the previous ones.
 
-One by one they would cost the square of their number where a type writes a value as a whole, as `UWMap` does. Such a
-type, and every type that may hold one, has a `mutate_all` of its own.
+For a type that rewrites a whole value on each update, such as `UWMap`, applying operations one by one takes quadratic
+time. Such types, and all types that may contain them, implement their own `mutate_all`.
 """
 
 from collections.abc import Sequence

@@ -1,9 +1,8 @@
 """The hybrid logical clock, whose stamps order concurrent writes of last-writer-wins registers.
 
-A stamp's time is `l << 16 | c`: l is wall-clock milliseconds, c a counter that keeps what happens within one
-millisecond, or while the wall clock stands behind, in order. Adding one to the packed time carries from c into l by
-itself. Physical time is an argument everywhere. The order extends happened-before; it does not detect concurrency,
-dots do that.
+A stamp's time is `l << 16 | c`, where l is wall-clock milliseconds and c is a counter. The counter orders events within
+one millisecond, and while the wall clock lags behind l. Incrementing the packed time carries from c into l. Physical
+time is always passed as an argument. The order extends happened-before, but cannot detect concurrency; dots do that.
 
 Source: Kulkarni et al. 2014, "Logical Physical Clocks".
 """
@@ -82,7 +81,7 @@ class HybridClock:
         return self._bound_ms
 
     def copy(self) -> "HybridClock":
-        """A clock that goes on from here by itself; `observe` tells this one how far it got."""
+        """Returns an independent copy. To advance this clock to the copy's time later, call `observe`."""
         copied = HybridClock(self.replica_id, drift_ms_max=self._drift_ms_max, bound_ms=self._bound_ms)
         copied._time = self._time
         return copied

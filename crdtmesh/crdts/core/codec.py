@@ -1,21 +1,21 @@
-"""Canonical bytes of contexts and stores: equal states have equal bytes in every process, whatever its replica table.
+"""Canonical encoding of contexts and stores: equal states have equal bytes, whatever the process's replica table.
 
 A message is flat msgpack (`scalars`): the format number, the replica ids that it mentions (16 bytes each, once per
-message, in the order of first mention), then what the caller wrote. Three rules make it canonical and small:
+message, in the order of first mention), then the caller's data. Three rules make it canonical and small:
 
 - Replicas are ordered by the bytes of their ids, never by their interned integers.
-- A context is, for each replica, its intervals as gaps and lengths. All are counts from zero, so intervals that
-  overlap, touch or run backwards can't be written down at all. The context of a single dot, which most messages hold
-  or consist of, is a mark, its replica and the numbers before it; no other form of it is read.
-- A dot is its *rank* in the context written last: 0 for the first of its dots, and so on. A live dot outside the
-  context can't be written down either, and a dot takes one byte in a small delta however long its replica has been
-  counting.
+- A context lists each replica's intervals as gaps and lengths. These are counted from zero, so overlapping, adjacent or
+  reversed intervals cannot be encoded. Most messages contain a context with a single dot. That context is encoded as a
+  marker, the replica and the number of preceding dots, and any other encoding of it is rejected.
+- A dot is encoded as its *rank* in the most recently written context: 0 for the first dot, and so on. A live dot
+  outside the context therefore cannot be encoded, and a dot in a small delta takes one byte however many dots its
+  replica has issued.
 
-So a store needs a context before it. An entry that is stored without one gets the context of its own live dots
+A store must therefore be preceded by a context. An entry that is stored alone gets the context of its own live dots
 (`deltas`).
 
-What there may be many of is written and read in columns (`dot_sets`, `values`), so that the work for each is done
-within C.
+Collections that may be large are written and read in columns (`dot_sets`, `values`), so that the work per item runs in
+C.
 """
 
 from crdtmesh.crdts.core.reader import AMOUNT_MAX, MESSAGE_SIZE_BYTES_MAX, Reader, named_replica_ids, require_ascending

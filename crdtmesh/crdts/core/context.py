@@ -1,12 +1,12 @@
-"""Causal contexts: sets of dots as closed intervals, with every gap kept.
+"""Causal contexts: exact sets of dots, stored as intervals.
 
-Compressing a context to the greatest n of each replica would claim mutations that were never seen, and the next join
-would take their elements for removed. So this set never holds a dot that was not added.
+A version vector (the greatest n of each replica) would claim mutations that were never seen, and the next join would
+treat their elements as removed. A context therefore keeps every gap, and never contains a dot that was not added.
 
-The representation is one sorted list, `[first, last + 1, first, last + 1, ...]`, of packed dots over all replicas.
-Dots of one replica are consecutive integers, and n = 0 is no dot, so intervals of two replicas never touch.
-Membership is then one C-level bisection and the parity of its answer, and the context of a one-dot delta is a list of
-two integers: 136 bytes, where a dict from replica to interval list takes 344.
+The representation is one sorted list, `[first, last + 1, first, last + 1, ...]`, of packed dots over all replicas. Dots
+of one replica are consecutive integers, and n = 0 is not a dot, so intervals of two replicas never touch. A membership
+test is one bisection in C and a parity check of the resulting index. The context of a one-dot delta is a list of two
+integers: 136 bytes, compared with 344 for a dict from replica to interval list.
 """
 
 from bisect import bisect_left, bisect_right

@@ -1,6 +1,6 @@
-"""Deltas and states of any type: their bytes, decomposition and difference.
+"""Encoding, decomposition and difference of the deltas and states of any type.
 
-A state and a delta are the same thing, a store under a context; `Delta` stands for both here.
+States and deltas have the same structure, a store with a context, so `Delta` represents both here.
 """
 
 from collections.abc import Iterator, Sequence

@@ -1,11 +1,11 @@
-"""The base of types whose store is one DotFun: a dict from dot to a payload that never changes under its dot.
+"""Base class of the types whose store is one DotFun: a dict from dot to an immutable payload.
 
-Such a type wraps a lattice that knows no removal, so that its key can be deleted and created again: each write puts a
-payload under a fresh dot and supersedes what it replaces, and a removal supersedes what it has seen. Without the dots,
-content that was deleted here would come back from wherever it is still held.
+Such a type wraps a lattice that has no removal, so that its key can be deleted and recreated. Each write stores a
+payload under a fresh dot and supersedes the dots that it replaces, and a removal supersedes the dots that it has seen.
+Without dots, deleted content would come back from any replica that still holds it.
 
-Left to each type: what a write supersedes, what the live payloads read as, and their bytes. `PNCounter` and
-`LWWRegister` spell the same methods out.
+Each subclass defines which dots a write supersedes, the value of the live payloads, and their encoding. `PNCounter` and
+`LWWRegister` implement the same methods directly.
 """
 
 import abc

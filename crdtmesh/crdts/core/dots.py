@@ -1,10 +1,9 @@
 """Dots packed into integers, and the table that makes packing possible.
 
-A *dot* names one primitive mutation: the n-th of one replica id. As a tuple it would cost 64 bytes and a slow hash;
-packed as `replica << 44 | n` it is one int of 32 bytes that the garbage collector does not track. `replica` is a
-small integer that only this `ReplicaTable` knows: what leaves the process carries the replica id instead, and what
-must be the same everywhere (encodings, tie-breaks) is ordered by the bytes of the replica id, never by the small
-integer.
+A *dot* identifies one primitive mutation: the n-th of one replica id. As a tuple it would take 64 bytes and be slow to
+hash. Packed as `replica << 44 | n`, it is one int of 32 bytes that the garbage collector does not track. `replica` is a
+small integer that is valid only within one `ReplicaTable`. Data that leaves the process carries the replica id instead,
+and anything that must be equal on all nodes (encodings, tie-breaks) is ordered by the bytes of the replica id.
 """
 
 from collections.abc import Iterable

@@ -1,7 +1,7 @@
-"""Pauses in long work, where other threads may go on.
+"""Lets other threads take the GIL during long-running compiled loops.
 
-Compiled code keeps the interpreter until it calls something that is interpreted. So this module is left out when the
-others are compiled, and loops over what there may be many of come by every now and then. Nothing happens here.
+Compiled code holds the GIL until it calls interpreted code. This module is therefore never compiled, and loops over
+large collections call it periodically. The call itself is the only effect.
 """
 
 from collections.abc import Collection, Iterable

@@ -1,9 +1,9 @@
-"""The base of types whose store is one `KeyedDots`: a DotMap from element to dots, with an index for removals.
+"""Base class of the types whose store is one `KeyedDots`: a DotMap from element to dots, indexed for removals.
 
-A type that keeps several kinds of marks for an element, such as adds and removals, puts a byte for the kind in front of
-the element's canonical bytes: both maps are one then, so that one index finds a dot in either.
+A type that keeps several kinds of markers for an element, such as adds and removals, prefixes the element's canonical
+bytes with a byte for the kind. All markers then share one map, and one index finds any dot.
 
-Left to each type: what its operations do, and what the live marks read as.
+Each subclass defines its operations and the value of the live markers.
 """
 
 import abc

@@ -1,4 +1,4 @@
-"""The usual holder's answer to mutators: dots counted from a number, stamps from a hybrid clock."""
+"""The standard implementation of `Mutation`: gives mutators consecutive dots, and stamps from a hybrid clock."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""The half of the codec that reads what anyone may have sent; see `codec` for the form of a message."""
+"""The decoding half of the codec, which treats its input as untrusted. See `codec` for the message format."""
 
 from bisect import bisect_right
 from collections.abc import Sequence

@@ -1,9 +1,9 @@
-"""Flat msgpack: a message is one array of scalars, with no array or map within it.
+"""Flat msgpack: a message is one array of scalars, with no nested array or map.
 
-A declared array length makes a decoder allocate before it has seen the items, and nesting multiplies that. Arrays and
-maps within a message are refused by the C decoder itself, so what a hostile message can allocate is bounded by its own
-length: at worst one list slot and one small object for each byte. Containers of a value travel inside an ext item
-(`values`), whose payload is a flat run of scalars again, without the array's header.
+A declared array length makes a decoder allocate memory before it has seen the items, and nesting multiplies the amount.
+The C decoder itself rejects arrays and maps within a message, so the memory that a hostile message can allocate is
+bounded by its length: at worst one list slot and one small object for each byte. Lists and dicts in a user's value are
+encoded as an ext item (`values`), whose payload is again a flat sequence of scalars, without an array header.
 """
 
 from collections.abc import Callable, Sequence

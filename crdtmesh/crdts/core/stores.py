@@ -4,14 +4,14 @@
     DotFun⟨V⟩       dict from dot to a payload; a payload never changes under its dot
     DotMap⟨K, S⟩    dict from key to a dot store that is not empty
 
-Join keeps what both sides hold, and of what one side holds only what the other has not seen: a dot in the other's
-context that is missing from its store was removed there. Leaves are immutable, so results share them with arguments
-safely.
+A join keeps the dots that both sides hold. It keeps a dot that only one side holds if the other side has not seen it,
+because a dot that is in a side's context but not in its store was removed there. Leaves are immutable, so results can
+safely share them with arguments.
 
-`KeyedDots` is the DotMap of DotSets that add-wins sets hold. It can look up the key of a dot, which lets the holder
-apply a removal in the time of the delta, not of the set.
+`KeyedDots` is the DotMap of DotSets that add-wins sets use. It can look up the key of a dot, so applying a removal
+takes time proportional to the delta, not to the set.
 
-Source: Almeida, Shoker, Baquero 2018, section 7; joins as in the sheet of formulas there.
+Source: Almeida, Shoker, Baquero 2018, section 7, which also defines the joins.
 """
 
 from bisect import bisect_right

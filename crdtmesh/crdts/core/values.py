@@ -1,12 +1,12 @@
-"""Plain values and their canonical bytes, which are their identity inside every store.
+"""Plain values and their canonical bytes, which identify them in every store.
 
-Python holds `True == 1 == 1.0`, and a set keeps one of the three; on the wire they differ. So elements, keys and
-values are identified by canonical bytes: the shortest msgpack item, floats always with 64 bits, `-0.0` as `0.0`, NaN
-refused. Lists and dicts are ext items whose payload is the canonical items one after the other; a dict's keys are
-strings in the order of their canonical bytes. Two values are equal if and only if their bytes are, and every value is
-one flat scalar (`scalars`).
+In Python `True == 1 == 1.0`, so a set keeps only one of the three, but they differ on the wire. Elements, keys and
+values are therefore identified by canonical bytes: the shortest msgpack item, with floats always in 64 bits, `-0.0` as
+`0.0`, and NaN rejected. Lists and dicts are ext items whose payload is the concatenation of their canonical items. A
+dict's keys are strings, sorted by their canonical bytes. Two values are equal if and only if their bytes are equal, and
+every value is one flat scalar (`scalars`).
 
-What comes back from `decode` is fresh and plain: lists come back as tuples, dicts as dicts.
+`decode` returns new, plain objects: tuples for lists, and dicts for dicts.
 """
 
 import math

@@ -1,4 +1,4 @@
-"""The half of the codec that writes; see `codec` for the form of a message."""
+"""The encoding half of the codec. See `codec` for the message format."""
 
 from bisect import bisect_right
 from collections.abc import Iterable, Sequence

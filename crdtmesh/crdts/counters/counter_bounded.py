@@ -1,37 +1,39 @@
-"""BoundedCounter: a counter that never goes below zero, without asking anyone at the time of a decrement.
+"""BoundedCounter: an escrow counter that never goes below zero and needs no coordination to decrement.
 
-State: DotFun from dot to what the dot's replica did: (replica id, created, spent, transfers), the transfers as
-ascending pairs of receiver's replica id and sum. A replica moves its own sums under a fresh dot and supersedes only its
-own old one.
-Join: that of DotFun. Rights of a replica: created, minus spent, plus what was transferred to it, minus what it
-transferred. Value: `{"rights": {replica id in hex: n}, "value": sum of created - sum of spent}`.
+State: DotFun from dot to the totals of the dot's replica: (replica id, created, spent, transfers). The transfers are
+pairs of the receiver's replica id and a total, in ascending order. A replica writes its totals under a fresh dot and
+supersedes only its own previous dot.
+Join: that of DotFun. A replica's rights are created - spent + transfers received - transfers given.
+Value: `{"rights": {replica id in hex: n}, "value": sum of created - sum of spent}`.
 
-Who wins: everybody. `increment` creates rights at the replica that counts; `decrement` and `transfer` take from the
-own rights and are refused with `InsufficientRights` beyond them, before anything happens. A replica sees all of its
-own acts and perhaps not all that was given to it, so what it may spend is never more than what exists, and the sum of
-all rights is the value. Where acts that others rely on have not arrived yet, the value reads 0 rather than less.
+Conflicts: all concurrent operations take effect. `increment` creates rights at the local replica. `decrement` and
+`transfer` consume local rights, and fail with `InsufficientRights`, without any effect, if there are too few. A replica
+sees all of its own operations but may not yet see all transfers to it, so it can never spend more than exists. The sum
+of all rights is the value. If a decrement arrives before the operations that it relies on, the value reads 0 instead of
+a negative number.
 
-Rights belong to a replica id, and a node has a new one after each start. It hands them on when it is stopped
-(`crdtmesh.node.rights.counter_rights`). Those of a node that crashed, or that was the last one, are *stranded*: they
-count in the value and nobody can spend them, until its next run takes them back (`crdtmesh.node.rights.own_rights`), or
-a user who knows that the replica is gone for good calls `reclaim` on another one. No other node does so by itself,
-since a silent one may still be spending. `value` lists the rights of each replica.
+Rights belong to a replica id, and a node gets a new id at each start. A node that stops gracefully transfers its rights
+to a peer (`crdtmesh.node.rights.counter_rights`). If it crashes or has no peer, its rights are *stranded*: they are
+part of the value, but nobody can spend them. The node's next run reclaims them (`crdtmesh.node.rights.own_rights`), or
+a user who knows that the replica is permanently gone calls `reclaim` on another replica. Other nodes never reclaim
+automatically, because an unreachable node may still be spending. `value` lists the rights of each replica.
 
-`reclaim` takes over the account and no amount: all that the gone replica did or was given, also what arrives later,
-counts for its *heir* from then on, and so along a line of heirs. Each account has one holder, so the rights still add
-up to the value. Of two concurrent claims one wins everywhere (the later in causal order, then the greater id); the
-other replica loses those rights when it hears of it, and owes what it has spent of them (`docs/decisions/crdts`).
+`reclaim` transfers the whole account, not an amount. All operations of the lost replica and all transfers to it,
+including those that arrive later, are attributed to its *heir*, and transitively to that replica's heir. Each account
+has one holder, so the rights still add up to the value. Of two concurrent claims, the same one wins everywhere (the
+later in causal order, then the greater id). The other replica loses the rights when it receives the winning claim, and
+owes the amount that it has already spent (`docs/decisions/crdts`).
 
-A claim is written as a transfer to an id that no replica has, made from the id of the gone one. So the
-form of rows has no room for claims: builds that know no claims read the same value, and allow nobody to spend more.
+A claim is encoded as a transfer to an unused id that is derived from the lost replica's id. The row format therefore
+needs no field for claims: versions without `reclaim` read the same value, and allow nobody to spend more.
 
-There is no reset: a slot removed while others spend would take rights from under them. The removal of the key has the
-same effect on concurrent acts: they survive with their replica's whole earlier sums, and rights that were given by a
-removed slot become debts which their holder must work off first. Remove the key of a counter that nobody uses.
-After a removal nothing is kept but the dots in the context. Size: one entry for each replica id that ever counted,
-with one pair for each receiver.
+There is no reset, because removing one replica's totals would take away rights that others are spending. Removing the
+key has that effect on concurrent operations: they survive with their replica's full earlier totals, and rights that
+came from removed totals become debts that the holder must repay first. Remove the key only if nobody uses the counter.
+A removal leaves only the dots in the context. Size: one entry for each replica id that ever updated the counter, with
+one pair for each receiver.
 
-Another bound than zero is an offset of the application's. Source: Balegas et al., SRDS 2015, "Extending eventually
+For a bound other than zero, the application adds an offset. Source: Balegas et al., SRDS 2015, "Extending eventually
 consistent cloud databases for enforcing numeric invariants".
 """
 

@@ -1,16 +1,17 @@
-"""ExactCounter: a counter that goes up and down, whose reset takes away exactly what it has seen.
+"""ExactCounter: a counter that goes up and down, and whose reset removes exactly the updates that it has seen.
 
-State: DotFun from dot to the amount that was added under it, negative for a decrement. Each update keeps its own dot;
-nothing but a reset supersedes it.
+State: DotFun from dot to the amount added, which is negative for a decrement. Each update keeps its own dot, and only a
+reset supersedes it.
 Join: that of DotFun. Value: the sum of all live amounts.
 
-Who wins: an update concurrent with a `reset`, or with the removal of the key, survives it, and it alone. 5 counted at
-A; B resets; A concurrently adds 1: the merged value is 1, where `PNCounter` reads 6.
-The price is size: one dot and amount for each update since the last reset. Use it for counters that are reset often,
-such as a quota of the hour. Nothing is summed up yet when all replicas have seen it.
-After a removal nothing is kept but the dots in the context. An update costs O(1).
+Conflicts: only the updates that are concurrent with a `reset`, or with the removal of the key, survive it. If A adds 5,
+B resets, and A concurrently adds 1, the merged value is 1, whereas `PNCounter` reads 6.
 
-Source: the exact variant of the causal counter; Almeida, Shoker, Baquero 2018, section 7, for the shape.
+The cost is size: one dot and one amount for each update since the last reset. Updates are not compacted, even when all
+replicas have seen them. Use this type for counters that are reset often, such as an hourly quota. A removal leaves only
+the dots in the context. An update costs O(1).
+
+Source: the exact variant of the causal counter; for the structure, see Almeida, Shoker, Baquero 2018, section 7.
 """
 
 from collections.abc import Mapping

@@ -1,15 +1,17 @@
-"""GCounter: a counter that goes up on every replica at once.
+"""GCounter: a grow-only counter that all replicas can increment concurrently.
 
-State: DotFun from dot to the sum of what the dot's replica added. A replica moves its own sum under a fresh dot and
-supersedes only its own old one, so at most one dot of each writer is live.
-Join: that of DotFun. Value: the sum over replicas; where lost deltas left several sums of one, the newest counts.
+State: DotFun from dot to the total that the dot's replica added. A replica writes its total under a fresh dot and
+supersedes only its own previous dot, so each writer has at most one live dot.
+Join: that of DotFun. Value: the sum over replicas. If lost deltas left several totals of one replica, the newest is
+used.
 
-Who wins: everybody; increments add up. An increment concurrent with a `reset`, or with the removal of the key,
-survives it together with its replica's whole earlier sum; what the reset observed from others is gone.
-After a removal nothing is kept but the dots in the context. Size: one sum for each replica id that ever counted. An
-operation costs O(replicas).
+Conflicts: increments add up. An increment that is concurrent with a `reset`, or with the removal of the key, survives
+together with its replica's whole earlier total. The totals of other replicas that the reset observed are removed.
 
-Source: Shapiro et al. 2011, section 3.1.1, wrapped in dots so that its key can be removed and made anew.
+A removal leaves only the dots in the context. Size: one total for each replica id that ever incremented. An operation
+costs O(replicas).
+
+Source: Shapiro et al. 2011, section 3.1.1, wrapped in dots so that its key can be removed and recreated.
 """
 
 from collections.abc import Mapping

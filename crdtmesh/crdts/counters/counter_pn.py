@@ -1,15 +1,18 @@
-"""PNCounter: a counter that goes up and down on every replica at once, and can be reset.
+"""PNCounter: a counter that all replicas can increment and decrement concurrently, and that can be reset.
 
-State: DotFun from dot to (p, n), the sums of what one replica added and subtracted. A replica moves its own pair
-under a fresh dot at each update and supersedes only its own old dot, so concurrent updates of different replicas all
-count.
-Join: that of DotFun. Value: sum of p - n. It may go below zero; there is no bound.
+State: DotFun from dot to (p, n), the totals that one replica added and subtracted. At each update a replica writes its
+pair under a fresh dot and supersedes only its own previous dot, so concurrent updates of different replicas all take
+effect.
+Join: that of DotFun. Value: the sum of p - n. It is unbounded and may be negative.
 
-Who wins: an update concurrent with a reset survives it *together with its replica's whole earlier count* (replace-dot
-counter). 5 counted at A; B resets; A concurrently adds 1: the merged value is 6. What B observed from others is gone.
+Conflicts: an update that is concurrent with a reset survives *together with its replica's whole earlier count*
+(replace-dot counter). If A adds 5, B resets, and A concurrently adds 1, the merged value is 6. The counts of other
+replicas that B observed are removed.
 
-After a removal nothing is kept but the dots in the context. Size: one pair for each replica id that ever counted,
-until a reset. Source: Almeida, Shoker, Baquero 2018; `reset` follows the causal counters of AntidoteDB.
+A removal leaves only the dots in the context. Size: one pair for each replica id that updated the counter since the
+last reset.
+
+Source: Almeida, Shoker, Baquero 2018; `reset` follows the causal counters of AntidoteDB.
 """
 
 from collections.abc import Callable, Iterator, Mapping

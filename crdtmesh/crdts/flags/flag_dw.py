@@ -1,13 +1,14 @@
-"""DWFlag: a flag that a disable turns off over every concurrent enable. Initially off.
+"""DWFlag: a disable-wins flag, initially off.
 
-State: DotFun from dot to what was done, True for an enable. Either operation puts a fresh dot in and supersedes all
-that it has seen of both.
+State: DotFun from dot to the operation, True for an enable. Both operations add a fresh dot and supersede all dots that
+they have seen.
 Join: that of DotFun. Value: on if and only if an enable is live and no disable is.
 
-Who wins: the disable. Both are events even when the flag reads the same afterwards: a disable of what is off beats
-enables elsewhere. `reset`, and the removal of the key, forget what they have seen and turn nothing off: an enable
-concurrent with a reset survives.
-A disabled flag keeps the dot of the disable until an enable or a reset has seen it. An operation costs O(siblings).
+Conflicts: a disable wins over a concurrent enable. Both operations produce a delta even if the value does not change,
+so disabling a flag that is off still overrides concurrent enables. `reset`, and the removal of the key, drop the dots
+that they have seen but do not act as a disable: a concurrent enable survives.
+
+A disabled flag keeps the dot of the disable until an enable or a reset supersedes it. An operation costs O(siblings).
 
 Source: AntidoteDB's `flag_dw`.
 """

@@ -1,12 +1,12 @@
-"""EWFlag: a flag that an enable turns on over every concurrent disable. Initially off.
+"""EWFlag: an enable-wins flag, initially off.
 
-State: a DotSet of enables, kept as a DotFun whose payload says nothing. `enable` puts a fresh dot in and supersedes
-those it has seen; `disable` supersedes them.
+State: a DotSet of enables, stored as a DotFun with an unused payload. `enable` adds a fresh dot and supersedes the dots
+that it has seen; `disable` only supersedes them.
 Join: that of DotSet. Value: on if and only if a dot is live.
 
-Who wins: the enable. Enabling what is on is an event, since it survives disables elsewhere; disabling what is off is
-none. The removal of the key is a disable. After a disable nothing is kept but the dots in the context. An operation
-costs O(concurrent enables).
+Conflicts: an enable wins over a concurrent disable. Enabling a flag that is on produces a delta, because it must
+survive concurrent disables. Disabling a flag that is off is a no-op. Removing the key is a disable. A disable leaves
+only the dots in the context. An operation costs O(concurrent enables).
 
 Source: Almeida, Shoker, Baquero 2018, section 7.4.
 """

@@ -1,19 +1,19 @@
-"""Vote: each replica holds one ballot, yes or no; who counts is decided by whoever asks.
+"""Vote: each replica holds one ballot, yes or no, and the reader decides whose ballots are counted.
 
-State: DotFun from dot to the ballot of the dot's replica. A replica moves its own ballot under a fresh dot and
-supersedes only its own old one.
-Join: that of DotFun. Value: the tally of all ballots, `{"against": 1, "for": 2}`. It counts replicas that left, too:
-the members of the cluster are no part of the state, so a plain read cannot judge a majority.
+State: DotFun from dot to the ballot of the dot's replica. A replica writes its ballot under a fresh dot and supersedes
+only its own previous dot.
+Join: that of DotFun. Value: the tally of all ballots, `{"against": 1, "for": 2}`. This includes replicas that have
+left, because cluster membership is not part of the state. A plain read therefore cannot determine a majority.
 
-`tally` judges: given the replica ids of the members as the caller sees them, it counts their ballots and no others.
-Answers of two nodes can differ while their views of the membership do. A node has a new replica id after each start,
-so a restarted node has not voted until it votes again, and its earlier ballot is out of the tally with its id.
+`tally` takes the replica ids of the members, as the caller sees them, and counts only their ballots. Two nodes can get
+different results while their views of the membership differ. A node gets a new replica id at each start, so after a
+restart its earlier ballot is not tallied and it must vote again.
 
-Who wins: nobody overwrites another's ballot. `withdraw` takes the own ballot back. `reset`, and the removal of the
-key, take back the ballots they have seen; a ballot cast or changed concurrently survives. Casting the same ballot
-again is no event.
-After a removal nothing is kept but the dots in the context. Size: one ballot for each replica id that voted, until a
-reset.
+Conflicts: no replica overwrites another's ballot. `withdraw` removes the local ballot. `reset`, and the removal of the
+key, remove the ballots that they have seen; a ballot that is cast or changed concurrently survives. Casting the same
+ballot again is a no-op.
+
+A removal leaves only the dots in the context. Size: one ballot for each replica id that voted since the last reset.
 """
 
 from collections.abc import Iterable, Mapping

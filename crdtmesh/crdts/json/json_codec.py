@@ -1,12 +1,12 @@
-"""Codec of JSON documents: the tree is written from the root, each place once.
+"""Codec of JSON documents. The tree is written from the root, and each location (`place`) appears once.
 
     place     = header (element? contents)
-    element   = shared suffix (replica n)?       in a list: its position, as the prefix shared with the element before
-                                                 and the rest; then the dot that made it
+    element   = shared suffix (replica n)?       in a list: its position, as the prefix shared with the previous element
+                                                 and the rest; then the dot that created it
     contents  = writes objects keys lists elements places, each as the header says
 
-Three things make the bytes few. The keys and positions above a fact are written once for all facts below them. Times
-are written as differences. One bit says that the dot of an element is that of its scalar.
+Three measures keep the encoding small. The keys and positions of a path are written once for all facts below it. Times
+are written as differences. A single bit says that an element has the same dot as its scalar.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence

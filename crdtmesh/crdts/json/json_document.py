@@ -1,28 +1,29 @@
 """JsonDocument: nested objects, lists and scalars that merge at every depth.
 
-State: DotFun from dot to a fact about one place (`json_tree`), all under one context. `set` supersedes everything that
-it has seen at its place and below, and writes the new content: each scalar, object and list gets a dot of its own.
-`delete` supersedes and writes nothing. An operation takes one run of dots, so a change of several fields is one event.
-Join: that of DotFun. Value: a dict; the empty document reads as `{}` and is no entry.
+State: DotFun from dot to a fact about one location (`json_tree`), all under one context. `set` supersedes all dots that
+it has seen at and below its path, and writes the new content with one dot for each scalar, object and list. `delete`
+only supersedes. An operation takes one dot range, so a change of several fields is one replication event.
+Join: that of DotFun. Value: a dict. The empty document reads as `{}` and is not stored as an entry.
 
 Concurrent changes:
 
-- Changes of different places are all kept.
-- A deletion or replacement removes what it has seen. Content written below that place concurrently survives, together
-  with its objects and lists.
-- Of concurrent writes of one scalar the later one is read: by the hybrid clock, then by the greater replica id, as in
-  an LWWRegister. The others stay in the state until somebody writes there again (`shapes`).
-- Concurrent writes of different shapes are all kept. An object is read before a list, a list before a scalar.
+- Changes at different paths are all kept.
+- A deletion or replacement removes the content that it has seen. Content written concurrently below that path survives,
+  together with the objects and lists that enclose it.
+- Of concurrent writes of one scalar, the latest is read: by the hybrid clock, then by the greater replica id, as in an
+  LWWRegister. The other writes stay in the state until the next write at that path (`shapes`).
+- Concurrent writes of different shapes are all kept. A read prefers an object to a list, and a list to a scalar.
 
-Lists: an element has an identity of its own, apart from its index. Elements that one replica inserts in a row stay
-together (`positions`). A move keeps the element; of concurrent moves the one to the greatest place holds. An element
-that is moved and deleted concurrently is deleted. An element that is changed and deleted concurrently stays, with the
-change. It stands where it was made, or where a move put it that the deletion had not seen.
+Lists: an element has an identity that is independent of its index. Elements that one replica inserts consecutively stay
+together (`positions`). A move preserves the identity; of concurrent moves, the one to the greatest position wins. An
+element that is moved and deleted concurrently is deleted. An element that is changed and deleted concurrently survives
+with the change, at its original position or at the target of a move that the deletion had not seen.
 
 Scalars are the plain values without lists and dicts: None, bool, int, float, text, bytes.
 
-After a removal only the dots in the context are kept. A change costs O(size of the change) times the depth, and O(list)
-for the place in a list. Reading costs O(document).
+A removal leaves only the dots in the context. A change costs O(size of the change) times the depth, plus O(list) to
+find a position in a list. Reading costs O(document).
+
 Source: Rinberg et al., "DSON: JSON CRDT using delta-mutations for document stores", VLDB 2022.
 """
 

@@ -1,6 +1,6 @@
 """Mutators of JSON documents: an operation's path is looked up in the tree, and its facts are collected into a delta.
 
-Everything is checked before the first dot is taken.
+All validation happens before the first dot is allocated.
 """
 
 from collections.abc import Iterable, Mapping, Sequence

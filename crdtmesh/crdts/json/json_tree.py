@@ -1,19 +1,18 @@
-"""Store of a JSON document: one DotFun from dot to *fact*, and the tree that is read off it.
+"""Store of a JSON document: one DotFun from dot to *fact*, and the tree that is derived from it.
 
-A document nests objects in lists in objects, all under one causal context. Each dot stands or falls by itself in a
-join, so the nesting takes no part in it: a fact says where it is, and the join of documents is that of one DotFun. The
-tree is an index over the facts. It is built when it is first needed, and `absorb` keeps it up to date, so a change
-costs O(size of the change). Deltas have no tree.
+A document nests objects and lists under one causal context. Each fact contains its own path, and a join keeps or drops
+each dot independently, so joining documents is joining one flat DotFun. The tree is an index over the facts. It is
+built on first use, and `absorb` keeps it up to date, so a change costs O(size of the change). Deltas have no tree.
 
-    fact       path, kind, and what the kind holds
-    path       steps from the root: text leads to an object's key, `Uid` to a list's element
+    fact       path, kind, and the payload of that kind
+    path       steps from the root: a string selects an object's key, a `Uid` selects a list's element
     REGISTER   (time, replica id, canonical scalar): a write of a scalar, as in an LWWRegister
-    OBJECT     here is an object, perhaps an empty one
-    LIST       here is a list, perhaps an empty one
-    PLACE      (position): the element was moved there
+    OBJECT     an object exists at the path, possibly empty
+    LIST       a list exists at the path, possibly empty
+    PLACE      (position): the element was moved to this position
 
-A place where replicas wrote different shapes concurrently holds all of them. An element without content is not in its
-list, wherever it was moved meanwhile.
+If replicas concurrently wrote different shapes at one path, all of them are kept. An element without content is absent
+from its list, even if it was moved concurrently.
 """
 
 from bisect import bisect_left, insort
@@ -229,8 +228,8 @@ class Node:
 
 _ENTERED_MAX: Final = 1024
 _ENTERED_SHIFT: Final = 3
-"""Where more facts than this, and than an eighth of a document, come or go at once, its tree is built anew when it is
-next needed: that costs less than to change it fact by fact, and not in the same turn of the loop."""
+"""If one change adds or removes more facts than `_ENTERED_MAX` and than an eighth of the document, the tree is rebuilt
+on its next use. That is cheaper than updating it fact by fact, and defers the work."""
 
 # Shared by all nodes that hold none, which saves a leaf 200 bytes; `attach` and `_enter` replace them.
 _NO_FACTS: Final[dict[Dot, Fact]] = {}

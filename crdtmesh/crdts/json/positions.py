@@ -1,29 +1,32 @@
-"""Positions of list elements: byte strings with room between any two; what one replica writes in a row stays together.
+"""Positions of list elements: densely ordered byte strings that keep one replica's consecutive inserts together.
 
-A *run* belongs to one replica: a tag, the hash of its id, and then a number for each element. A position is a path of
-runs:
+A *run* is a sequence of positions that belongs to one replica. It consists of a tag, which is the hash of the replica
+id, and a number for each element. Runs nest, so a position is a path of runs:
 
     position = run number end            run = (run number side)? tag
-    side     = 0x00 | 0x02               left or right of the element that the part before it names
-    end      = 0x01                      so elements lie between what hangs to their left and to their right
+    side     = 0x00 | 0x02               left or right of the element that the preceding part identifies
+    end      = 0x01                      sorts an element between its left and its right descendants
 
-A replica that inserts beside an element of an own run, or beside one that hangs in it, goes on in that run: upwards
-after its last number, downwards before its first, between two numbers by a fraction. Elsewhere it opens a run of its
-own: beside one that a neighbour is in, where the order of tags allows it, else to the right of the left neighbour, or
-to the left of the right one if something hangs to the right of the left one already. Two replicas that write at one
-place therefore have two runs there, which never mix, forwards and backwards alike.
+A replica that inserts next to an element of one of its own runs, or next to a descendant of that run, continues the
+run: upwards after the last number, downwards before the first, or with a fraction between two numbers. Otherwise it
+starts a new run. If the order of tags allows it, the new run is a sibling of a neighbour's run. If not, it becomes a
+right child of the left neighbour, or a left child of the right neighbour if the left neighbour already has a right
+child. Two replicas that insert at the same index therefore use two runs, which never interleave, whether they write
+forwards or backwards.
 
-Numbers are a signed integer (one byte from -32 to 31, then a length and its bytes) and digits of 7 bits behind the
-point, all so that bytes compare as the numbers do. Writing on at either end costs O(log n) bytes. Between two numbers
-the place is chosen by `Bias`: a caller that knows where the next insert will go leaves the room there, and three more
-digits last for two million inserts; the middle costs a bit for each time that a gap is halved.
+A number is a signed integer (one byte from -32 to 31, otherwise a length and its bytes) followed by fractional digits
+of 7 bits, encoded so that byte order equals numeric order. Extending a run at either end costs O(log n) bytes. Between
+two numbers, `Bias` selects the new number. A caller that knows where the next insert will go leaves the gap on that
+side, and three more digits then last for two million inserts. Choosing the middle costs one bit each time a gap is
+halved.
 
-Replicas that take turns at an end of a list need a run for each of them at most, and a new one after each start the
-logarithm of that. What grows for ever is a run within a run within a run: two replicas that each insert between the
-newest element of the other and their own, six bytes each time. That is bounded by `POSITION_BYTES_MAX`.
+Replicas that alternately insert at one end of a list need at most one run each. The new replica ids that restarts
+create add only logarithmically many. Positions keep growing only if runs keep nesting: two replicas that each insert
+between the other's newest element and their own add six bytes each time. `POSITION_BYTES_MAX` bounds this.
 
-Source: the tree of runs is that of Fugue (Weidner and Kleppmann, arXiv:2305.00583), the path form as in position
-strings; boundary choice as in LSEQ (Nédelec et al., DocEng 2013), but by what was written last instead of by chance.
+Source: the tree of runs is that of Fugue (Weidner and Kleppmann, arXiv:2305.00583), and paths are encoded as in
+position strings. The choice of boundary follows LSEQ (Nédelec et al., DocEng 2013), but depends on the last insert
+instead of on chance.
 """
 
 import enum

@@ -1,12 +1,14 @@
-"""PNCounterMap: a map from text to counters that go up and down.
+"""PNCounterMap: a map from strings to counters that go up and down.
 
 State: DotMap from key to the DotFun of `PNCounter`, all under one context.
 Join: that of DotMap and DotFun. Value: key to count; a count of zero stays until its key is removed.
 
-Who wins: updates add up. An update concurrent with a removal of its key survives it together with its replica's whole
-earlier count under that key, as in `PNCounter`; what the removal observed from others is gone.
-After a removal nothing is kept but the dots in the context. An update costs O(replicas that counted under the key);
-taking in what supersedes dots elsewhere costs O(keys).
+Conflicts: updates add up. An update that is concurrent with a removal of its key survives together with its replica's
+whole earlier count under that key, as in `PNCounter`. The counts of other replicas that the removal observed are
+removed.
+
+A removal leaves only the dots in the context. An update costs O(replicas that updated the key). Joining a remote delta
+that supersedes dots costs O(keys).
 
 Source: Almeida, Shoker, Baquero 2018, section 7.5.
 """

@@ -1,12 +1,14 @@
-"""LWWMap: a map from text to values, of which the last write holds for each key.
+"""LWWMap: a map from strings to values, in which the last write of each key wins.
 
 State: DotMap from key to the DotFun of `LWWRegister`, all under one context.
 Join: that of DotMap and DotFun. Value: key to the value with the greatest stamp.
 
-Who wins: of concurrent puts of a key the later stamp, then the greater replica id. A put wins over a removal that has
-not seen it: a removal takes out what it has seen, whatever the stamps say. Putting the same value again is an event.
-After a removal nothing is kept but the dots in the context. A put costs O(concurrent puts of the key); taking in what
-supersedes dots elsewhere costs O(keys).
+Conflicts: among concurrent puts of a key the later stamp wins, then the greater replica id. A put wins over a
+concurrent removal, because a removal affects only the puts that it has seen, regardless of stamps. Putting the same
+value again produces a delta.
+
+A removal leaves only the dots in the context. A put costs O(concurrent puts of the key). Joining a remote delta that
+supersedes dots costs O(keys).
 
 Source: Almeida, Shoker, Baquero 2018, section 7.5; stamps as in `register_lww`.
 """

@@ -1,22 +1,25 @@
-"""ORMap: a map whose values are of any registered type, maps included; removing a key resets what it has seen of it.
+"""ORMap: an observed-remove map whose values are of any registered type, including maps.
 
-State: DotMap from (key, type) to the nested store, all under one context. Keys are text. A key that two replicas make
-with different types concurrently holds both, and they are never joined.
-Join: that of DotMap, recursively. Value: `{key: {type: value}}`, without entries that hold no dot or no key: an empty
-ORSet or map is an absent key.
+State: DotMap from (key, type) to the nested store, all under one context. Keys are strings. If two replicas
+concurrently create a key with different types, the key holds both values, and they are never joined.
+Join: that of DotMap, recursively. Value: `{key: {type: value}}`, omitting entries that hold no dot or no key. An empty
+ORSet or map is therefore an absent key.
 
-Who wins: an update concurrent with a removal of its key survives, but only as much of it as the nested type lets
-survive its own reset (reset-remove). What the removal has seen is gone, at every depth. `remove` without a type removes
-the key with all its types. Where all that an update builds on should survive with it, use `UWMap`; where nothing of it
-should, `RWMap`.
-After a removal nothing is kept but the dots in the context. An update costs what the nested one does; taking in a
-removal costs O(entries).
+Conflicts: removing a key resets its value (reset-remove). A concurrent update survives to the extent that it would
+survive a reset of the nested type. Everything that the removal has seen is removed, at every depth. `remove` without a
+type removes the key with all its types. Use `UWMap` if the earlier content should survive along with the update, and
+`RWMap` if nothing should survive.
 
-A value of a type that this node does not know is kept, joined, removed with its key and passed on, and does not show.
+A removal leaves only the dots in the context. An update costs as much as the nested update. Joining a remote removal
+costs O(entries).
 
-`update(key, type, operation, *arguments)` carries a nested operation; for a map in a map, the arguments are again those
+A value of a type that this node does not know is stored, joined, replicated and removed with its key, but is not
+visible in reads.
+
+`update(key, type, operation, *arguments)` carries a nested operation. For a map in a map, the arguments are again those
 of `update`. Maps nest up to 4 deep.
-Source: Almeida, Shoker, Baquero 2018, section 7.5; reset-remove as Riak's maps.
+
+Source: Almeida, Shoker, Baquero 2018, section 7.5; reset-remove as in Riak's maps.
 """
 
 from collections.abc import Mapping, Sequence
@@ -33,7 +36,7 @@ from crdtmesh.crdts.maps.mixed_maps import MixedMap, held, shown
 from crdtmesh.crdts.maps.nested import Nested
 
 _GONE_MAX: Final = 64
-"""Removed keys that an index may hold beside as many as there are live ones, before it is made anew."""
+"""The key index is rebuilt when it exceeds twice the number of live entries by more than this."""
 
 
 class KeyAndType(MixedMap):

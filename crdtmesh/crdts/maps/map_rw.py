@@ -1,21 +1,25 @@
 """RWMap: a map of values of any type, in which the removal of a key wins over every concurrent update of it.
 
-State: DotMap from key to a *cell*, all under one context. A cell is a DotMap of its removals that stand, as a DotFun
-from dot to the dot's lasting name, and of nested stores by (type, names of the removals that the store's updates had
-seen). An update puts what the nested operation adds under the names of the removals that stand where it is made; a
-removal supersedes all that it has seen of the cell and puts its own dot.
-Join: that of DotMap and DotFun, recursively. Value: `{key: {type: value}}`, from those stores that have seen every
-removal that stands; what other stores hold is *beaten*, and does not show.
+State: DotMap from key to a *cell*, all under one context. A cell is a DotMap with two kinds of entries:
 
-Who wins: the removal. An update counts if and only if it has seen each removal of its key that stands, whatever was
-updated since. `remove` of an absent key is an event too: it beats updates elsewhere. `reset`, and the removal of a key
-around the map, forget the updates and removals they have seen and remove nothing: an update concurrent with a reset
-survives it as the nested type lets it survive its own.
+- The live removals of the key, as a DotFun from dot to the dot's *name* (replica id and n, valid on every node).
+- Nested stores, keyed by (type, names of the removals that the store's updates had seen).
 
-A removed key keeps its name and one dot until a reset has seen it. What is beaten stays until the next removal of its
-key or reset has seen it, or until its own replica updates the entry. An update costs what the nested one does and
-O(stores of the cell); taking in what supersedes dots elsewhere costs O(keys).
-Source: the remove-wins set, Bieniusa et al. 2012, at the level of keys.
+An update files the result of the nested operation under the names of the removals that are live at its replica. A
+removal supersedes all dots of the cell that it has seen, and adds its own dot.
+Join: that of DotMap and DotFun, recursively. Value: `{key: {type: value}}`, from the stores that have seen every live
+removal. The content of the other stores is *beaten*, and is not visible.
+
+Conflicts: the removal wins. An update is visible if and only if it has seen every live removal of its key, regardless
+of later updates. Removing an absent key also produces a delta, which overrides concurrent updates. `reset`, and the
+removal of a key that contains this map, drop the updates and removals that they have seen, but do not act as a removal:
+a concurrent update survives to the extent that it would survive a reset of the nested type.
+
+A removed key keeps its name and one dot until a reset supersedes it. Beaten content stays until a later removal of its
+key or a reset has seen it, or until its own replica updates the entry. An update costs the nested update plus O(stores
+of the cell). Joining a remote delta that supersedes dots costs O(keys).
+
+Source: the remove-wins set (Bieniusa et al. 2012), applied to keys.
 """
 
 from collections.abc import Mapping, Sequence

@@ -1,25 +1,27 @@
-"""UWMap: a map of values of any type, in which an update wins over a concurrent removal with all that it builds on.
+"""UWMap: a map of values of any type, in which an update preserves the whole value against a concurrent removal.
 
-State: DotMap from (key, type) to a DotFun from dot to a *content*: the nested store under a context of its own, as
-canonical bytes. An update joins the contents that it has seen, carries out the nested operation on the result, and puts
-that under a fresh dot in place of what it has seen. A removal supersedes the dots it has seen.
-Join: that of DotMap and DotFun. Value: `{key: {type: value}}`, where the value of an entry is that of all its live
-contents joined. The dots inside of a content are fresh as well, each used once in the life of the map, so contents made
-before and after a removal join without taking each other's elements for removed.
+State: DotMap from (key, type) to a DotFun from dot to a *content*: the canonical bytes of a nested store with its own
+context. An update joins the contents that it has seen, applies the nested operation, and replaces those contents with
+the result under a fresh dot. A removal supersedes the dots that it has seen.
+Join: that of DotMap and DotFun. Value: `{key: {type: value}}`, where an entry's value is that of the join of its live
+contents. The dots inside a content are also unique over the lifetime of the map, so contents from before and after a
+removal can be joined without treating each other's elements as removed.
 
-Who wins: the update, with the whole content it was made on: a removal of the key, or of one element by a removal of the
-key, that has not seen the update is as if it had not been. Of concurrent updates of one entry, the nested type decides.
-`remove` without a type removes the key with all its types. A value that was emptied by its own operations keeps its
-content, which says what was removed, until its key is removed; it does not show.
+Conflicts: the update wins, together with the whole content that it was applied to. A removal of the key that has not
+seen the update has no effect on any part of that content. The nested type resolves concurrent updates of one entry.
+`remove` without a type removes the key with all its types. A value that was emptied by its own operations is not
+visible, but keeps its content, which records the removals, until its key is removed.
 
-Types that keep one sum for each replica (`PNCounter`, `PNCounterMap`, `GCounter`, `Vote`) are refused: a content that
-comes back would replace its replica's newer sum, or be replaced by it. `ExactCounter` is the counter for this map.
-So is `Text`: its writers number their characters, and one that does not see its own from before a removal would give
-their numbers to others, of which the content that comes back hides some.
-For small values: each update writes and sends the whole content of its entry. After a removal nothing is kept but the
-dots in the context. An update costs O(content), however many operations it has.
-Source: update-wins as discussed for maps in Almeida, Shoker, Baquero 2018, section 7.5, by the wrapper for plain
-lattices: the lattice is here that of causal states.
+Types that keep one total for each replica (`PNCounter`, `PNCounterMap`, `GCounter`, `Vote`) are rejected, because a
+restored content and its replica's newer total would replace each other. Use `ExactCounter` in this map. `Text` is
+rejected too. Its writers number their characters, so a writer that cannot see its own characters from before a removal
+would reuse their numbers, and a restored content would hide some of the new characters.
+
+Use this map for small values, because each update writes and sends the whole content of its entry. A removal leaves
+only the dots in the context. An update costs O(content), however many operations it has.
+
+Source: update-wins maps as discussed in Almeida, Shoker, Baquero 2018, section 7.5. They are built here with the
+wrapper for plain lattices, applied to the lattice of causal states.
 """
 
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,7 +1,8 @@
-"""The base of maps of values of any type: text keys, nested operations, and the bound on how deep maps nest.
+"""Base class of the maps with values of any type: string keys, nested operations, and the limit on nesting depth.
 
-An entry is named by its key *and* its type: two replicas that make one key with different types concurrently get both,
-and they are never joined. Left to each map: what an update adds, and what a removal does to updates it has not seen.
+An entry is identified by its key *and* its type. If two replicas concurrently create one key with different types, both
+entries exist and are never joined. Each subclass defines what an update adds, and how a removal affects concurrent
+updates.
 """
 
 import abc

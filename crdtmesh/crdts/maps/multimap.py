@@ -1,17 +1,18 @@
-"""ORMultiMap: a map from text to sets, in which a binding that is added wins over every concurrent removal of it.
+"""ORMultiMap: a map from strings to sets, in which adding a binding wins over every concurrent removal of it.
 
 State: DotMap from key to the store of an `ORSet`, all under one context. A *binding* is a key with one of its values.
 Join: that of DotMap and DotSet. Value: key to the values bound to it, in the order of their canonical bytes; a key
 without bindings is absent.
 
-Who wins: a binding is in if and only if some add of it happened that no removal has seen. `put(key, values)` makes the
-bindings of a key what is given, by adds and removals for the difference alone: a binding that stays as it is takes no
-part in it, so a concurrent removal of it holds and an add elsewhere is not overruled. A concurrent put of other values
-leaves the values of both. `remove(key)` and `clear` take out the bindings they have seen.
+Conflicts: a binding is present if and only if it has an add that no removal has seen. `put(key, values)` adds and
+removes only the bindings that differ from the given values. It does not touch unchanged bindings, so it overrides
+neither a concurrent removal nor a concurrent add. Concurrent puts of different values leave the values of both.
+`remove(key)` and `clear` remove the bindings that they have seen.
 
-After a removal nothing is kept but the dots in the context. Size: one dot for each binding in the steady state. A
-change of one binding costs O(1), a put O(bindings of the key); taking in what supersedes dots elsewhere costs O(keys).
-Source: Almeida, Shoker, Baquero 2018, section 7.5; the operations as in Akka's `ORMultiMap`.
+A removal leaves only the dots in the context. Size: one dot for each binding in the steady state. Changing one binding
+costs O(1), and a put costs O(bindings of the key). Joining a remote delta that supersedes dots costs O(keys).
+
+Source: Almeida, Shoker, Baquero 2018, section 7.5; the operations follow Akka's `ORMultiMap`.
 """
 
 from collections.abc import Mapping

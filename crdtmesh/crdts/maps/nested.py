@@ -1,13 +1,14 @@
-"""The base of maps of typed values: a DotMap from entry to a store of another type, all under the map's one context.
+"""Base class of the maps of CRDT values: a DotMap from entry to a nested store, all under the map's one context.
 
-An *entry* is a canonical value that names a key and perhaps a type. A nested operation runs the nested type's mutator
-and wraps what it adds; the context stays flat. So a removed entry leaves nothing but dots in the context, and what is
-made anew under its key has fresh ones: old content can't come back, and no nested counter starts over.
+An *entry* is a canonical value that identifies a key and optionally a type. A nested operation runs the nested type's
+mutator and wraps the resulting store; the context stays flat. A removed entry therefore leaves only dots in the
+context, and a value that is recreated under its key gets fresh dots. Old content cannot come back, and there is no
+nested dot counter that could restart.
 
-A copy of a long map is made in the time of C: nested stores are shared until one side changes them. So others may read
-a copy beside who changes the map.
+Copying a large map is a shallow copy in C, because nested stores are copy-on-write. A copy can be read while the
+original is being changed.
 
-Left to each map: its operations, the type of an entry, and what it reads as.
+Each subclass defines its operations, the type of an entry, and its value.
 """
 
 import abc

@@ -1,4 +1,4 @@
-"""The base of maps of one nested type: text keys, `remove(key)`, and a value that reads as a plain dict."""
+"""Base class of the maps with one nested type: string keys, `remove(key)`, and a value that reads as a plain dict."""
 
 from collections.abc import Mapping
 from typing import Any, ClassVar

@@ -1,15 +1,15 @@
-"""FWWRegister: one value that the first write decides; later writes have no effect.
+"""FWWRegister: a register in which the first write wins, and later writes have no effect.
 
-State: DotFun from dot to (time, replica id, value), the value in canonical bytes. `set` writes only where it sees no
-value. So siblings exist only after concurrent first writes, and stay until a `clear`.
-Join: that of DotFun. Value: that of the least (time, replica id, value), None when there is none.
+State: DotFun from dot to (time, replica id, value), with the value in canonical bytes. `set` writes only if it sees no
+value, so siblings exist only after concurrent first writes. They stay until a `clear`.
+Join: that of DotFun. Value: that of the least (time, replica id, value), or None if the register is empty.
 
-Who wins: a write that has seen a value is no event at all. Among concurrent first writes the smaller hybrid time wins,
-then the smaller replica id, on every replica alike. So the value read may still change, to an older write, while
-replicas have not heard of each other; after all have, never again. For a decision that must not change, ask at
-majority. `clear` removes the values it has seen; a concurrent first write survives it and decides anew.
+Conflicts: a write that has seen a value is a no-op. Among concurrent first writes, the smaller hybrid time wins, then
+the smaller replica id. The value that a replica reads may therefore change to an older write until all first writes
+have arrived, and never changes after that. For a decision that must not change, use the majority level. `clear` removes
+the values that it has seen; a concurrent first write survives and becomes the value.
 
-After a removal nothing is kept but the dots in the context. Size: one write for each replica that wrote first.
+A removal leaves only the dots in the context. Size: one write for each replica that made a first write.
 """
 
 from collections.abc import Mapping

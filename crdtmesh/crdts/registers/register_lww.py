@@ -1,14 +1,15 @@
-"""LWWRegister: one value; of concurrent writes the one with the greatest stamp is read.
+"""LWWRegister: a last-writer-wins register. Of concurrent writes, the one with the greatest stamp is read.
 
-State: DotFun from dot to (time, replica id, value), the value in canonical bytes. `set` writes under a fresh dot and
-supersedes all dots it has observed; so siblings exist only after concurrent writes, and the next write collapses them.
-Join: that of DotFun. Value: that of the greatest (time, replica id, value), None when there is none.
+State: DotFun from dot to (time, replica id, value), with the value in canonical bytes. `set` writes under a fresh dot
+and supersedes all dots that it has seen, so siblings exist only after concurrent writes, and the next write collapses
+them.
+Join: that of DotFun. Value: that of the greatest (time, replica id, value), or None if the register is empty.
 
-Who wins: a write beats every write it has seen, whatever the clocks say, because it supersedes their dots and its
-stamp is bumped above theirs. Among concurrent writes the greater hybrid time wins, then the greater replica id, on
-every replica alike; the other is lost. `clear` removes what it has seen; a concurrent `set` survives it.
+Conflicts: a write wins over every write that it has seen, regardless of clocks, because it supersedes their dots and
+its stamp is raised above theirs. Among concurrent writes, the greater hybrid time wins, then the greater replica id;
+the other writes are lost. `clear` removes the writes that it has seen; a concurrent `set` survives.
 
-After a removal nothing is kept but the dots in the context.
+A removal leaves only the dots in the context.
 """
 
 from collections.abc import Callable, Iterator, Mapping

@@ -1,15 +1,15 @@
 """MaxRegister: the greatest number that anyone has set.
 
-State: DotFun from dot to (number, canonical bytes). A `set` that raises the value supersedes all dots it has observed;
-one that does not is no event. So siblings exist only after concurrent sets.
-Join: that of DotFun. Value: the greatest live number, None when there is none. An int and a float that are equal are
+State: DotFun from dot to (number, canonical bytes). A `set` that raises the value supersedes all dots that it has seen;
+any other `set` is a no-op. Siblings therefore exist only after concurrent sets.
+Join: that of DotFun. Value: the greatest live number, or None if there is none. An int and a float that are equal are
 ordered by their canonical bytes, so that every replica reads the same one.
 
-Who wins: the greater number, whenever it was set. `clear` removes the numbers it has seen; a concurrent set that
-raised the value survives it. A set that did not raise the value does not: it never happened.
+Conflicts: the greater number wins, regardless of when it was set. `clear` removes the numbers that it has seen. A
+concurrent set survives only if it raised the value, because otherwise it was a no-op.
 
-After a removal nothing is kept but the dots in the context, so the register counts anew from nothing. A bare maximum
-could never go down again; here removal is exact.
+A removal leaves only the dots in the context, so the register starts empty again. A plain maximum without dots could
+never decrease.
 """
 
 from collections.abc import Mapping

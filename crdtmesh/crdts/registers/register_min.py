@@ -1,7 +1,7 @@
-"""MinRegister: the least number that anyone has set. In all else it is `register_max`.
+"""MinRegister: the least number that anyone has set. It otherwise works like `register_max`.
 
-Who wins: the smaller number, whenever it was set. `clear` removes the numbers it has seen; a concurrent set that
-lowered the value survives it. After a removal nothing is kept but the dots in the context.
+Conflicts: the smaller number wins, regardless of when it was set. `clear` removes the numbers that it has seen; a
+concurrent set that lowered the value survives. A removal leaves only the dots in the context.
 """
 
 from typing import ClassVar, Final

@@ -1,15 +1,16 @@
-"""MVRegister: a register that keeps all concurrently written values until somebody decides.
+"""MVRegister: a multi-value register, which keeps all concurrently written values until a later write replaces them.
 
-State: DotFun from dot to a value in canonical bytes. `set` puts its value under a fresh dot and supersedes all that it
-has seen. `resolve` does so only where it sees several values, and has no effect elsewhere: of two replicas that resolve
-one conflict, one after the other, the second writes nothing.
-Join: that of DotFun. Value: the distinct live values, in the order of their canonical bytes; empty for a register that
-was never set, or cleared. Equal values written concurrently stay two dots in the store and read as one.
+State: DotFun from dot to a value in canonical bytes. `set` writes its value under a fresh dot and supersedes all dots
+that it has seen. `resolve` does the same only if it sees several values. If two replicas resolve one conflict in
+sequence, the second therefore writes nothing.
+Join: that of DotFun. Value: the distinct live values, sorted by their canonical bytes; empty if the register was never
+set or was cleared. Equal values written concurrently remain two dots in the store and read as one value.
 
-Who wins: of concurrent writes nobody, all are kept, those of `resolve` too. A later write replaces what it has seen.
-`clear`, and the removal of the key, remove what they have seen; a concurrent write survives.
-After a removal nothing is kept but the dots in the context. Size: one value for each concurrent write. An operation
-costs O(siblings).
+Conflicts: all concurrent writes are kept, including those of `resolve`. A later write replaces the values that it has
+seen. `clear`, and the removal of the key, remove the values that they have seen; a concurrent write survives.
+
+A removal leaves only the dots in the context. Size: one value for each concurrent write. An operation costs
+O(siblings).
 
 Source: Shapiro et al. 2011, section 3.2.2; as DotFun in Almeida, Shoker, Baquero 2018.
 """

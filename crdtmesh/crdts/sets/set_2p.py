@@ -1,16 +1,18 @@
 """TwoPhaseSet: a set whose removed elements never return.
 
-State: DotMap from element, in canonical bytes, to the dots of its adds, and a second one to the dots of its removals.
-`add` puts a dot where it sees neither; `remove` puts one in the second map and supersedes the adds it has seen.
-Join: that of DotMap and DotSet. Value: the elements with a live add and no live removal, in the order of their
-canonical bytes.
+State: a DotMap from element, in canonical bytes, to the dots of its adds, and a second DotMap to the dots of its
+removals. `add` writes a dot only if the element is in neither map. `remove` writes a dot to the second map and
+supersedes the adds that it has seen.
+Join: that of DotMap and DotSet. Value: the elements with a live add and no live removal, sorted by their canonical
+bytes.
 
-Who wins: a removal, over every add of the element, whether before, concurrent or later, and also when the replica
-that removes has not heard of the element. Adding what is in or removed, and removing what is removed, are no events.
+Conflicts: a removal wins over every earlier, concurrent or later add of the element, even if the removing replica has
+never seen the element. Adding a present or removed element, and removing a removed element, are no-ops.
 
-`reset`, and the removal of the key, forget the adds and removals they have seen, exactly: after that the elements may
-be added again. Until then each removed element keeps one dot and its bytes: that is what the guarantee costs. Where
-elements return, use `ORSet`.
+`reset`, and the removal of the key, drop exactly the adds and removals that they have seen, after which the elements
+can be added again. Until then each removed element costs one dot and its bytes. Use `ORSet` if elements must be able to
+return.
+
 Source: Shapiro et al. 2011, "A comprehensive study of convergent and commutative replicated data types", section 3.3.
 """
 

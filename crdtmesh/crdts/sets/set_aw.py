@@ -1,13 +1,14 @@
 """ORSet: a set in which an add wins over every concurrent removal of the same element. No tombstones.
 
-State: DotMap from element, in canonical bytes, to the dots of its adds. `add` puts a fresh dot in place of all dots
-of the element that it has observed; `remove` and `clear` supersede the dots they have observed and put nothing.
-Join: that of DotMap and DotSet. Value: the elements with a live dot, in the order of their canonical bytes.
+State: DotMap from element, in canonical bytes, to the dots of its adds. `add` replaces all observed dots of the element
+with a fresh dot. `remove` and `clear` only supersede the dots that they have observed.
+Join: that of DotMap and DotSet. Value: the elements with a live dot, sorted by their canonical bytes.
 
-Who wins: an element is in if and only if some add of it happened that no removal has seen. `True`, `1`, `1.0` and "1"
-are four elements.
+Conflicts: an element is present if and only if it has an add that no removal has seen. `True`, `1`, `1.0` and "1" are
+four different elements.
 
-After a removal nothing is kept but the dots in the context. Size: one dot for each element in the steady state.
+A removal leaves only the dots in the context. Size: one dot for each element in the steady state.
+
 Source: Bieniusa et al. 2012, "An optimized conflict-free replicated set"; Almeida, Shoker, Baquero 2018.
 """
 

@@ -1,13 +1,14 @@
-"""GSet: a set that grows, until all of it is reset.
+"""GSet: a grow-only set, which can be reset only as a whole.
 
-State: DotMap from element, in canonical bytes, to the dots of its adds. One dot for an element, and not one payload of
-all elements for a writer, so that the delta of an add has the size of the element and a large set can be split.
-Join: that of DotMap and DotSet. Value: the elements, in the order of their canonical bytes.
+State: DotMap from element, in canonical bytes, to the dots of its adds. Each element has its own dot, instead of one
+payload per writer, so that the delta of an add is only as large as the element and a large set can be divided.
+Join: that of DotMap and DotSet. Value: the elements, sorted by their canonical bytes.
 
-Who wins: nobody removes a single element, so adds never conflict. Adding what is in is no event. `reset`, and the
-removal of the key, take out the adds they have seen, exactly; an add concurrent with them survives, and only that.
-After a removal nothing is kept but the dots in the context. Size: an element and a dot for each replica that added it
-without knowing of the others. An operation costs O(1).
+Conflicts: adds never conflict, because single elements cannot be removed. Adding a present element is a no-op. `reset`,
+and the removal of the key, remove exactly the adds that they have seen; only concurrent adds survive.
+
+A removal leaves only the dots in the context. Size: each element, with one dot for each replica that added it
+concurrently. An operation costs O(1).
 
 Source: Shapiro et al. 2011, section 3.3.1; made removable as Almeida, Shoker, Baquero 2018 do with add-wins sets.
 """

@@ -1,16 +1,17 @@
 """RWSet: a set in which a removal wins over every concurrent add of the same element.
 
-State: DotMap from element, in canonical bytes, to the dots of its adds, and a second one to the dots of its removals.
-Either operation puts a dot in its own map and supersedes what it has seen of the element in both.
-Join: that of DotMap and DotSet. Value: the elements with a live add and no live removal, in the order of their
-canonical bytes.
+State: a DotMap from element, in canonical bytes, to the dots of its adds, and a second DotMap to the dots of its
+removals. Each operation writes a dot to its own map, and supersedes the element's observed dots in both maps.
+Join: that of DotMap and DotSet. Value: the elements with a live add and no live removal, sorted by their canonical
+bytes.
 
-Who wins: the removal. An add that has seen the removal brings the element back. Both are events even when the element
-reads the same afterwards: a removal of what is not in still beats adds elsewhere. `reset`, and the removal of the
-key, forget the adds and removals they have seen and remove nothing: an add concurrent with a reset survives.
+Conflicts: the removal wins. An add that has seen the removal restores the element. Both operations produce a delta even
+if the value does not change, so removing an absent element still overrides concurrent adds. `reset`, and the removal of
+the key, drop the adds and removals that they have seen but do not act as a removal: a concurrent add survives.
 
-A removed element keeps its bytes and a dot until it is added again or a reset has seen it. An operation costs O(1).
-Source: Bieniusa et al. 2012; the two maps as in AntidoteDB's `set_rw`.
+A removed element keeps its bytes and a dot until it is added again or a reset supersedes it. An operation costs O(1).
+
+Source: Bieniusa et al. 2012; the two maps follow AntidoteDB's `set_rw`.
 """
 
 from collections.abc import Mapping

@@ -1,27 +1,28 @@
-"""Text: characters that many replicas write at once, each insert and each deletion where its writer meant it.
+"""Text: a string that many replicas edit concurrently, preserving the intended position of each insert and deletion.
 
-State: DotFun from dot to a *piece*: an update of the text library, under the text that it belongs to. A text begins
-with a mark, a piece without an update, and is named by the mark's dot; it is there while its mark is live. `clear` and
-`set` supersede all that they have seen, marks included.
-Join: that of DotFun. Value: what the library makes of the live updates of the text that is there, "" for none.
+State: DotFun from dot to a *piece*: an update of the text library, tagged with the text that it belongs to. A text
+begins with a *mark*, which is a piece without an update. The mark's dot identifies the text, and the text exists while
+that dot is live. `clear` and `set` supersede all dots that they have seen, including marks.
+Join: that of DotFun. Value: the result of applying the live updates of the current text, or "" if there is no text.
 
-Who wins: characters that replicas insert concurrently are all kept, and what one of them writes in a row stays
-together. `clear` and `set` win over concurrent inserts and deletions: those belong to a text that is gone. Two
-replicas that begin a text concurrently do not get a mixture: the one whose mark has the smaller dot (replica id, then
-number) is read, the other stays behind it and is read if that one is cleared by somebody who has not seen it.
+Conflicts: concurrently inserted characters are all kept, and one replica's consecutive characters stay together.
+`clear` and `set` win over concurrent inserts and deletions, because those belong to a text that no longer exists. Two
+texts that replicas begin concurrently are not merged. The text whose mark has the smaller dot (replica id, then number)
+is read. The other text is hidden, and appears if the first is cleared by a replica that has not seen the second.
 
 Indices and counts are Unicode code points, as in Python.
 
-Size: an update for each insert or deletion, until there are 32 of one writer and they weigh as much as what it merged
-before: then its next change is one update with all that it has written, and supersedes the others. That is sound
-because a writer merges its own updates only, so that nobody else merges them too, and because the mark has a dot of
-its own, so that a concurrent `clear` ends the text whatever was merged. Deleted characters are not kept in a merged
-update. One of 16 KiB is not merged again. After a `clear` nothing is kept but the dots.
+Size: one update for each insert or deletion, until a writer has 32 updates that together are as large as its previously
+merged data. Its next change is then one merged update that contains its writes and supersedes the separate updates.
+This is safe for two reasons. A writer merges only its own updates, so no update is merged twice concurrently. The mark
+has its own dot, so a concurrent `clear` ends the text regardless of merging. A merged update omits deleted characters,
+and is not merged again once it reaches 16 KiB. A `clear` leaves only the dots.
 
-The library comes with the extra `text`. A node without it keeps, joins, repairs and passes on texts as any other
-state; only reading (None) and changing them needs the library. What peers send is checked before it becomes a piece,
-with and without the library (`text_updates`), and the library is given nothing that would have to wait in it.
-Source: YATA (Nicolaescu et al., GROUP 2016), by pycrdt.
+The extra `text` installs the library. A node without it stores, joins, repairs and replicates texts like any other
+state, but reads them as None and cannot change them. Updates from peers are validated before they become pieces, with
+or without the library (`text_updates`), and the library never receives an update whose dependencies are missing.
+
+Source: YATA (Nicolaescu et al., GROUP 2016), as implemented by pycrdt.
 """
 
 import hashlib
@@ -91,7 +92,7 @@ class Pieces:
     def __init__(self, live: dict[Dot, Piece] | None = None) -> None:
         self.live: dict[Dot, Piece] = {} if live is None else live
         # The library's document of the text `_home`, kept from one change to the next. A mutator changes it before its
-        # delta is absorbed; meanwhile, and for ever if the delta is dropped, it is ahead of `live` by one piece.
+        # delta is absorbed; until then, or forever if the delta is dropped, it is ahead of `live` by one piece.
         self._sequence: Sequence | None = None
         self._home: Home | None = None
         self._ahead: tuple[Dot, Piece] | None = None

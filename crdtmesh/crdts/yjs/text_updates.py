@@ -1,13 +1,12 @@
-"""Updates of the text library, read by our own hand before any library sees them.
+"""Parses and validates the updates of a `Text` before any library sees them.
 
-A piece of a text is an update in the format that the library shares with its relatives (version 1 of Yjs): for each
-client its blocks, one after the other from a clock on, then which clocks are deleted. What peers send is taken apart
-here and refused unless it is what a text is made of: characters, and places whose characters are gone. Nothing else of
-what the format can say (embedded values, formats, nested types, other names, gaps, bytes at the end) is ever written.
-So a library gets no count, no length and no depth from outside that this has not checked, and a node without the
-library refuses the same.
+A piece of a text is an update in version 1 of the Yjs format: the consecutive blocks of each client from a starting
+clock, followed by the deleted clocks. An update from a peer is rejected unless it contains only characters and
+placeholders for deleted characters. `Text` never writes the format's other features (embedded values, formatting,
+nested types, other root names, gaps, trailing bytes). The library therefore never receives an unchecked count, length
+or depth, and a node without the library rejects the same updates.
 
-Before release 0.14 pycrdt wrote a client's blocks twice into some updates. The second time they are passed over.
+Before release 0.14, pycrdt wrote a client's blocks twice into some updates. The second copy is skipped.
 
 Clocks count UTF-16 code units, as the library does.
 """

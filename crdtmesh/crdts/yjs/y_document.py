@@ -1,22 +1,25 @@
 """YDocument: a whole Yjs document, as editors write it: text, XML, maps and arrays under any names.
 
-State: DotFun from dot to an update, version 1 of Yjs, as editors and actors write it.
-Join: that of DotFun. Value: one update with the whole document, equal bytes for equal documents; two zeros for none.
+State: DotFun from dot to an update in version 1 of the Yjs format, as editors and actors write it.
+Join: that of DotFun. Value: one update that contains the whole document, with equal bytes for equal documents. An empty
+document is two zero bytes.
 
-Who wins: what editors write concurrently is merged as Yjs does it, since every editor has all updates in the end. Two
-updates that claim the same items with different contents, which only a client id used twice can bring about, would
-leave libraries apart for ever: here that holds whose writer's replica id is smaller, on all nodes.
+Conflicts: concurrent edits are merged as in Yjs, because every editor eventually receives all updates. If a client id
+is used twice, two updates can give the same items different contents, and Yjs libraries would diverge permanently. Here
+the update whose writer has the smaller replica id wins on all nodes.
 
-`clear` takes away what it has seen. An editor that still has the document open brings it back with its next sync.
+`clear` removes the updates that it has seen. An editor that still has the document open restores them with its next
+sync.
 
-Size: an update for each event, until there are 32 of one writer and they weigh as much as what it merged before:
-then its next one has all that it has written, without what is deleted, and supersedes the others. One of 16 KiB is not
-merged again. `rewrite` does the same for updates of all writers, some at a time (`yjs_rewriting`). Two that do it at
-once leave both results, which say the same. What one of them has brought, a concurrent `clear` has not seen.
+Size: one update for each replication event, until a writer has 32 updates that together are as large as its previously
+merged data. Its next update then contains its writes, without deleted content, and supersedes the separate updates. An
+update is not merged again once it reaches 16 KiB. `rewrite` compacts the updates of all writers in the same way, a few
+at a time (`yjs_rewriting`). Two concurrent rewrites leave two equivalent results. A rewritten update has a new dot, so
+it survives a concurrent `clear`.
 
-An update whose predecessors are missing is kept, and shows when they come. A large one lies under several dots
-(`yjs_pieces`). No library is needed: `yjs_merging` puts updates together, and `yjs_updates` checks each one, from
-whomever it comes.
+An update with missing dependencies is stored, and becomes visible when they arrive. A large update is stored under
+several dots (`yjs_pieces`). No library is needed: `yjs_merging` merges updates, and `yjs_updates` validates every
+update, whatever its source.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -97,7 +100,7 @@ class Updates:
         return self._value
 
     def wasteful(self, deleted: Mapping[int, Sequence[Span]]) -> list[tuple[list[Dot], bytes]]:
-        """Updates that are worth being written anew as one without what is deleted, each with its dots."""
+        """Returns the updates that are worth merging into one without their deleted content, each with its dots."""
         found = [(dots, known) for dots in groups_of(self.live) if (known := self._outline(dots)) is not None]
         chosen = [found[at][0] for at in wasteful([known for _, known in found], deleted)]
         return [(dots, update) for dots in chosen if (update := put_together(self.live, dots)) is not None]
@@ -175,7 +178,7 @@ class Updates:
         items, before = Coverage(news), Coverage(gone)
         has_others = any(coverage.clashes(update, before) for update in news)
         brings_nothing = all(map(coverage.has, news))
-        # Who writes updates anew leaves nothing out; a `clear` does.
+        # A merge or rewrite still covers all items of the removed updates; a `clear` does not.
         if all(map(items.has, gone)):
             for update in news:
                 coverage.add(update)

@@ -1,4 +1,4 @@
-"""Coverage of a Yjs document: the items that its updates bring and delete, as ranges. It tells what a new one adds."""
+"""The clock ranges that a Yjs document's updates insert and delete. Used to determine what a new update adds."""
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,15 +1,17 @@
-"""Merge of updates of a Yjs document: one update, the same on every node, without a library.
+"""Merges the updates of a Yjs document into one update, identically on every node and without a library.
 
-Items never change and are named by client and clock, so a document is the union of its updates, less what is deleted.
-Three rules make it the same whatever came first:
+Items are immutable and identified by client and clock, so a document is the union of its updates minus the deleted
+content. Three rules make the result independent of arrival order:
 
-- Of two items under one name the one in the earlier update holds; the caller gives updates in an order that all share.
-- An item counts when all it leans on does: its writer's earlier ones, its neighbours, what it is in.
-- What is deleted keeps its place and loses its content. What is in something deleted, or beside something that is
-  gone, is gone: nobody can lean on it any more.
+- If two items have the same id, the item in the earlier update wins. The caller passes updates in an order that is the
+  same on all nodes.
+- An item is included once all its dependencies are: its client's earlier items, its neighbours and its parent.
+- A deleted item keeps its position and loses its content. An item whose parent is deleted, or whose neighbour is
+  garbage-collected, is garbage-collected too, because nothing can depend on it any more.
 
-What stands in a row becomes one block, as libraries do. So the size is that of a document which a library wrote.
-Source: the integration of items in Yjs (YATA, Nicolaescu et al., GROUP 2016), whose order of items is not needed here.
+Consecutive items become one block, as in Yjs libraries, so the result is as small as a document written by a library.
+
+Source: the integration of items in Yjs (YATA, Nicolaescu et al., GROUP 2016). Its ordering of items is not needed here.
 """
 
 from bisect import bisect_right

@@ -1,7 +1,7 @@
-"""Pieces of a Yjs document: each is an update under a dot, or a part of one that is too large for a single piece.
+"""Pieces of a Yjs document. Each dot holds one update, or one part of an update that is too large for one piece.
 
-Parts of an update lie under dots that follow each other. An update counts when all its parts are there, and is checked
-then: what a peer put together wrongly brings nothing, on any node.
+The parts of an update have consecutive dots. The update is validated and takes effect when all its parts have arrived.
+If they do not form a valid update, every node ignores them.
 """
 
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,6 +1,6 @@
-"""Reader of the encodings within updates of Yjs documents: numbers, texts, and what items hold.
+"""Reads the encodings inside Yjs updates: numbers, strings and the contents of items.
 
-Contents are checked and skipped, not decoded: nothing here wants to know what is in a document.
+Contents are validated and skipped, not decoded, because this package does not interpret a document.
 """
 
 import json

@@ -1,10 +1,12 @@
-"""Rewriting of a Yjs document: chooses the updates that become one, small ones and those with deleted contents.
+"""Compaction of a Yjs document: selects small updates, and updates with deleted content, to be merged into one.
 
-Updates are a union, so any of them can be replaced by one that has what they have. Those that speak of the same items
-go together: of two contents under one name the one in the earlier update holds, and must go on to hold.
+A document is the union of its updates, so any subset can be replaced by one update with the same items. Updates that
+cover the same items are rewritten together, because the content in the earlier update wins and must still win
+afterwards.
 
-A rewriting takes a bounded part of a document, whatever its size, and saves a sixth of that at the least. So what a
-document takes stays near what a library would write, and an edit costs a few times its own size.
+One rewrite handles a bounded part of the document, whatever the document's size. It either saves at least a sixth of
+that part, or combines small updates that would otherwise be written at every checkpoint. A document therefore stays
+close to the size that a library would write, and an edit costs a few times its own size.
 """
 
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,12 +1,13 @@
-"""Updates of Yjs documents, version 1, taken apart by our own hand: within bounds, before any library sees them.
+"""A bounded parser for Yjs updates (version 1), which validates them before any library sees them.
 
-An update has *blocks*: for each client that wrote, its items one after the other, each with what it was put between and
-what it holds; then which clocks are deleted. All kinds of content of a Yjs document are read: text, formats, embedded
-values, nested types, subdocuments. What a library could choke on is refused here: counts beyond the bytes that there
-are, text that is no UTF-8, JSON that is none, values that are nested too deep, items that lean on later ones.
+An update consists of *blocks*, the consecutive items of each client with their neighbours and content, followed by the
+deleted clocks. All kinds of Yjs content are accepted: text, formatting, embedded values, nested types and subdocuments.
+Input that could break a library is rejected: counts that exceed the available bytes, invalid UTF-8, invalid JSON,
+values that are nested too deeply, and items that depend on later items.
 
-Clocks count UTF-16 code units of text and elements of lists, as Yjs does.
-Source: `Item.write` and `readUpdate` of Yjs, the format that all its relatives share.
+Clocks count UTF-16 code units of text and elements of lists, as in Yjs.
+
+Source: `Item.write` and `readUpdate` of Yjs, whose format all its ports share.
 """
 
 from functools import lru_cache

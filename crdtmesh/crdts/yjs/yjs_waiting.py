@@ -1,8 +1,8 @@
-"""Items of a Yjs document that lean on what is not there yet: kept out of the library, and let in when it has come.
+"""Buffers the items of a Yjs document until their dependencies arrive, and only then releases them to the library.
 
-A library has a place for such updates too. What comes out of there depends on the order in which they came, and each
-costs as much as all that wait: an editor that sends updates which never can be applied would bring a node to a stop.
-Here whatever waits is kept by what it waits for, and an update costs O(its blocks · log of what waits).
+The library has its own buffer for pending updates, but its result depends on arrival order, and each update takes time
+proportional to all pending updates. An editor could stall a node with updates that can never be applied. This module
+indexes pending items by their missing dependency, so an update costs O(its blocks · log of the pending items).
 """
 
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,7 @@
-"""Sequences of characters, by a library that an extra installs: `pip install 'crdtmesh[text]'`.
+"""Adapters for the Yjs library pycrdt, which an extra installs: `pip install 'crdtmesh[text]'`.
 
-`crdtmesh.crdts.yjs.text` decides which data is replicated, and when a text begins and ends; here is only a library's
-work on the updates of one text. `crdts.yjs.text` imports this package when a text is first changed or read.
+`crdtmesh.crdts.yjs.text` decides which data is replicated, and when a text begins and ends. This package only applies
+updates with the library. `crdts.yjs.text` imports it when a text is first changed or read.
 """
 
 import re

@@ -1,6 +1,6 @@
-"""One whole Yjs document in pycrdt (yrs): the source of an open document's answers, without a walk over all updates.
+"""A whole Yjs document in pycrdt (yrs), which serves requests for an open document without scanning all updates.
 
-The library gets only updates that the data type `YDocument` has let pass, and each when all that it leans on is there.
+The library receives only updates that `YDocument` has validated, and only after all their dependencies have arrived.
 """
 
 from typing import Any, Final

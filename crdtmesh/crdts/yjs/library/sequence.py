@@ -1,12 +1,11 @@
-"""One text in pycrdt (yrs, the YATA algorithm): the only module that knows the library.
+"""One text in pycrdt (yrs, the YATA algorithm). `Text` uses the library only through this module.
 
-The library gets an update's blocks and deletions only when all they build on is there. It has a place for updates that
-wait, and must not be asked to use it: the result depends on the order in which updates came, and the time grows with
-the square of the waiting updates, so that a peer who sends updates that never can be applied would bring a node to a
-stop. Here waiting blocks are kept by the client and clock that they wait for, and an update costs
-O(its blocks · log of the waiting blocks).
+The library receives an update's blocks and deletions only after all their dependencies have arrived. Its own buffer for
+pending updates must not be used: the result depends on arrival order, and the time grows quadratically with the number
+of pending updates, so a peer could stall a node with updates that can never be applied. This module indexes pending
+blocks by the client and clock that they wait for, and an update costs O(its blocks · log of the pending blocks).
 
-Indices here are code points, as in Python; the library counts bytes of UTF-8, and clocks in UTF-16 code units.
+Indices here are code points, as in Python. The library uses UTF-8 bytes for indices and UTF-16 code units for clocks.
 """
 
 from collections.abc import Iterable
@@ -26,7 +25,7 @@ class Sequence:
     """A document of the library that holds one text.
 
     Args:
-        client_id: the id of the writer here, at most 53 bits. Two writers under one id diverge silently and for ever.
+        client_id: the local writer's id, at most 53 bits. Two writers with one id diverge silently and permanently.
     """
 
     __slots__ = (
