@@ -16,7 +16,7 @@ PLAIN: Final = "--plain"
 
 
 def start_compiled() -> None:
-    """Starts this program anew with compiled cores, if it measures something and is not to take the sources.
+    """Restarts this program with compiled cores, unless it measures nothing or was told to use the sources.
 
     Where they can't be compiled, for want of a C compiler say, the sources are measured, and the results say so.
     """

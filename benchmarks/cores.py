@@ -51,7 +51,7 @@ class Cores:
         return self.runtime.at(self._now_ns, self._now_ns // 1_000_000)
 
     def work(self) -> Outgoing:
-        """A loop turn, as the engine does it."""
+        """Runs one loop iteration, as the engine does."""
         replica, runtime = self.replica, self.runtime
         replica.tick(now_ns=self._now_ns, wall_ms=self._now_ns // 1_000_000)
         self._events()

@@ -1,4 +1,4 @@
-"""Work that waits, on three nodes with production defaults: kept calls, schedules, messages, events, a mirror.
+"""Durable work on three nodes with production defaults: calls, schedules, messages, events, a mirror.
 
 `kept_call` calls an action that asks for an effect with `keep=True`, against the same with a plain effect and a call
 without one; a sample ends when all effects were made. `schedules` has 10,000 schedules that are due each minute: the

@@ -38,7 +38,7 @@ ACTORS: Final = 100_000
 RATED: Final = 20_000
 IN_FLIGHT: Final = 256
 NODES: Final = 4
-# An activation is loaded, runs, and is confirmed: a few loop turns.
+# An activation is loaded, runs, and is confirmed: a few loop iterations.
 ROUNDS_MAX: Final = 20
 
 _SYSTEM: Final = "benchmarks"

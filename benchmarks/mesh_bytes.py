@@ -70,7 +70,7 @@ class Workload:
     Attributes:
         type_name: of the one entry.
         share: what each node does in each round.
-        alike: rounds whose messages have the same size, once updates of all nodes are on their way: of so many, a base
+        alike: rounds whose messages have the same size, once updates of all nodes are in flight. Of so many, a base
             encodes one. Encoding all of the maps' would take half an hour.
     """
 

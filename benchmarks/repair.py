@@ -78,7 +78,7 @@ class Pair:
         self.flush("a")
 
     def flush(self, name: str) -> None:
-        """Takes what a replica puts out; its disk answers at once."""
+        """Takes the output of a replica. Its disk responds immediately."""
         replica = self.replicas[name]
         is_persisting = True
         while is_persisting:

@@ -2,7 +2,7 @@
 
 The node is `crdtmesh up` with production defaults and its data on disk. Requests go round over 256 entries. `update`
 increments a counter and is answered with its count when that is on the disk, `read` asks for it, `swap` writes a value
-that all voters agree on, here this node.
+in a linearizable register, whose only voter is this node.
 """
 
 from __future__ import annotations

@@ -61,5 +61,5 @@ class ShoppingCart:
 
     @action
     def resolve(self, ctx: Context[Cart], lost: Cart) -> None:
-        """Puts back what a second activation, during a cut, took in: nothing that a customer wanted is lost."""
+        """Restores the lines that a second activation added during a partition, so that no item is lost."""
         ctx.state.lines += [line for line in lost.lines if line not in ctx.state.lines]

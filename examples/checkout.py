@@ -28,7 +28,7 @@ def main(name: str) -> None:
             print(f"{error} ({error.outcome})")
         bought = client.invoke("market", name, "pay", 820, write="all", returns=Cart)
         print(", ".join(f"{line.count} x {line.item}" for line in bought.lines))
-        # Nobody waits for these: one is in the queue, the other on the disk, when they return.
+        # One-way calls: when `send` returns, the first call is queued and the second is on disk.
         client.send("market", name, "put", Line("salt", 90))
         client.send("market", name, "pay", 90, delay=3_600)
         # It leaves the memory behind the calls that wait; the next call brings it back.

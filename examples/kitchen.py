@@ -1,4 +1,4 @@
-"""An egg timer and a clock: a call for later, which outlives its node, and a timer of an actor.
+"""An egg timer and a clock: a delayed call, which outlives its node, and a timer of an actor.
 
     crdtmesh up --system kitchen --actors examples.kitchen:system
     crdtmesh invoke kitchen/eggs boil '{"seconds": 60}'
@@ -30,7 +30,7 @@ class Eggs:
 
     @action
     def take_out(self, ctx: Context[EggsState]) -> None:
-        """What the call for later does."""
+        """Handles the delayed call."""
         ctx.state["eggs"] = "done"
 
     @action

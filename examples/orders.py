@@ -61,7 +61,7 @@ class Till:
 
     @action
     def charge(self, ctx: Context, parcel: Parcel) -> str:
-        """The bill; the ledger hears of it, and nobody waits for that."""
+        """Returns the bill, and reports the amount to the ledger with a one-way call."""
         ctx.effect("ledger", "add", parcel.cents)
         return f"{parcel.order.count} x {parcel.order.item}: {parcel.cents} cents"
 

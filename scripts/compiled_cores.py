@@ -134,7 +134,7 @@ def compile_cores(root: Path, folder: Path) -> None:
         progress = Progress(max([len(extension.sources) for extension in extensions]))
 
         class BuildInParallel(build_ext):
-            """One extension has all modules; the others are doors to it, of some lines each."""
+            """One extension contains all modules. The other extensions are short stubs that load it."""
 
             def build_extensions(self) -> None:
                 compile_in_turn = self.compiler.compile
@@ -167,7 +167,7 @@ def compile_cores(root: Path, folder: Path) -> None:
 
 
 def precompile_header(command: list[str], doors: list[Any], folder: Path) -> None:
-    """Has GCC read `Python.h` once for all doors, which is most of the time of each. Other compilers ignore it."""
+    """Has GCC precompile `Python.h`, which takes most of each stub's build time. Other compilers ignore it."""
     if not command:
         return
     folder.mkdir()

@@ -41,7 +41,7 @@ ROWS: Final = (
         replication=("test_repair_does_not_remove_what_its_sender_has_not_seen",),
     ),
     Row(
-        "replicas differ for ever although all they know is equal",
+        "replicas differ forever although all they know is equal",
         "knowing of an event is taken for having applied it",
         "repair goes by what was applied",
         replication=(
@@ -50,7 +50,7 @@ ROWS: Final = (
         ),
     ),
     Row(
-        "the result depends on the order of arrival after a key was removed and made anew",
+        "the result depends on the order of arrival after a key was removed and recreated",
         "a nested value with a context of its own",
         "one context for a map and all in it",
         types=(

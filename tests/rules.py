@@ -71,7 +71,7 @@ ROWS: Final = (
     Row(
         "Who makes a Yjs document small again?",
         (
-            "Writers merge what they wrote themselves. The rest is written anew by the key's owner, in bounded steps,"
+            "Writers merge what they wrote themselves. The rest is rewritten by the key's owner, in bounded steps,"
             " and waits for nobody."
         ),
         "crdtmesh/node/data/document_compaction.py",
@@ -80,7 +80,7 @@ ROWS: Final = (
         ),
     ),
     Row(
-        "What gives the writes of an agreed value one order?",
+        "What gives the writes of a linearizable register one order?",
         "Each is made under a ballot that a majority has promised; voters confirm none of a lower one.",
         "crdtmesh/runtime/turns/register_updates.py",
         (
@@ -98,8 +98,8 @@ ROWS: Final = (
     Row(
         "What if the voter list changes while voters answer?",
         (
-            "A question carries a label of the list. A voter answers under that list only, and when the list changes "
-            "all are asked anew."
+            "A request carries the list's configuration id. A voter responds only under that list. If the list "
+            "changes, all voters are asked again."
         ),
         "crdtmesh/replication/quorum/voter_registrations.py",
         (
@@ -116,7 +116,7 @@ ROWS: Final = (
         "tests/unit/crdtmesh/runtime/routing/test_router.py::test_call_without_local_host_runs_where_one_is",
     ),
     Row(
-        "Who makes a call for later?",
+        "Who makes a delayed call?",
         (
             "It is an entry of the system `_mesh`. The actor's owner makes it when its time has come, and again if "
             "the host went away with it."
@@ -174,7 +174,7 @@ ROWS: Final = (
     Row(
         "Who holds a lock?",
         (
-            "The program that its agreed value names, until the value expires. Each holder has a greater token than "
+            "The program that its linearizable register names, until it expires. Each holder has a greater token than "
             "the one before."
         ),
         "crdtmesh/sdk/handles/locks.py",

@@ -17,7 +17,7 @@ CHECKERS: Final = {
     "actors with one activation": "simulations/actors/checks.py",
     "workflows and channels": "simulations/flows/checks.py",
     "black-box clients": "simulations/blackbox/checks.py",
-    "agreed values and locks": "simulations/blackbox/agreed_checks.py",
+    "linearizable registers and locks": "simulations/blackbox/agreed_checks.py",
 }
 
 

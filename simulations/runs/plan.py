@@ -30,8 +30,8 @@ FAULTS: Final = {
     "crash_all": "all processes end at once",
     "crash_disk_lost": "a process ends, and its disk is gone with it",
     "crash_rolling": "the processes end one after the other",
-    "cut_datagrams": "a cut has stopped a datagram",
-    "cut_segments": "a cut has stopped a segment of a link",
+    "cut_datagrams": "a partition has stopped a datagram",
+    "cut_segments": "a partition has stopped a segment of a link",
     "delay_tail": "a packet takes seconds",
     "directory_copied": "a node starts on a copy of another one's data directory",
     "disk_full": "every write fails for a while",
@@ -53,16 +53,15 @@ FAULTS: Final = {
     "node_left": "a node goes, with or without a word; with `--promises` operators take it off the voter list",
     "overload": "thirty more clients hardly pause",
     "partition_bridge": "two halves meet in one node only",
-    "partition_flapping": "a cut comes and goes",
+    "partition_flapping": "a partition comes and goes",
     "partition_full": "nobody sees anybody",
     "partition_halves": "two groups do not see each other",
     "partition_one_way": "one node is heard by nobody",
     "partition_ring": "each node sees two neighbours",
     "partition_single": "one node and all others do not see each other",
-    "partition_swizzle": "nodes are cut off one after the other, and come back in another order",
+    "partition_swizzle": "nodes are partitioned one after the other, and come back in another order",
     "partition_takeover": (
-        "one node after the other is cut off until the others have gone on without it, and comes back with calls "
-        "under way"
+        "one node after the other is partitioned until the others have taken over, and comes back with calls in flight"
     ),
     "pause": "a process stands still, as by SIGSTOP",
     "reordering": "a packet is held back for up to ten times the longest delay",

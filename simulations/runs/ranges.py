@@ -90,7 +90,7 @@ def run_range(
     click.echo(progress.summary(how.jobs), err=True)
     if report.seeds < len(seeds):
         why = "interrupted" if is_interrupted else "stopped"
-        again = ", the same command goes on from here" if kept is not None else ""
+        again = ", the same command resumes from here" if kept is not None else ""
         click.echo(f"{why} after {report.seeds} of {len(seeds)} seeds{again}", err=True)
     return report, is_interrupted
 

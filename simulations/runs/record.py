@@ -47,7 +47,7 @@ def record_of(seeds: Sequence[int], found: Origin, report: Report) -> dict[str, 
         Incomplete: seeds are missing, or the code was not committed.
     """
     if report.seeds < len(seeds):
-        raise Incomplete(f"{report.seeds} of {len(seeds)} seeds are done; the same command goes on from here")
+        raise Incomplete(f"{report.seeds} of {len(seeds)} seeds are done; the same command resumes from here")
     if not found.is_clean:
         raise Incomplete("the code of these runs is not what is committed; commit it and run them again")
     options = {"seconds": found.options.seconds, "nodes": found.options.nodes}

@@ -266,7 +266,7 @@ ROWS: Final = (
     ),
     Row(
         attack="Forged and flooding log lines",
-        guard="fields are escaped and cut; what a stranger can cause is logged at a bounded rate",
+        guard="fields are escaped and cut; what an unauthenticated client can cause is logged at a bounded rate",
         tests=(
             f"{LOGS}::test_a_field_can_not_forge_a_line",
             f"{LOGS}::test_a_long_field_is_cut",

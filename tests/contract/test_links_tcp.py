@@ -245,7 +245,7 @@ async def test_peer_that_dials_anew_replaces_the_link_that_it_lost() -> None:
 
 
 async def test_peer_that_lost_the_link_that_we_dialled_gets_another_one_at_once() -> None:
-    """It gave us up during a cut, and what we send over the old link is lost until that is idle for too long."""
+    """The peer dropped the link during a partition. What we send over it is lost until its idle timeout."""
     b, z = Node("b", connect_timeout_s=0.1, handshake_timeout_s=0.2), Node("z", dial_delay_s=60.0)
     async with running(b, z):
         b.knows(z)

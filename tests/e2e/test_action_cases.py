@@ -54,7 +54,7 @@ class Kit:
         self._served: list[str] = []
 
     async def serves(self, *names: str) -> bool:
-        """Whether these, in any order, are served now; nobody waits for an effect."""
+        """Returns whether these calls get served, in any order. Polls, because effects are one-way calls."""
 
         async def have_come() -> bool:
             self._served += await self._client.invoke("tck", "ActionTwo", "served_since")

@@ -1,4 +1,4 @@
-"""Calls and state through the three doors of a node: the command line, the batched stream, unary gRPC."""
+"""Calls and state through the three endpoints of a node: the command line, the batched stream, unary gRPC."""
 
 import asyncio
 import re
@@ -311,7 +311,7 @@ async def test_concurrent_clients_on_all_nodes_end_at_the_exact_sum(trio: Trio) 
     assert await eventually(equal)
 
 
-# --- doors
+# --- endpoints
 
 
 async def test_the_unix_socket_serves_its_owner_only(trio: Trio) -> None:

@@ -213,7 +213,7 @@ async def test_plain_text_gets_nothing(guarded: Guarded) -> None:
 
     assert 1 == plain.code
     assert f"if the node uses TLS, connect to {guarded.endpoint}" in plain.err
-    # gRPC would say so on standard error, which is the log's, at each try of a stranger.
+    # gRPC would report each rejected connection on standard error, which is where the log goes.
     assert "ssl_transport" not in guarded.node.log_path.read_text()
 
 

@@ -203,7 +203,7 @@ async def _entity(client: Client, template: str, name: str, calls: str) -> None:
 
 
 async def _served(client: Client, names: Sequence[str]) -> bool:
-    """Whether these are served now; nobody waits for an effect."""
+    """Returns whether these calls get served. Polls, because effects are one-way calls."""
     served: list[str] = []
 
     async def have_come() -> bool:

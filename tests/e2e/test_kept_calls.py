@@ -1,4 +1,4 @@
-"""Calls that wait, come again or were given up, by the command line and the client."""
+"""Delayed calls, retries and dead letters, through the command line and the client."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Kept messages and named subscriptions, across real nodes."""
+"""Durable messages and named subscriptions, across real nodes."""
 
 from __future__ import annotations
 

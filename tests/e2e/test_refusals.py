@@ -1,4 +1,4 @@
-"""An action refuses a call, and its caller learns the reason by every door."""
+"""An action refuses a call, and its caller learns the reason through every endpoint."""
 
 from __future__ import annotations
 

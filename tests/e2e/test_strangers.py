@@ -1,4 +1,4 @@
-"""Bytes of strangers on every port: counted, nothing changed, the connection closed."""
+"""Bytes from unauthenticated clients on every port: counted, nothing changed, the connection closed."""
 
 import asyncio
 import random

@@ -273,7 +273,7 @@ def _document(data: bytes) -> None:
 
 
 def _rewritten(*updates: bytes) -> None:
-    """A document reads the same after it was written anew, whoever wrote what in it."""
+    """A document reads the same after it was rewritten, whoever wrote what in it."""
     table = ReplicaTable()
     states: list[State[Any]] = [State(Y_DOCUMENT, table, replica_id=bytes([name]) * 16) for name in b"abc"]
     for state, update in zip(states, updates, strict=False):

@@ -44,7 +44,7 @@ class Crowd:
 
     Attributes:
         promises: names of those that are checked, as for the simulator; each has its clients.
-        clients: how many of each kind. Each may have several calls under way.
+        clients: how many of each kind. Each may have several calls in flight.
     """
 
     promises: str = ALL
@@ -52,7 +52,7 @@ class Crowd:
 
 
 def brief_crowd() -> Crowd:
-    """One client of each kind, and none of agreed values: the more there are, the longer the last one takes to end."""
+    """One client of each kind, and none for linearizable registers, because more clients take longer to end."""
     left_out = {Clients.SEATS, Clients.LOCKS}
     return Crowd(",".join(promise.name for promise in PROMISES if promise.clients not in left_out), clients=1)
 

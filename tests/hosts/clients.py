@@ -49,7 +49,7 @@ operation id, until the outcome is known."""
 
 
 class Clients:
-    """Some clients of one mesh that work at the same time, each with one call under way.
+    """Some clients of one mesh that work at the same time, each with one call in flight.
 
     Args:
         system: whose entries they use; nobody else does.
@@ -73,7 +73,7 @@ class Clients:
         self._tasks = [asyncio.create_task(self._work(number)) for number in range(count)]
 
     async def finish(self) -> None:
-        """No new calls; those under way are waited for."""
+        """Stops making calls, and waits for the calls in flight."""
         self._is_over.set()
         await asyncio.gather(*self._tasks)
 
@@ -90,7 +90,7 @@ class Clients:
                 del self._removable[name, key]
 
     def burst(self, node: str) -> None:
-        """Additions at one node without a pause, so that some are under way when something befalls it."""
+        """Additions at one node without a pause, so that some are in flight when a fault hits the node."""
         numbers = range(BURST_FIRST, BURST_FIRST + BURST_CLIENTS)
         self._tasks += [asyncio.create_task(self._hurry(number, node)) for number in numbers]
 

@@ -100,7 +100,7 @@ def _can_mount() -> bool:
 
 
 def _can_trace() -> bool:
-    """By attaching to a process, since a child may be traced where a stranger may not."""
+    """Tests by attaching to a process, because tracing a child may be allowed where attaching is not."""
     if not shutil.which("strace"):
         return False
     with subprocess.Popen(["sleep", "10"]) as sleeper:

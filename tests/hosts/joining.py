@@ -2,7 +2,7 @@
 
 By hand, since it takes a quarter of an hour: `python -m tests.hosts --joining 400000`. Two hosts have the keys, and
 their indexes have forgotten them, so that the third one is handed whole shards. It is linked to the two in turn, and
-cut off in between for longer than a link lives without a word: so each handover goes on at the other one.
+partitioned in between for longer than a link's idle timeout, so each shard transfer continues at the other host.
 """
 
 from __future__ import annotations
@@ -80,7 +80,7 @@ class Joining:
             await self._wire.close()
 
     async def _trouble(self) -> None:
-        """The new host is linked to one of the others at a time, and cut off in between; one of them is killed."""
+        """The new host is linked to one of the others at a time, and partitioned in between; one of them is killed."""
         new = self._hosts[-1]
         for number in range(CUTS):
             sender, other = self._hosts[number % 2], self._hosts[1 - number % 2]
@@ -97,7 +97,7 @@ class Joining:
                 self._says(f"{sender.name} was killed, and is back")
             await self._cut(new, sender, other)
             self._says(
-                f"{new.name} is cut off from {sender.name}, which has handed over {await self._sent(sender)} shards"
+                f"{new.name} is partitioned from {sender.name}, which has handed over {await self._sent(sender)} shards"
             )
             await asyncio.sleep(CUT_S)
         await self._wire.become(Weather())

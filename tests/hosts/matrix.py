@@ -151,7 +151,7 @@ TAKE_OVER_S: Final = 10.0
 NETWORKS: Final[dict[str, NetworkFault]] = {
     "clean": NetworkFault("nothing"),
     "wan": NetworkFault(
-        "40 to 50 ms, 1 % half a second more, 2 % lost, 2 % overtaken; 4 Mbit/s",
+        "40 to 50 ms, 1 % half a second more, 2 % lost, 2 % reordered; 4 Mbit/s",
         Shape(
             delay_s=0.040,
             jitter_s=0.010,
@@ -165,7 +165,7 @@ NETWORKS: Final[dict[str, NetworkFault]] = {
         shows=("delayed", "lost"),
     ),
     "loss": NetworkFault(
-        "20 % lost, 5 % doubled, 5 % overtaken, 0.1 % damaged",
+        "20 % lost, 5 % doubled, 5 % reordered, 0.1 % damaged",
         Shape(loss=0.20, duplication=0.05, reordering=0.05, hold_s=0.010, corruption=0.001),
         shows=("lost", "duplicated"),
     ),
@@ -187,7 +187,7 @@ NETWORKS: Final[dict[str, NetworkFault]] = {
     ),
     "bridge": NetworkFault("two halves that reach each other through one host only", cut=bridge, shows=("cut",)),
     "single": NetworkFault(
-        "one host after the other is cut off for 10 s, in which the others take its actors over",
+        "one host after the other is partitioned for 10 s, in which the others take its actors over",
         seconds=36.0,
         cut=single,
         turn_s=(TAKE_OVER_S, 2.0),

@@ -1,6 +1,6 @@
 """Loopback proxies that join hosts where namespaces are not allowed; same orders and answers as the switch.
 
-Host n listens on 127.78.0.n and is known to the others by 127.78.1.n, where its proxy listens. A datagram goes on from
+Host n listens on 127.78.0.n and is known to the others by 127.78.1.n, where its proxy listens. A datagram is sent from
 the sender's own proxy, so its receiver answers there; who opened a connection is found by the kernel's tables.
 
 A stream can't lose a part of itself: what would be lost, doubled or damaged on a cable comes late instead, by the

@@ -1,4 +1,4 @@
-"""Runs cells one after the other. Cells of one size share a mesh, which is made anew after a cell that failed."""
+"""Runs cells one after the other. Cells of one size share a mesh, which is recreated after a cell that failed."""
 
 from __future__ import annotations
 

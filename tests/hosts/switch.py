@@ -35,7 +35,7 @@ def address_of(number: int) -> str:
 
 
 class Switch:
-    """All ports, and the frames that are on their way."""
+    """All ports, and the frames that are in flight."""
 
     def __init__(self, hosts: int, seed: int) -> None:
         self._decider = Decider(seed)

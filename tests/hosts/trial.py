@@ -31,7 +31,7 @@ CALM_S: Final = 1.0
 # Far beyond what a healthy mesh takes on a loaded machine; a cell that needs longer has failed.
 AGREE_TIMEOUT_S: Final = 60.0
 
-# Some commits of a loaded node: when it is hit, some calls of the burst are answered, some are under way.
+# Some commits of a loaded node: when it is hit, some calls of the burst are answered, some are in flight.
 BURST_LEAD_S: Final = 0.02
 
 # Clients go on for so long when all nodes were replaced: voters of this version then work in a way of their own.

@@ -100,7 +100,7 @@ async def test_what_the_latest_release_has_agreed_on_outlives_nodes_that_were_al
 
         assert ["anna"] * 3 == [await take(node, "carl") for node in (added, alone, older)]
         told = [each.split()[0] for each in (await status(added)).warnings if "a delayed call" in each]
-        assert [repr("a")] == told, "an actor's calls for later are kept with its state once all nodes understand that"
+        assert [repr("a")] == told, "an actor's delayed calls are kept with its state once all nodes understand that"
     finally:
         await asyncio.gather(*(each.kill() for each in (older, alone, added)))
 

@@ -2,7 +2,7 @@
 
 Counts those that the tests catch; exit status 0 if all were. A fault that no longer fits the code, or whose tests don't
 end in time, counts as not caught. With `--resume` each verdict is kept, a line for each, and a run that was broken off
-goes on where it stopped; those of other code or other tests are asked for anew.
+resumes where it stopped. Verdicts for other code or other tests are computed again.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--json", action="store_true", help="print the figures as one line of JSON")
     parser.add_argument("--only", default="", help="plant only faults with this text in their name")
     parser.add_argument("--jobs", type=int, default=JOBS, help="how many at a time")
-    parser.add_argument("--resume", type=Path, help="keep verdicts in this file, and go on from what it holds")
+    parser.add_argument("--resume", type=Path, help="keep verdicts in this file, and resume from its contents")
     given = parser.parse_args(arguments)
     faults = [fault for fault in CRDTS if given.only in fault.name]
     known = load(given.resume)

@@ -61,7 +61,7 @@ class Forked:
 
 @functools.cache
 def _nursery(_: int) -> socket.socket:
-    """The door of a nursery, which ends with this process."""
+    """The endpoint of a nursery, which ends with this process."""
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     with theirs:
         process = subprocess.Popen(

@@ -43,7 +43,7 @@ class Render:
 
     @timer(cron="0 6 * * *", zone="Europe/Berlin")
     def report(self, ctx: Context) -> None:
-        """Comes again each morning."""
+        """Runs each morning."""
 
 
 @dataclass

@@ -12,8 +12,8 @@ upgraded: so one activation may still go on without a ballot, which is below all
 
 In every state must hold:
 
-- Of two answers to callers one goes on from the other.
-- What a node reads after all writes have spread goes on from every answer.
+- Of any two replies to callers, one builds on the other.
+- What a node reads after all writes have spread builds on every reply.
 - A call that was told `not_applied` is not in that value.
 """
 

@@ -7,9 +7,9 @@ Each writer appends its letter to one value, under a ballot of its own; the late
 may come at any time, or never. Of two meshes that were founded by single nodes the first one is older. In every state
 must hold:
 
-- What the callers of a mesh were told is one history: of two answers one goes on from the other.
+- What the callers of a mesh were told is one history: of any two replies, one builds on the other.
 - It is part of the value that stands in that mesh, and the mesh that was there first stays.
-- Where nothing is cut, no mesh gives way whose callers were told anything.
+- Without a partition, a mesh that has replied to a caller never yields.
 - When nothing is left to happen, all nodes are of one mesh, and count.
 
 Left out is what would go wrong: two new nodes that were not invited find each other, and not the mesh that was there.
@@ -22,11 +22,11 @@ from functools import lru_cache
 from typing import Final, NamedTuple
 
 RULES: Final = {
-    "single": "only a node that is alone on the voter list gives way: to several, or to one that was alone for longer",
-    "apart": "before it has given way it has no link with the others",
+    "single": "only a node that is alone on the voter list yields: to several, or to one that was alone for longer",
+    "apart": "before it has yielded it has no link with the others",
     "lower": "what it agreed on is written again without a ballot first",
     "anew": "then it is a new node, and counts once it has caught up",
-    "over": "what it had under way is over",
+    "over": "its writes in flight are aborted",
     "invited": "a node that was invited founds no mesh, and joins only that of the one that invited it",
     "look": "a new node looks for others first; of several new ones the first by name founds the mesh",
 }
@@ -63,7 +63,7 @@ class Node(NamedTuple):
 
 
 class Write(NamedTuple):
-    """A write under way: it asks for promises, was made (1), is over (2); who has answered, and what they had."""
+    """A write in flight: it asks for promises, was made (1), is over (2); who has answered, and what they had."""
 
     stage: int = 0
     answered: int = 0
@@ -115,7 +115,7 @@ def places(mask: int) -> list[int]:
 def standing(has: int, made: tuple[tuple[str, int], ...]) -> tuple[int, str]:
     """What is left of some writes, and the value that stands.
 
-    Behind the writes come the copies without a ballot that each node makes when it gives way. A copy replaces its
+    The writes are followed by the copies without a ballot that each node makes when it yields. A copy replaces its
     write.
     """
     count, gone = len(made), 0
@@ -163,7 +163,7 @@ class Model:
         return node.mesh if node.voters.bit_count() < 2 else 0
 
     def look(self, state: State, number: int, node: Node) -> Iterator[tuple[str, State]]:
-        """A node founds a mesh, or goes over to one that it meets."""
+        """A node bootstraps a mesh, or moves to a mesh that it meets."""
         others = [other for place, other in enumerate(state.nodes) if place != number]
         founded = [other for other in others if other.counts]
         waits = number in self.scenario.invited and self.without != "invited"
@@ -195,8 +195,8 @@ class Model:
             writes = tuple(Write(2) if at == number and write.stage else write for (at, _), write in owners)
             state = state._replace(writes=writes)
         if state.told[node.mesh] and not self.scenario.is_cut:
-            state = state._replace(fault=f"mesh {node.mesh} gives way, whose callers were told {state.told[node.mesh]}")
-        return f"n{number} {'joins' if is_new else 'gives way to'} mesh {mesh}", state
+            state = state._replace(fault=f"mesh {node.mesh} yields, whose callers were told {state.told[node.mesh]}")
+        return f"n{number} {'joins' if is_new else 'yields to'} mesh {mesh}", state
 
     def renew(self, state: State, number: int, node: Node) -> State:
         """A node has another list: what was answered under the one before counts no more."""

@@ -82,7 +82,7 @@ class History:
         try:
             self.mesh.settle()
         except AssertionError:
-            return ["replicas differ for ever"]
+            return ["replicas differ forever"]
         for _ in range(40):
             if self._has_applied_the_same():
                 break

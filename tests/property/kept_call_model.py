@@ -1,18 +1,18 @@
-"""Model of kept calls: tries every order of steps of two activations that leave some, and names the first fault.
+"""Model of outbox calls: tries every order of the steps of two activations, and reports the first fault.
 
     python -m tests.property.kept_call_model --without RULE   the shortest history that goes wrong without a rule
 
 Activation A does the calls `a` and `b`, and B, which takes over, does `a` again, `b` and `c`: whoever asked A and was
 told nothing asks B. Each of them leaves a call to another actor. A value is written as the calls that made it. That
 values have one order is taken from `agreement_model`: one counts when a majority has confirmed it, the newest
-activation alone gets that, and it goes on from all that was confirmed before. Who stops takes no more steps.
+activation alone gets that, and it builds on all that was confirmed before. Who stops takes no more steps.
 
 In every state must hold:
 
-- What a turn left is done only if the turn counts, and once.
-- When a caller was told "done", what its turn left is done, or kept where the owner of its target finds it.
+- An outbox call runs only if its turn takes effect, and only once.
+- When a caller was told "done", its turn's outbox call has run, or is stored where the target's owner finds it.
 
-The last two rules are those of schedules (`Ticks`): both sides of a cut take the actor for theirs, and one of them has
+The last two rules are for schedules (`Ticks`): both sides of a partition claim the actor, and one of them has
 a majority. A tick runs once, and one that was taken is not lost.
 """
 
@@ -22,11 +22,11 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 RULES: Final = {
-    "inside": "what a turn leaves is part of the value that it writes, until it was moved out",
-    "confirmed": "only what a majority has confirmed is moved out",
-    "together": "what is moved out leaves the value in the same event",
+    "inside": "a turn's outbox call is part of the value that the turn writes, until the call is relayed",
+    "confirmed": "only what a majority has confirmed is relayed",
+    "together": "what is relayed leaves the value in the same event",
     "answer": "a caller is told 'done' when a majority has that event, also when it repeats its call",
-    "ids": "a kept call has an operation id that its turn decides: its target does it once",
+    "ids": "a durable call has an operation id that its turn decides: its target does it once",
     "claim": "a tick of a schedule is written down, agreed, before it runs",
     "chain": "the write that takes a tick leaves its call",
 }
@@ -47,7 +47,7 @@ class Value(NamedTuple):
         return Value(self.log + call, self.inside + call * is_inside)
 
     def without(self, call: str) -> "Value":
-        """The same value, with one call moved out."""
+        """The same value, with one call relayed."""
         return Value(self.log, self.inside.replace(call, ""))
 
 
@@ -76,7 +76,7 @@ TICKS: Final = 2
 
 
 class Ticks(NamedTuple):
-    """A schedule: the last tick that each side of a cut knows to be taken, the larger side first.
+    """A schedule: the last tick that each side of a partition knows to be taken, the larger side first.
 
     Only without the rule `chain` does a node take a tick, and keep its call by a later write: `halfway`.
     """
@@ -167,7 +167,7 @@ class Mesh(NamedTuple):
                 after = after._replace(memory=after.memory + call)
                 yield f"{'AB'[number]} writes its value without what {call!r} left", self._with(number, after)
             else:
-                yield f"{'AB'[number]} moves out what {call!r} left", self._keeping(number, call, after)
+                yield f"{'AB'[number]} relays the outbox call of {call!r}", self._keeping(number, call, after)
         for call in activation.memory:
             if call in counts:
                 after = activation._replace(memory=activation.memory.replace(call, ""))

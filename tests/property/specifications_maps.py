@@ -287,7 +287,7 @@ class Maps:
         """Each entry as its type reads the updates that have seen every removal of the key that stands.
 
         A removal stands while no later one and no reset has seen it. What its replica has seen beaten and then updated
-        is gone for good.
+        is gone permanently.
         """
 
         def meaning(history: History, key: str, kind: str) -> History:

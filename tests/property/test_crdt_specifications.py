@@ -38,7 +38,7 @@ histories = settings(max_examples=EXAMPLES if EXAMPLES > 1_000 else 50)
 def pn_counter(history: History) -> PlainValue:
     """Each replica's running sum at its last update, unless a reset has seen that update.
 
-    A reset starts a replica's sum anew only if the replica has seen it, and it had seen the replica's update before: an
+    A reset restarts a replica's sum only if the replica has seen it, and it had seen the replica's update before: an
     update concurrent with a reset carries the whole earlier sum past it.
     """
     updates = [event for event in history if event.operation.name != "reset"]

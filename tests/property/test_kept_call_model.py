@@ -1,4 +1,4 @@
-"""The rules by which calls that a turn left are neither lost nor made without it: each is needed, together they do."""
+"""The rules that tie outbox calls to their turn: each rule is necessary, and together they are sufficient."""
 
 import pytest
 

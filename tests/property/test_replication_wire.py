@@ -69,7 +69,7 @@ def recorded_of_ballots() -> list[bytes]:
     assert ballot is not None
     mesh.write_under("a", PRICE, ballot, Operation("set", (1,)), ticket="write")
     payloads += record(mesh)
-    for name in "bc":  # one of them has promised nothing, and asks in vain for a low one
+    for name in "bc":  # one of them has promised nothing, and asks unsuccessfully for a low one
         mesh.prepare(name, PRICE, ticket="low", ballot=Ballot(1, bytes(16)))
         payloads += record(mesh)
     mesh.restart("c", keep_disk=False)  # and is told what the others have promised
@@ -192,7 +192,7 @@ def test_refused_payload_changes_nothing_and_none_raises(payload: bytes) -> None
             ]
         assert before == (after_refusal, mesh.digests("b"))
         assert [] == mesh["b"].unsynced
-    # What was taken for good is on disk in a form that loads again.
+    # Input that was accepted as valid is on disk in a form that loads again.
     mesh["b"].replica.settle()
     mesh["b"].sync()
     after = mesh.digests("b")

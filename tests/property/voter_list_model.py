@@ -7,7 +7,7 @@ A voter list holds *seats*: the name of a node with the id that the disk wrote b
 replicated state, so two nodes may differ for a while. One node writes a value, another one has a higher ballot
 promised; each counts answers of a majority of the list that it knows. In every state must hold:
 
-- If both have their majority, one of those who promised had the value: the second activation goes on from it.
+- If both have their majority, one of those who promised had the value: the second activation builds on it.
 
 A node that knows nobody begins a list of its own. For a disk that was lost this must do no harm, and is tried here. New
 nodes join the list that is there, or (`are_early`) have had a link to a voter, and find each other before they know the

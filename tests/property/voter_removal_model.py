@@ -8,7 +8,7 @@ node is off for all that hear of it, and two nodes may differ for a while. As in
 value, another one has a higher ballot promised, and each counts answers of a majority of the list that it knows, from
 voters that have the same one. In every state must hold:
 
-- If both have their majority, one of those who promised had the value: the second activation goes on from it.
+- If both have their majority, one of those who promised had the value: the second activation builds on it.
 
 A removal has a ballot promised by a majority of the list, and takes over what a majority has. Then each voter takes
 over what the node of the removal has, and writes down who is to be taken off. When a majority did, the list changes.

@@ -1,4 +1,4 @@
-"""Workflows, channels and kept messages: runs without any fault."""
+"""Workflows, topics and durable messages: runs without any fault."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Named regressions stay mended."""
+"""Named regressions stay fixed."""
 
 import pkgutil
 

@@ -16,7 +16,7 @@ ROOT = Path(__file__).parents[2]
 LEVELS = {"WARNING", "ERROR", "CRITICAL"}
 EVENT = re.compile(r"([a-z]+\.[a-z_]+)(?: |$)")
 
-# Logged under names that are put together, or handed on by a function in between.
+# Logged under names that are put together, or forwarded by a function in between.
 MADE_UP = {
     "member.died",
     *(row.event for row in Condition if row.event),

@@ -204,7 +204,7 @@ async def checkpoint(test: Run) -> None:
     expect(STATE, await test.state("clerk"))
 
 
-@case("callbacks", "an idle actor is put out of memory, one that is called is not")
+@case("callbacks", "an idle actor is passivated, one that is called is not")
 async def idle(test: Run) -> None:
     spec = ActorSpec(name="clerk", actions=["say"], state=STATE, deactivate_ms=800)
     await test.register(spec, handler=leaving(LATER))

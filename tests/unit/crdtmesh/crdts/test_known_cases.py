@@ -1,6 +1,6 @@
 """Cases that other implementations hold as facts about their types, as facts about ours.
 
-Looked up in the suites of Pekko and Akka Distributed Data, Riak's data types, Automerge and Yjs, and written anew.
+Looked up in the suites of Pekko and Akka Distributed Data, Riak's data types, Automerge and Yjs, and reimplemented.
 Where ours answers otherwise, the case says so; docs/reference/types/README.md tells users.
 """
 

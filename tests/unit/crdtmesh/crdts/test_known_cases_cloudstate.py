@@ -1,6 +1,6 @@
 """Cases that Cloudstate's compatibility kit and its proxy hold as facts about their types, as facts about ours.
 
-Written anew: `here` stands for the replica whose function is called, `there` for those whose deltas come in between.
+Reimplemented: `here` stands for the replica whose function is called, `there` for those whose deltas come in between.
 Where ours answers otherwise, the case says so; docs/reference/types/README.md tells users.
 """
 

@@ -1,7 +1,7 @@
 """Cases of replicated databases and of Lasp's types, as facts about ours.
 
 Looked up in AntidoteDB's and Lasp's suites, and in what the makers of Redis Active-Active and Roshi write of their
-types; written anew. Where ours answers otherwise, the case says so; docs/reference/types/README.md tells users.
+types; reimplemented. Where ours answers otherwise, the case says so; docs/reference/types/README.md tells users.
 """
 
 from __future__ import annotations

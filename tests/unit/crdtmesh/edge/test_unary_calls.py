@@ -57,7 +57,7 @@ class Bench:
         )
 
     async def turns(self, count: int) -> None:
-        """Lets loop turns pass."""
+        """Lets loop iterations pass."""
         for _ in range(count):
             await asyncio.sleep(0)
 

@@ -1,4 +1,4 @@
-"""The timer of an engine is armed anew only when its deadline moves, and when it has fired."""
+"""The timer of an engine is armed again only when its deadline moves, and when it has fired."""
 
 import asyncio
 from collections.abc import Callable

@@ -68,7 +68,7 @@ async def test_nodes_that_stop_at_once_all_stay_on_the_list() -> None:
     [
         ([{"b": 40_000, "c": 50_000}, {"b": 20_000, "c": 30_000}, {"b": 0, "c": 20_000}], True, False),
         ([{"b": 40_000}], False, True),
-        ([{"b": 40}], False, False),  # on their way from a third node
+        ([{"b": 40}], False, False),  # in flight from a third node
         ([{}], False, False),  # of an earlier release
         ([{"gone": 0}], False, False),
     ],

@@ -9,7 +9,7 @@ async def test_a_blocked_loop_is_noticed() -> None:
     watch.start()
 
     time.sleep(PROBE_INTERVAL_S + STALL_LOGGED_S)  # noqa: ASYNC251 - the very thing that must be noticed
-    for _ in range(2):  # the overdue timer runs in the loop turn after next
+    for _ in range(2):  # the overdue timer runs in the loop iteration after next
         await asyncio.sleep(0)
     watch.stop()
 

@@ -445,7 +445,7 @@ def test_crash_in_the_middle_of_a_checkpoint_loses_nothing() -> None:
     for number in range(40):
         key = EntryKey("shop", f"k{number % 7}", "ORSet")
         mesh.update("a", key, add(number), remove(number - 7))
-        # One group at a time reaches the disk, so a checkpoint of seven slices is always under way.
+        # One group at a time reaches the disk, so a checkpoint of seven slices is always in progress.
         mesh["a"].flush()
         group = mesh["a"].unsynced.pop(0)
         mesh["a"].disk.apply(group.records)

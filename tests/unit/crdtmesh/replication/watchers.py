@@ -85,7 +85,7 @@ class Reader:
 
 
 class Desk:
-    """A replica that is watched. Nothing happens by itself: `turn` is the engine's loop turn, `sync` the disk's."""
+    """A watched replica. Nothing happens by itself: `turn` is the engine's loop iteration, `sync` the disk's."""
 
     def __init__(self, *, mesh: Mesh | None = None, options: WatchOptions | None = None, run: str = "run1") -> None:
         self.mesh = mesh or Mesh("a")

@@ -1,6 +1,6 @@
 """Nodes for the tests: the production `Replica` and `Runtime`, driven by hand, and hosts that run real turns.
 
-`Node.flush` does what the engine does in a loop turn. Time stands until `advance`; the disk syncs at each flush unless
+`Node.flush` runs one loop iteration of the engine. Time stands until `advance`; the disk syncs at each flush unless
 `is_disk_held`. Nodes that are `link`ed exchange their messages in `deliver`. A `Host` keeps copies of states as an SDK
 does: updates and turns of one actor in order, its own operations applied to its copy.
 """
@@ -262,14 +262,14 @@ class Node:
         return None if entry is None else entry.value()
 
     def history(self, key: EntryKey) -> Lineage:
-        """The history of an opaque state or an agreed value on this node."""
+        """The history of an opaque state or a linearizable register on this node."""
         entry = self.replica.written(key)
         return NO_LINEAGE if entry is None else lineage_in(entry.store)
 
     # --- the engine
 
     def flush(self) -> None:
-        """One loop turn, and more until nothing moves."""
+        """Runs loop iterations until there is no more work."""
         is_moving = True
         while is_moving:
             is_moving = self._take_replica()
@@ -430,7 +430,7 @@ def run(ms: int, a: Node, b: Node) -> None:
 
 
 def unlink(a: Node, b: Node) -> None:
-    """The link is down; what was under way is gone."""
+    """The link is down; messages in flight are lost."""
     for node, other in ((a, b), (b, a)):
         node.pushes.clear()
         node.calls_to_peers.clear()

@@ -296,7 +296,7 @@ def test_lost_operation_is_applied_when_it_is_retried() -> None:
     mesh.join("ab", "ac")
     mesh.advance(1_000)
     again = mesh.call("a", operation="order-7")
-    mesh.advance(10)  # its activation was overtaken, and pauses before it takes the next ballot
+    mesh.advance(10)  # its activation was preempted, and pauses before it takes the next ballot
     answer(mesh.hosts["a"], "x")
     mesh.deliver()
     assert b"12x" == mesh.nodes["a"].reply(again).payload

@@ -18,7 +18,7 @@ from tests.unit.crdtmesh.runtime.mesh import ECHO, SYSTEM, TYPE_URL, Host, Node,
 TILL = ActorAddress(SYSTEM, "till")
 TILL_KEY = EntryKey(SYSTEM, "till", "LWWRegister")
 DEFINITION = definition(TILL, is_stateful=True, state_type="shop.Till")
-# Both sides of a split run it, and write.
+# Both sides of a partition run it, and write.
 CARELESS = definition(TILL, is_stateful=True, write_level=LOCAL)
 
 

@@ -422,5 +422,5 @@ def test_a_newcomer_takes_the_times_of_an_old_cluster() -> None:
 
 
 def tell(world: SerfWorld, serf: Serf, payload: bytes) -> None:
-    """Has a stranger send a message of the layer."""
+    """Sends a message of the layer from a node that is not a member."""
     serf.receive(encode_packet(User(payload)), STRANGER, now_ns=world.now_ns)

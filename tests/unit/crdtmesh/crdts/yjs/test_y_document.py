@@ -117,10 +117,10 @@ def test_items_that_another_replica_has_taken_too_make_no_new_edition(words: str
 
 @pytest.mark.parametrize("has_owner", [False, True])
 def test_libraries_show_one_text_though_two_wrote_under_one_client_id(has_owner: bool) -> None:
-    """Each node has a copy in the library, as doors have it, which is made anew where content gave way."""
+    """Each node has a library copy, as an endpoint does, which is rebuilt when its content loses a conflict."""
     ours, theirs = typed(7, "AAAA"), typed(7, "BBBB")
     alone = [reading_of(ours, theirs), reading_of(theirs, ours)]
-    assert ["AAAA", "BBBB"] == alone  # what the library does by itself, for ever
+    assert ["AAAA", "BBBB"] == alone  # what the library does by itself, forever
 
     nodes = replicas(3)
     copies = [Document() for _ in nodes]

@@ -51,7 +51,7 @@ async def test_file_that_is_being_saved_is_read_when_it_is_whole(
     monkeypatch.setattr(reloading, "SETTLED_S", 0.001)
     file = tmp_path / "shop.proto"
     file.write_text("")
-    # How often a look at the files found the saving under way.
+    # How often a look at the files found the saving in progress.
     looks = 0
 
     def look(path: Path) -> reloading.FilesState:

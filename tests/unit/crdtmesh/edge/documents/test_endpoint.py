@@ -1,4 +1,4 @@
-"""What the door says to editors that it can't serve."""
+"""What the endpoint sends to editors that it can't serve."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Editors whose document holds what does not count are sent away: their libraries would keep it for ever."""
+"""Editors whose document holds what does not count are sent away: their libraries would keep it forever."""
 
 from __future__ import annotations
 

@@ -85,11 +85,11 @@ class Browser:
         return True
 
     def rest(self) -> None:
-        """All that is under way arrives."""
+        """Delivers all messages in flight."""
         for _ in range(MESSAGES_MAX):
             if not self.step():
                 return
-        raise AssertionError("they tell each other the same for ever")
+        raise AssertionError("they tell each other the same forever")
 
     def sweep(self, *, has_come: bool) -> None:
         """Some seconds later, in which somebody else has come or not."""

@@ -1,4 +1,4 @@
-"""What a list above `local` may tell of values that all voters agree on."""
+"""What a list request above level `local` may return for linearizable registers."""
 
 from __future__ import annotations
 

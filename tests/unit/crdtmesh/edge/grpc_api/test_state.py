@@ -1,4 +1,4 @@
-"""What `State` does beside the loop."""
+"""The work that `State` offloads to a worker thread."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Pulled cables of a trial node: the table decides what leaves, and only a supervisor sends one."""
+"""Injected partitions of a trial node: the table decides what is sent, and only a supervisor sends a table."""
 
 import asyncio
 import contextlib

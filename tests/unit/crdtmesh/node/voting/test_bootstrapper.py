@@ -15,7 +15,7 @@ OLD = single_node_status("old", 20, "01234567")
 
 
 def bootstrapper_of(mesh: Mesh, name: str, invitation: Invitation | None = None) -> Bootstrapper:
-    """That of a node whose engine gives way at once."""
+    """Returns the bootstrapper of a node whose engine yields immediately."""
     replica = mesh[name].replica
     engine: Any = SimpleNamespace(
         replica=replica,

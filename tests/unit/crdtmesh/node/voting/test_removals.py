@@ -1,4 +1,4 @@
-"""Nodes are taken off the voter lists one after the other, by the word of a majority."""
+"""Nodes are taken off the voter lists one after the other, with majority confirmation."""
 
 from __future__ import annotations
 

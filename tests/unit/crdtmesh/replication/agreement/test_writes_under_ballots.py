@@ -1,4 +1,4 @@
-"""Writes under ballots, among voters that restart and outbid each other."""
+"""Writes under ballots, among voters that restart and preempt each other."""
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.agreement.ballots import Ballot
@@ -63,7 +63,7 @@ def test_write_takes_effect_although_one_of_three_voters_promised_a_higher_ballo
 
 
 def test_write_is_preempted_if_only_an_unreachable_voter_could_break_the_tie() -> None:
-    """Of four voters two confirm, one has promised a higher ballot that nobody uses, and one has left for good."""
+    """Of four voters two confirm, one has promised a higher ballot that nobody uses, and one has left permanently."""
     mesh = voting("abcd")
     first = promised(mesh, "a", "first")
     cut(mesh, "d", "abc")

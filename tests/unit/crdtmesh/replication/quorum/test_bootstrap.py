@@ -1,4 +1,4 @@
-"""A node founds a mesh, is alone for a while, and gives that up again."""
+"""A node bootstraps a mesh, is alone for a while, and then yields."""
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.agreement.ballots import Ballot
@@ -24,7 +24,7 @@ def named(status: BootstrapStatus) -> tuple[int, str]:
 
 
 def founded(names: str = "a") -> Mesh:
-    """Nodes of which the first has founded a mesh."""
+    """Nodes of which the first has bootstrapped a mesh."""
     mesh = Mesh(names, options=ReplicationOptions(checkpoint_log_rows=1))
     mesh["a"].replica.bootstrap.create_mesh(wall_ms=mesh.wall_ms)
     mesh.drain()

@@ -1,4 +1,4 @@
-"""Which of two meshes gives way, and how nodes tell each other."""
+"""Which of two meshes yields, and how nodes exchange their bootstrap status."""
 
 import pytest
 

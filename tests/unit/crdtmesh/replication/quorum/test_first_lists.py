@@ -1,4 +1,4 @@
-"""The first voter list: new nodes found a mesh at once, but not without one that they have met."""
+"""The first voter list: new nodes bootstrap a mesh at once, but not without one that they have met."""
 
 import pytest
 

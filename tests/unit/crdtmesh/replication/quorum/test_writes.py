@@ -208,7 +208,7 @@ def test_node_that_is_no_voter_is_not_counted() -> None:
     mesh.drain()
     mesh.advance(5)
     mesh["c"].flush()
-    assert [LevelTimeout("write", 1, 2)] == told(mesh, "c", "write"), "a alone is a voter within reach"
+    assert [LevelTimeout("write", 1, 2)] == told(mesh, "c", "write"), "a is the only reachable voter"
 
 
 def test_majority_write_is_not_acknowledged_without_voters() -> None:

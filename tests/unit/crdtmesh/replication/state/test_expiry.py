@@ -96,7 +96,7 @@ def test_second_node_removes_the_entry_if_the_first_does_not() -> None:
 
 
 def expired_in_a_cut(mesh: Mesh, seconds: float = 10 + GRACE_S + 2 * TAKEOVER_S) -> None:
-    """Has an entry expire while `a` is cut off from the others."""
+    """Has an entry expire while `a` is partitioned from the others."""
     put(mesh, "a", "milk", 10)
     mesh.drain()
     mesh.disconnect("a", "b")

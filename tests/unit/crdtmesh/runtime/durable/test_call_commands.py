@@ -1,4 +1,4 @@
-"""What operators see of kept calls, and do with them."""
+"""What operators see of durable calls, and do with them."""
 
 from typing import Any
 

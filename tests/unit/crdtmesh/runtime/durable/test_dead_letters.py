@@ -1,4 +1,4 @@
-"""Kept calls that nobody makes any more: each is noted with its reason, and can be made again."""
+"""Dead letters: each is recorded with its reason, and can be retried."""
 
 import pytest
 
@@ -13,7 +13,7 @@ from tests.unit.crdtmesh.runtime.messaging.test_workflow_runner import answer, e
 
 
 def failing(node: Node, host: Host, payload: bytes = b"asked") -> None:
-    """A turn leaves a call, beside its state, whose handler raises."""
+    """A turn stores an outbox call with its state, and the handler of that call raises."""
     node.runtime.keep_calls(are_kept=True, is_work_kept=True)
     node.call(STOCK, "increment")
     asked = effect(ECHO, payload, action="fail", scheduled_ms=node.wall_ms)

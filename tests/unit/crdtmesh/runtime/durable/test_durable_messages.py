@@ -1,4 +1,4 @@
-"""Kept messages: each listening actor gets them at least once, also when it was away, and in order if it wants so."""
+"""Durable messages: each subscriber gets them at least once, even after an absence, and in order on request."""
 
 from typing import Any
 
@@ -54,7 +54,7 @@ def keeping(name: str = "a") -> Node:
 
 
 def publish(node: Node, host: Host, payload: bytes, source: ActorAddress = STOCK, answers: str = "") -> int:
-    """A turn of an actor that broadcasts a kept message; its call."""
+    """A turn of an actor that broadcasts a durable message; its call."""
     call = node.call(source, "increment" if source == STOCK else "echo")
     (turn,) = host.take()
     host.queue.clear()

@@ -1,4 +1,4 @@
-"""Followers: which events an actor is told of those that it follows, in which order, and how often."""
+"""Projections: which events of its sources an actor receives, in which order, and how often."""
 
 from typing import Any
 
@@ -47,7 +47,7 @@ class Shop:
 
     Attributes:
         told: events that were taken: who did it, and what.
-        failing: an event at which the follower fails.
+        failing: an event at which the projection fails.
     """
 
     def __init__(self, node: Node, *definitions: Any) -> None:
@@ -196,7 +196,7 @@ def test_a_store_with_a_history_is_refused_by_versions_that_would_drop_it() -> N
 
 
 def begun_anew() -> tuple[Cluster, Host, int]:
-    """A source at a whose second activation has a call, and whose event b can't ask about; b's follower; the call."""
+    """Returns a mesh, b's projection host, and a call of the source's second activation at a, which b can't query."""
     source = definition(TILL, is_stateful=True, state_type="shop.Till", history_ms=86_400_000)
     mesh = Cluster(source)
     mesh.leave_to("a")

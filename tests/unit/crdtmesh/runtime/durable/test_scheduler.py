@@ -1,4 +1,4 @@
-"""Timers and calls for later: when they run, where, and what they survive."""
+"""Timers and delayed calls: when they run, where, and what they survive."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""Values that all voters agree on: whatever node is asked, and whatever is cut off, their writes have one order."""
+"""Linearizable registers: their writes have one order, whichever node is asked and under any partition."""
 
 import json
 from typing import Any
@@ -328,7 +328,7 @@ def test_activation_backs_off_if_it_sees_the_competing_write_before_its_refusal(
 
 
 def test_read_only_activation_stops_backing_off_after_a_confirmation() -> None:
-    # Else whoever asks for a taken seat again and again pauses for ever longer.
+    # Otherwise a caller that keeps asking for a taken seat would back off longer each time.
     mesh = Seats()
     mesh.take("a", "anna")
     activation = mesh.nodes["a"].runtime._lifecycle.by_key[SEAT]
