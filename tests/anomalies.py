@@ -54,7 +54,7 @@ ROWS: Final = (
         "a nested value with a context of its own",
         "one context for a map and all in it",
         types=(
-            "test_counter_of_a_deleted_key_starts_anew_whatever_arrives_late",
+            "test_counter_of_a_deleted_key_restarts_whatever_arrives_late",
             "test_key_is_usable_again_after_its_removal_and_late_states_bring_nothing_back",
         ),
     ),

@@ -165,7 +165,7 @@ ROWS: Final = (
         guard="each length is checked against a named cap before anything is set aside",
         tests=(
             f"{FRAMES}::test_length_above_the_limit_is_refused_from_its_four_bytes",
-            "tests/unit/crdtmesh/links/test_session.py::test_stranger_may_not_announce_a_frame_above_one_kilobyte",
+            "tests/unit/crdtmesh/links/test_session.py::test_unauthenticated_client_may_not_announce_a_frame_above_one_kilobyte",
             f"{CODEC}::test_hostile_lengths_allocate_no_more_than_their_bytes_warrant",
             "tests/contract/test_joining.py::test_hostile_bytes_are_refused_and_cost_no_invitation",
         ),
@@ -232,7 +232,7 @@ ROWS: Final = (
         guard="probes only for members and to members, and never more bytes than came",
         tests=(
             "tests/unit/gossip/test_probing.py::test_we_ping_nobody_but_members_and_for_nobody_but_members",
-            "tests/unit/gossip/test_probing.py::test_a_stranger_gets_no_more_than_it_sent",
+            "tests/unit/gossip/test_probing.py::test_a_non_member_gets_no_more_than_it_sent",
             "tests/unit/gossip/test_probing.py::test_an_ack_is_never_aimed_at_a_third_party",
         ),
     ),
@@ -245,7 +245,7 @@ ROWS: Final = (
             f"{CALLS}::test_definitions_without_a_host_are_dropped_first_and_excess_definitions_are_refused",
             f"{ACTIVATION}::test_new_activation_is_refused_at_the_limit_while_all_activations_are_busy",
             f"{ACTIVATION}::test_longest_idle_actors_are_evicted_at_the_activation_limit",
-            f"{TLS}::test_strangers_who_never_finish_their_handshake_are_bounded",
+            f"{TLS}::test_clients_that_never_finish_their_handshake_are_bounded",
         ),
         limit="that an instance of a template was spawned is remembered, in some hundred bytes, without a cap",
     ),

@@ -200,7 +200,7 @@ async def test_a_short_name_is_found_by_the_search_list(server: NameServer, monk
         await look_up_service("_gossip._udp.mesh.")
 
 
-async def test_a_silent_server_is_given_up(server: NameServer) -> None:
+async def test_a_silent_server_is_abandoned(server: NameServer) -> None:
     server.dropped = 99
     with pytest.raises(TimeoutError):
         await look_up_service(SERVICE, server=server.endpoint, timeout_s=0.1)

@@ -230,7 +230,7 @@ async def say_hello(node: Node, *, name: str = "a") -> tuple[asyncio.StreamReade
     return reader, writer
 
 
-async def test_peer_that_dials_anew_replaces_the_link_that_it_lost() -> None:
+async def test_peer_that_redials_replaces_the_link_that_it_lost() -> None:
     b = Node("b", dial_delay_s=60.0)
     async with running(b):
         b.manager.set_peers({"a": PeerAddress("127.0.0.1", NOBODY, b"a-0")})
@@ -319,7 +319,7 @@ async def test_hostile_stream_is_counted_and_cut_and_the_links_that_are_stay(num
         assert ([], []) == (a.downs, b.downs)
 
 
-async def test_crowd_of_silent_strangers_is_bounded_and_keeps_no_peer_out() -> None:
+async def test_silent_unauthenticated_clients_are_bounded_and_keep_no_peer_out() -> None:
     a, b = Node("a"), Node("b")
     strangers = []
     async with running(a, b):

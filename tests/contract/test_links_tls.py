@@ -166,7 +166,7 @@ async def test_who_is_no_node_of_the_cluster_gets_no_link_and_only_the_judge_kno
 
 
 @pytest.mark.parametrize("number", range(len(hostile_streams())))
-async def test_plain_text_of_a_stranger_is_cut_and_the_links_that_are_stay(office: Office, number: int) -> None:
+async def test_unauthenticated_plain_text_is_disconnected_and_existing_links_stay(office: Office, number: int) -> None:
     a, b = (Node(name, security=office.security(name)) for name in ("a", "b"))
     async with running(a, b):
         a.knows(b)
@@ -188,7 +188,7 @@ async def test_plain_text_of_a_stranger_is_cut_and_the_links_that_are_stay(offic
         await b.until(lambda: bool(b.messages))
 
 
-async def test_strangers_who_never_finish_their_handshake_are_bounded(office: Office) -> None:
+async def test_clients_that_never_finish_their_handshake_are_bounded(office: Office) -> None:
     a = Node("a", security=office.security("a"), connections_pending_max=4)
     async with running(a):
         open_ones = [await asyncio.open_connection(a.address.host, a.address.port) for _ in range(12)]

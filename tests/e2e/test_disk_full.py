@@ -171,7 +171,7 @@ async def test_backups_can_be_made_and_restored_from_a_read_only_disk(small_disk
     assert ("", "") == (rescued.err, restored.err)
 
 
-async def test_a_mirror_tells_that_its_disk_is_full_and_the_next_start_mends_it(nodes: Nodes, small_disk: Path) -> None:
+async def test_a_mirror_reports_a_full_disk_and_recovers_at_the_next_start(nodes: Nodes, small_disk: Path) -> None:
     node = await nodes.start("a")
     file = small_disk / "state.sqlite"
     async with Client(node.grpc) as client:
@@ -201,7 +201,7 @@ def _remount(folder: Path, option: str) -> None:
     subprocess.run(["mount", "-o", f"remount,{option}", folder], check=True)
 
 
-async def test_a_mirror_on_a_full_disk_says_so_and_is_made_anew(nodes: Nodes, small_disk: Path) -> None:
+async def test_a_mirror_on_a_full_disk_reports_it_and_is_rebuilt(nodes: Nodes, small_disk: Path) -> None:
     node = await nodes.start("a")
     async with Client(node.grpc, timeout=20) as client:
         for number in range(2 * SIZE_BYTES // len(CHUNK)):

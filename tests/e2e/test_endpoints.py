@@ -141,7 +141,7 @@ async def test_a_token_lets_in_and_its_role_decides(guarded: Guarded) -> None:
     assert await eventually(revoked)
 
 
-async def test_arguments_of_calls_for_later_are_for_operators(guarded: Guarded) -> None:
+async def test_arguments_of_delayed_calls_are_for_operators(guarded: Guarded) -> None:
     await guarded.start()
     later = ("invoke", "test/echo", "echo", "a-card-number", "--delay", "1h")
     assert 0 == (await crdtmesh(*later, endpoint=f"unix:{guarded.node.socket}")).code

@@ -258,7 +258,9 @@ def _shown(type_name: str, value: Any) -> str:
 
 
 @rows(FOLLOWERS)
-async def test_followers(pair: dict[str, Client], case: str, calls: tuple[str, list[str], list[str]]) -> None:
+async def test_projection_receives_emitted_events(
+    pair: dict[str, Client], case: str, calls: tuple[str, list[str], list[str]]
+) -> None:
     emitted, told, served = calls
     await pair["a"].invoke(SYSTEM, case, "process", [["emit", emitted]], parent="event-sourced")
 

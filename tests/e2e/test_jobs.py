@@ -110,7 +110,7 @@ async def phase_of(job: Any, phase: str) -> str:
     return str((await job.status()).phase)
 
 
-async def test_a_plain_handler_has_a_thread_and_ends_when_it_is_cancelled(mesh: Client) -> None:
+async def test_a_synchronous_handler_has_a_thread_and_ends_when_it_is_cancelled(mesh: Client) -> None:
     job = await mesh.submit("media", "render", "block", 0.01)
     assert "crdtmesh job" == await job.result()
     job = await mesh.submit("media", "render", "block", 60.0)

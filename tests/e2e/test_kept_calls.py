@@ -32,13 +32,13 @@ async def test_a_schedule_runs_until_it_is_dropped(trio: Trio) -> None:
     assert [] == [call for call in await listed(trio.b, "waiting") if call["kind"] == "schedule"]
 
 
-async def test_a_schedule_waits_for_actors_that_are_on_their_way(nodes: Nodes) -> None:
+async def test_a_schedule_waits_for_actors_whose_host_is_still_starting(nodes: Nodes) -> None:
     node = await nodes.start("early", actors=True)
     ran = await crdtmesh("invoke", "test/count", "add", "1", "--cron", "@daily", endpoint=node.grpc)
     assert (0, "") == (ran.code, ran.err)
 
 
-async def test_a_call_that_was_given_up_is_made_again_from_another_node(trio: Trio) -> None:
+async def test_a_dead_letter_is_retried_from_another_node(trio: Trio) -> None:
     async with Client(trio.b.grpc) as client:
         await client.send("test", "echo", "fail", "no paper", delay=0.001)
 

@@ -265,7 +265,7 @@ async def test_rates_of_actions_are_measured_from_the_question_on(api: Api) -> N
     assert 400 == (await api.ask("GET", "calls?seconds=11")).status
 
 
-async def test_a_call_under_way_is_told_until_nobody_waits_for_it(api: Api) -> None:
+async def test_a_call_in_flight_is_reported_until_its_callers_are_gone(api: Api) -> None:
     async def phases() -> list[str]:
         return [each["phase"] for each in (await api.get("calls?seconds=0"))["under_way"] if each["action"] == "wait"]
 

@@ -136,7 +136,7 @@ async def test_a_call_above_the_limit_is_refused(trio: Trio) -> None:
     assert grpc.StatusCode.RESOURCE_EXHAUSTED == failed.value.code()
 
 
-async def test_what_strangers_cause_is_logged_at_a_bounded_rate(trio: Trio) -> None:
+async def test_errors_of_unauthenticated_clients_are_logged_at_a_bounded_rate(trio: Trio) -> None:
     before = len(trio.b.log_path.read_bytes().splitlines())
 
     for _ in range(100):

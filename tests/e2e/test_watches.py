@@ -68,7 +68,7 @@ async def test_a_watch_shows_a_snapshot_and_then_changes_of_all_nodes_until_it_i
             assert "other_node" == snapshot.reason
 
 
-async def test_an_agreed_value_that_is_written_again_is_no_change(nodes: Nodes) -> None:
+async def test_rewriting_a_linearizable_register_is_no_change(nodes: Nodes) -> None:
     a = await nodes.start("a")
     async with Client(a.grpc) as client:
         state = client.state

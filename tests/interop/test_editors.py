@@ -212,7 +212,7 @@ async def test_who_asks_for_no_websocket_is_told_what_is_served(pair: tuple[Loca
                 assert "WebSockets of Yjs editors" in await answer.text()
 
 
-async def test_ticket_opens_the_door_to_pages_and_through_proxies(pair: tuple[LocalNode, LocalNode]) -> None:
+async def test_ticket_admits_browser_clients_also_through_proxies(pair: tuple[LocalNode, LocalNode]) -> None:
     async with Client(pair[0].grpc) as client:
         ticket = await client.ticket("notes/*", read=True)
     for headers in (ORIGIN, PROXY):

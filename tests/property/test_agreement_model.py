@@ -11,5 +11,5 @@ def test_without_a_rule_a_history_goes_wrong(rule: str) -> None:
     assert history
 
 
-def test_with_all_rules_an_activation_may_be_overtaken_at_any_moment() -> None:
+def test_with_all_rules_an_activation_may_be_preempted_at_any_moment() -> None:
     assert [] == search(SCENARIOS["same node"])[1]

@@ -96,5 +96,5 @@ def test_aiohttp_reads_the_same(loop: asyncio.AbstractEventLoop, data: bytes) ->
 
 
 @given(st.binary(max_size=200))
-def test_strangers_bytes_are_left_to_others(data: bytes) -> None:
+def test_foreign_bytes_are_left_to_others(data: bytes) -> None:
     assert read_head(data, body_size_bytes_max=BODY_MAX) is None

@@ -47,7 +47,7 @@ def test_any_split_reads_the_same(made: tuple[bytes, Answer], cuts: list[int]) -
 
 
 @given(st.lists(st.binary(max_size=64), max_size=8))
-def test_strangers_bytes_are_malformed_or_nothing(pieces: list[bytes]) -> None:
+def test_foreign_bytes_are_malformed_or_nothing(pieces: list[bytes]) -> None:
     assert read(pieces) in ("malformed", None)
 
 

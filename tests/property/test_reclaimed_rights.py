@@ -70,7 +70,7 @@ def test_true_reclaims_never_let_the_count_fall_below_zero(steps: list[tuple[int
 
 
 @given(stock=st.integers(1, 20), steps=st.lists(st.tuples(st.booleans(), _acts, _amounts)))
-def test_two_reclaims_of_the_same_cost_what_the_loser_spent_before_it_heard(
+def test_two_reclaims_of_one_replica_cost_what_the_losing_heir_spent_before_it_knew(
     stock: int, steps: list[tuple[bool, str, int]]
 ) -> None:
     table = ReplicaTable()

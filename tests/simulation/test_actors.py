@@ -22,7 +22,7 @@ def test_promises_to_actors_are_kept(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", [1, 2])
-def test_without_any_fault_each_call_for_later_is_made_once(seed: int) -> None:
+def test_without_any_fault_each_delayed_call_is_made_once(seed: int) -> None:
     plan = with_actors(RunPlan(seed=seed, nodes=4, faulty_ns=20_000_000_000), ActorPlan(later=0.5))
     assert plan.is_peaceful
     result = execute(plan)

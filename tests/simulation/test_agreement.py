@@ -4,9 +4,9 @@ from simulations.blackbox.bare import BareMesh
 from simulations.blackbox.growing import GrowingMesh
 
 
-def test_writes_of_an_agreed_value_have_one_order_whatever_is_cut_off_and_crashes() -> None:
+def test_register_writes_have_one_order_under_partitions_and_crashes() -> None:
     assert {} == {seed: wrong for seed in range(1, 41) if (wrong := BareMesh(seed).run())}
 
 
-def test_writes_of_an_agreed_value_have_one_order_while_nodes_join_and_a_disk_is_lost() -> None:
+def test_register_writes_have_one_order_while_nodes_join_and_a_disk_is_lost() -> None:
     assert {} == {seed: wrong for seed in range(1, 13) if (wrong := GrowingMesh(seed).run())}

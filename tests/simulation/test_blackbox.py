@@ -18,5 +18,5 @@ def test_without_any_fault_promises_to_callers_of_actors_are_kept(seed: int) -> 
     assert result.reports["blackbox.requests"] > 30
 
 
-def test_calls_under_way_when_others_take_over_are_not_lost() -> None:
+def test_calls_in_flight_during_a_takeover_are_not_lost() -> None:
     assert [] == simulate(8, RunOptions(seconds=40, promises="acknowledged_once,one_order")).failures

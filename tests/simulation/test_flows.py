@@ -18,7 +18,7 @@ def test_without_any_fault_errands_end_and_clients_hear_them(seed: int) -> None:
     assert result.reports["flow.heard"] > 0
 
 
-def test_without_any_fault_each_listener_takes_each_kept_message_once() -> None:
+def test_without_any_fault_each_subscriber_takes_each_durable_message_once() -> None:
     messages = MessagePlan(clients=3, think_ns_mean=100 * MILLISECOND_NS)
     plan = RunPlan(seed=1, nodes=4, faulty_ns=10 * SECOND_NS, messages=messages)
     assert plan.is_peaceful

@@ -9,7 +9,7 @@ from simulations.scenarios import SCENARIOS
 
 
 @pytest.mark.parametrize("name", sorted(SCENARIOS))
-def test_scenario_stays_mended(name: str) -> None:
+def test_scenario_stays_fixed(name: str) -> None:
     assert [] == SCENARIOS[name]()
 
 

@@ -121,7 +121,7 @@ def test_start_notices_a_set_back_by_the_position_of_the_last_run(database):
     )
 
 
-def test_full_database_fails_the_store_for_good(database):
+def test_full_database_fails_the_store_permanently(database):
     database.filled(LogRecord(b"1"))
     # A trigger raises the server's own error for a full disk, because a test can't give it a small file system.
     if database.url.kind == "mariadb":

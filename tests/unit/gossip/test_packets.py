@@ -89,7 +89,7 @@ def test_bombs_in_one_packet_share_one_budget() -> None:
     assert [RejectReason.TOO_LARGE] * 16 == reasons
 
 
-def test_a_packet_of_countless_parts_is_cut_off() -> None:
+def test_a_packet_of_countless_parts_is_truncated() -> None:
     empty = b"\x07\xff" + bytes(2 * 255)
     _, reasons = opened(compound([empty] * 100))
 

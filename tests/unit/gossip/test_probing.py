@@ -231,7 +231,7 @@ def test_an_ack_goes_to_the_announced_port_of_the_sender() -> None:
     assert [(Endpoint(STRANGER.host, 7946), Ack(9))] == node.sent()
 
 
-def test_a_stranger_gets_no_more_than_it_sent() -> None:
+def test_a_non_member_gets_no_more_than_it_sent() -> None:
     node = Node(1)
     node.swim.set_meta(bytes(500), now_ns=node.now_ns)
     ping = Ping(9, NodeName("self"))

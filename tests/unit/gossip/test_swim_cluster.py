@@ -119,7 +119,7 @@ def test_a_restarted_member_is_back_at_its_old_address(has_died: bool) -> None:
     assert expected is world.changes(swims[0], "n4")[-1]
 
 
-def test_who_was_cut_off_during_a_restart_hears_of_it_when_the_member_is_announced_anew() -> None:
+def test_node_partitioned_during_a_restart_learns_of_it_when_the_member_is_announced_again() -> None:
     world = World(9)
     away, second, _, last = world.cluster(4)
     world.run(5)
@@ -243,7 +243,7 @@ def test_joining_nobody_is_an_answer_too() -> None:
     ]
 
 
-def test_the_halves_of_a_split_cluster_find_each_other_again() -> None:
+def test_the_halves_of_a_partitioned_cluster_find_each_other_again() -> None:
     world = World(16)
     swims = world.cluster(6)
     world.run(5)

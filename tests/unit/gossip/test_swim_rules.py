@@ -372,7 +372,7 @@ def test_a_member_that_leaves_out_versions_is_passed_on_with_all(announced: byte
     assert passed_on == node.peer.entry.versions.hex()
 
 
-def test_incompatible_versions_are_refused_at_the_door() -> None:
+def test_member_with_incompatible_versions_is_not_admitted() -> None:
     node = Node(peer_state=None)
     node.feed(alive(1, versions=bytes([1, 5, 2, 0, 0, 0])), alive(1, versions=bytes([0, 0, 0])))
 

@@ -39,7 +39,7 @@ def test_a_cancelled_timer_does_not_come_up() -> None:
     assert [] == drain(timers, 10)
 
 
-def test_rearming_for_ever_does_not_grow_memory() -> None:
+def test_rearming_forever_does_not_grow_memory() -> None:
     timers: Timers[str] = Timers()
     for due_ns in range(10_000):
         timers.arm("a", due_ns)

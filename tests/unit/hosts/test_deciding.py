@@ -46,7 +46,7 @@ def test_a_second_fault_does_not_change_which_frames_the_first_one_takes() -> No
     assert alone == together
 
 
-def test_a_cut_takes_one_direction_only() -> None:
+def test_a_partition_blocks_one_direction_only() -> None:
     decider = Decider(1, Weather().cutting(frozenset({(0, 1)})))
 
     assert () == decider.decide(0, 1, 100, 0).dues
@@ -72,7 +72,7 @@ def test_delay_and_jitter_keep_the_order() -> None:
     assert FRAMES == decider.counts["delayed"]
 
 
-def test_frames_that_are_held_back_are_overtaken() -> None:
+def test_frames_that_are_held_back_are_reordered() -> None:
     decider, dues = decided(Shape(reordering=0.1, hold_s=0.01))
     arrivals = [number * MS_NS + due[0] for number, due in enumerate(dues)]
     overtaken = sum(1 for one, next_one in itertools.pairwise(arrivals) if one > next_one)

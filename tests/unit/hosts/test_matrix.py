@@ -75,7 +75,7 @@ def test_the_brief_one_has_everything_that_befalls_a_host_and_ends_soon() -> Non
 
 
 @pytest.mark.parametrize("size", SIZES)
-def test_a_split_leaves_two_halves_and_nothing_between(size: int) -> None:
+def test_a_partition_leaves_two_halves_and_nothing_between(size: int) -> None:
     for seed in SEEDS:
         left, right = halves(size, random.Random(seed))
         weather = split(size, random.Random(seed))

@@ -238,7 +238,7 @@ def test_delta_that_arrives_twice_counts_once() -> None:
     assert 5 == b.value
 
 
-def test_value_handed_out_is_no_door_to_the_state() -> None:
+def test_returned_value_gives_no_access_to_the_state() -> None:
     a, _ = pair(LWW_REGISTER)
     mutable: dict[str, Any] = {"items": [1]}
     a.apply(Operation("set", (mutable,)))

@@ -163,7 +163,7 @@ def test_map_holds_values_of_all_types_from_here_and_there_and_maps_within() -> 
     } == meet(here, there)
 
 
-def test_map_cleared_and_filled_anew_holds_only_what_came_after_and_what_was_concurrent() -> None:
+def test_map_cleared_and_refilled_holds_only_later_and_concurrent_updates() -> None:
     here, there = same_start("ORMap", ("update", ("old", "GCounter", "increment", 5)))
     here.clear()
     here.update("new", "GCounter", "increment", 123)

@@ -15,7 +15,7 @@ from tests.unit.crdtmesh.crdts.calls import meet, replicas, same_start
 
 
 @pytest.mark.parametrize("counter", ["ExactCounter", "PNCounter"])
-def test_counter_in_a_map_counts_anew_after_removals_that_saw_nothing_and_all(counter: str) -> None:
+def test_counter_in_a_map_restarts_after_removals_that_saw_nothing_and_all(counter: str) -> None:
     here, there = replicas("ORMap")
     here.update("a", counter, "increment", 1)
     here.clear()
@@ -89,7 +89,7 @@ def test_flag_that_disabling_wins_begins_off() -> None:
     assert meet(here, there) is False
 
 
-def test_map_with_one_context_counts_a_key_anew_that_was_removed_and_added() -> None:
+def test_map_with_one_context_restarts_the_count_of_a_key_that_was_removed_and_added() -> None:
     here, there = same_start("ORMap", ("update", ("a", "ORSet", "add", 17)), ("update", ("b", "ORSet", "add", 3)))
     here.update("b", "ORSet", "add", 13)
     here.update("b", "ORSet", "remove", 3)

@@ -74,7 +74,7 @@ def test_concurrent_updates_of_one_value_are_both_in(data_type: DataType[Nested]
     assert {"k": {"ORSet": ("of a",)}} == a.value
 
 
-def test_update_wins_survives_the_value_made_anew_after_the_removal_too() -> None:
+def test_update_wins_also_survives_a_value_recreated_after_the_removal() -> None:
     a, b = states(UW_MAP)
     a.apply(add("old"))
     exchange(a, b)

@@ -164,7 +164,7 @@ def test_anything_but_a_hello_is_out_of_turn_before_admission(early: bytes) -> N
         assert 1 == side.counters.closed[CloseReason.OUT_OF_TURN]
 
 
-def test_stranger_may_not_announce_a_frame_above_one_kilobyte() -> None:
+def test_unauthenticated_client_may_not_announce_a_frame_above_one_kilobyte() -> None:
     side = acceptor()
     side.receive((1025).to_bytes(4, "big"), now_ns=0)
     assert 1 == side.counters.closed[CloseReason.FRAME_TOO_LARGE]
@@ -185,7 +185,7 @@ def test_frame_above_the_message_limit_ends_an_established_session_before_it_arr
     assert CloseReason.FRAME_TOO_LARGE is pair.closed(pair.dialler).reason
 
 
-def test_silent_stranger_is_dropped_at_the_handshake_timeout() -> None:
+def test_silent_unauthenticated_client_is_dropped_at_the_handshake_timeout() -> None:
     side = acceptor(handshake_timeout_s=5)
     assert 5_000_000_000 == side.next_deadline_ns()
     side.tick(now_ns=4_999_999_999)
@@ -251,7 +251,7 @@ def test_goodbye_comes_after_what_was_queued(make_pair: MakePair) -> None:
     assert "maintenance" in there.detail
 
 
-def test_goodbye_does_not_wait_for_ever_on_a_receiver_that_takes_nothing(make_pair: MakePair) -> None:
+def test_goodbye_does_not_wait_forever_on_a_receiver_that_takes_nothing(make_pair: MakePair) -> None:
     pair = make_pair(drain_timeout_s=2, window_size_bytes=4096)
     pair.acceptor.hold(Channel.REPLICATION)
     for _ in range(100):

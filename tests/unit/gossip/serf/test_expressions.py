@@ -72,7 +72,7 @@ def test_steps_grow_with_the_length_of_the_text_alone(expression: str, monkeypat
     assert sum(steps) < 100 * 512
 
 
-def test_a_search_that_costs_too_much_is_given_up() -> None:
+def test_a_search_that_costs_too_much_is_abandoned() -> None:
     text = "".join(chr(0x4E00 + number) for number in range(500))
     with pytest.raises(DecodeError, match="steps"):
         automaton_for("(?:.?){1000}b").finds(text)

@@ -191,7 +191,7 @@ def test_a_query_is_answered_by_those_it_asks() -> None:
     assert [QueryFinished(query)] == world.of(a, QueryFinished)
 
 
-def test_a_query_that_names_a_stranger_as_its_asker_is_not_answered() -> None:
+def test_a_query_from_an_unknown_asker_is_not_answered() -> None:
     world = SerfWorld()
     a, _ = world.make(2)
     message = QueryMessage(

@@ -115,7 +115,7 @@ def test_touched_set_that_is_gone_is_seen_unless_a_clock_was_wrong() -> None:
     assert set() == told.broken()
 
 
-def test_call_for_later_may_be_made_twice_and_not_never() -> None:
+def test_delayed_call_may_run_twice_but_must_run() -> None:
     told = Told("a", "a")
     told.tell(Kind.LATER, "a")
     told.tell(Kind.RING, "a")

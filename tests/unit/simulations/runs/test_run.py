@@ -22,7 +22,7 @@ def test_forged_bits_excuse_no_fault_of_the_code_and_no_loss(failure: str) -> No
     assert not may_be_forged(failure)
 
 
-def test_disk_of_a_node_that_crashes_on_its_way_out_is_lost_for_good() -> None:
+def test_disk_of_a_node_that_crashes_while_leaving_is_lost_permanently() -> None:
     run = Run(RunPlan(seed=1, nodes=1, faulty_ns=0))
     run.start()
     name = run.cluster.join()

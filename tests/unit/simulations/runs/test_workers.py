@@ -13,7 +13,7 @@ from simulations.runs.workers import run_seeds
 SHORT = RunOptions(seconds=0.2, nodes=2)
 
 
-def test_runs_under_way_at_an_interrupt_end_and_count(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_runs_in_progress_at_an_interrupt_end_and_count(monkeypatch: pytest.MonkeyPatch) -> None:
     def interrupted(running: Collection[futures.Future[Any]], **_: Any) -> Any:
         assert 2 == len(running)
         raise KeyboardInterrupt

@@ -62,7 +62,7 @@ def test_reordering_lets_later_packets_overtake() -> None:
     assert packets == sorted(got)
 
 
-def test_cut_path_loses_one_way_only_until_mended() -> None:
+def test_partitioned_path_loses_one_direction_only_until_healed() -> None:
     bench = Bench()
     bench.network.cut([("a", "b")])
     assert [] == bench.send(b"lost")

@@ -59,7 +59,7 @@ def test_what_was_told_survives_a_crash_and_what_was_queued_does_not() -> None:
         assert bench.survivors() in ([b"\x01"], [b"\x01", b"\x02"])
 
 
-def test_transaction_under_way_at_a_crash_survives_in_some_seeds_only() -> None:
+def test_transaction_in_flight_at_a_crash_survives_in_some_seeds_only() -> None:
     outcomes = set()
     for seed in range(20):
         bench = Bench(seed=seed)

@@ -102,7 +102,7 @@ def test_bytes_arrive_once_and_in_order_whatever_is_lost_below() -> None:
     assert ["made", *numbered(100)] == bench.b.seen
 
 
-def test_dial_is_refused_where_nobody_listens_and_waits_behind_a_cut() -> None:
+def test_dial_is_refused_where_nobody_listens_and_waits_during_a_partition() -> None:
     bench = Bench()
     bench.dial()
     bench.run(1)
@@ -149,7 +149,7 @@ def test_death_of_a_process_resets_its_peer() -> None:
     assert ["made", "reset"] == bench.a.seen
 
 
-def test_death_behind_a_cut_is_noticed_by_the_first_bytes_after_it() -> None:
+def test_death_during_a_partition_is_noticed_by_the_first_bytes_after_it() -> None:
     bench = Bench()
     bench.connect()
     bench.cut()

@@ -293,7 +293,7 @@ def test_delete_and_new_list_under_one_key_do_not_bring_old_elements_back() -> N
     assert {"new", "meanwhile"} == set(meet(a, b)["l"])
 
 
-def test_list_that_two_set_anew_has_the_elements_of_both() -> None:
+def test_list_that_two_replicas_replace_has_the_elements_of_both() -> None:
     a, b = replicas(2, {"l": ["x"]})
     a.set(["l"], ["a", "b"])
     b.set(["l"], ["a", "c"])

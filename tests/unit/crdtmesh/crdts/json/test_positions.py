@@ -157,7 +157,7 @@ def test_position_in_a_run_that_was_read_before_is_still_refused_if_malformed() 
             require_position(malformed, run=run)
 
 
-def test_elements_in_a_row_go_on_from_numbers_below_zero() -> None:
+def test_consecutive_elements_continue_from_negative_numbers() -> None:
     first = between(None, None, tag=A)
     for _ in range(40):
         first = between(None, first, tag=A)

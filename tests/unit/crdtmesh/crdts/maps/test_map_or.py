@@ -21,7 +21,7 @@ def exchange(a: State[Nested], b: State[Nested]) -> None:
     assert a == b
 
 
-def test_counter_of_a_deleted_key_starts_anew_whatever_arrives_late() -> None:
+def test_counter_of_a_deleted_key_restarts_whatever_arrives_late() -> None:
     a, b = pair()
     a.apply(Operation("update", ("k", "PNCounter", "increment", 5)))
     late = a.delta()

@@ -60,7 +60,7 @@ def test_update_of_a_key_asks_no_other_key() -> None:
     assert a == b
 
 
-def test_update_that_comes_again_asks_no_other_key_for_what_it_superseded() -> None:
+def test_redelivered_update_asks_no_other_key_for_what_it_superseded() -> None:
     a, b = two_with(20)
     delta = a.apply(Operation("increment", ("key 7", 2)))
     assert delta is not None
