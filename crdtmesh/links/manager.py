@@ -365,7 +365,7 @@ class LinkManager:
         if verdict is Verdict.REPLACE and record.link is not None:
             link = record.link
             self._link_down(record, CloseReason.REPLACED)
-            self._end(link, CloseReason.REPLACED, "the peer dialled anew")
+            self._end(link, CloseReason.REPLACED, "the peer dialled again")
         objection = self.greeter.meets(hello.node, hello.capabilities)
         if objection:
             self._end(connection, CloseReason.NOT_YET, objection)
@@ -431,7 +431,7 @@ class LinkManager:
     ) -> tuple[CloseReason, str] | None:
         """Why a dialled connection that was answered is not wanted; None when it is."""
         if record is None or record.dial is not connection:
-            return CloseReason.DUPLICATE, "this dial was given up"
+            return CloseReason.DUPLICATE, "this dial was abandoned"
         if peer.start_id != record.address.start_id:
             return CloseReason.UNEXPECTED_PEER, "another start of the node answered than membership names"
         if connection.session.local.capabilities != tuple(self.greeter.capabilities()):
@@ -455,7 +455,7 @@ class LinkManager:
             return
         if task is not None and not task.done():
             task.cancel()
-        self._end(connection, reason, "this dial was given up")
+        self._end(connection, reason, "this dial was abandoned")
 
     def _cancel_retry(self, record: LinkedPeer) -> None:
         if record.retry is not None:

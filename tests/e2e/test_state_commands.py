@@ -70,7 +70,9 @@ async def test_stock_of_a_node_that_is_gone_is_spent_after_the_command_that_the_
     await a.kill()
 
     refused = await crdtmesh("state", "update", "test/stock", "decrement", "2", endpoint=b.grpc)
-    named = refused.err.partition("for good: crdtmesh ")[2].partition(" (code")[0].replace("SYSTEM/KEY", "test/stock")
+    named = (
+        refused.err.partition("permanently: crdtmesh ")[2].partition(" (code")[0].replace("SYSTEM/KEY", "test/stock")
+    )
     reclaimed = await crdtmesh(*shlex.split(named), endpoint=b.grpc)
     spent = await crdtmesh("state", "update", "test/stock", "decrement", "2", "--format", "json", endpoint=b.grpc)
 

@@ -188,7 +188,7 @@ class BoundedCounter(DotFunType[Sums]):
             advice = (
                 f"{richest.hex()} holds {rights[richest]}; have it transfer some to {own_id.hex()}. Nodes do so by "
                 "themselves, and take back what their own earlier runs held once a majority answers: try again. If "
-                "that node is gone for good: "
+                "that node is gone permanently: "
                 f"crdtmesh state update SYSTEM/KEY reclaim '\"{richest.hex()}\"'"
             )
         raise InsufficientRights(

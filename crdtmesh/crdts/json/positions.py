@@ -93,7 +93,7 @@ def between(left: bytes | None, right: bytes | None, *, tag: bytes, bias: Bias =
     position = _in_own_run(left, right, tag, bias) or _in_new_run(left, right, tag)
     if len(position) > POSITION_BYTES_MAX:
         raise InvalidOperation(
-            f"position of {len(position)} bytes exceeds {POSITION_BYTES_MAX}; set the list anew for shorter ones"
+            f"position of {len(position)} bytes exceeds {POSITION_BYTES_MAX}; set the list again to shorten it"
         )
     return position
 

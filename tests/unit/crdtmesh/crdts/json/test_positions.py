@@ -93,7 +93,7 @@ def test_two_replicas_between_each_others_newest_are_bounded() -> None:
             left = between(left, right, tag=B)
             right = between(left, right, tag=A)
 
-    with pytest.raises(InvalidOperation, match="set the list anew"):
+    with pytest.raises(InvalidOperation, match="set the list again"):
         go_on()
     assert POSITION_BYTES_MAX - 24 < len(right) <= POSITION_BYTES_MAX
 
