@@ -67,6 +67,7 @@ class Order:
         is_named: its id was chosen by the client, so it is claimed before it starts.
         failures: how many of its first executions raise an error.
         is_poison: its handler crashes the host.
+        work_ms: how long each execution takes; 0 draws a time.
         submitted_at: the nodes that may have received a submission, with the time of the first.
         accepted_at: those that acknowledged a submission.
         is_cancelled, is_retried: a client has asked for that.
@@ -79,6 +80,7 @@ class Order:
     timeout_ms: int = 0
     failures: int = 0
     is_poison: bool = False
+    work_ms: int = 0
     submitted_at: dict[str, int] = field(default_factory=dict)
     accepted_at: set[str] = field(default_factory=set)
     is_cancelled: bool = False

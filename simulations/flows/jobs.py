@@ -58,7 +58,11 @@ class _Host:
 
 
 class JobWork(Workload):
-    """Clients that submit jobs, and the actor that runs them."""
+    """Clients that submit jobs, and the actor that runs them.
+
+    Attributes:
+        endpoint: sends the clients' requests.
+    """
 
     def __init__(
         self, plan: JobPlan, mesh: Mesh, *, scheduler: Scheduler, streams: SeedStreams, trace: Trace, history: History
@@ -84,7 +88,7 @@ class JobWork(Workload):
         # When each node was last absent from the voter list of any node.
         self._unlisted_ns: dict[str, int] = {}
         self._is_closed = False
-        self._endpoint = endpoint = JobEndpoint(mesh, scheduler, trace, self._reported)
+        self.endpoint = endpoint = JobEndpoint(mesh, scheduler, trace, self._reported)
         self._clients = [
             JobClient(
                 plan,
@@ -97,6 +101,13 @@ class JobWork(Workload):
             for number in range(plan.clients)
         ]
         mesh.network.watch(self._path_changed)
+
+    def submit(self, node: str, *, work_ms: int) -> Order:
+        """Submits a job with a generated id, for a directed run."""
+        order = Order(number=len(self._orders), is_named=False, work_ms=work_ms)
+        self._orders.append(order)
+        self.endpoint.send(self.endpoint.submit, node, order)
+        return order
 
     # --- handlers
 
@@ -122,7 +133,8 @@ class JobWork(Workload):
         if order.is_poison:
             self._scheduler.after(rng.randint(0, SECOND_NS), partial(self._crash, node, host))
         try:
-            await asyncio.sleep(3_600 if order.is_poison else rng.randint(0, self._job_ns_max) / SECOND_NS)
+            work_s = 3_600 if order.is_poison else order.work_ms / 1_000
+            await asyncio.sleep(work_s or rng.randint(0, self._job_ns_max) / SECOND_NS)
         except asyncio.CancelledError:
             execution.ended_ns, execution.is_interrupted = self._scheduler.now_ns, True
             try:
@@ -289,7 +301,7 @@ class JobWork(Workload):
         # The last request cancels a running job, so that no later request can hide a missed wake-up of the queue.
         for order in self._orders:
             if order.executions and not order.executions[-1].ended_ns and not order.is_poison:
-                self._endpoint.send(self._endpoint.cancel, order.executions[-1].node, order)
+                self.endpoint.send(self.endpoint.cancel, order.executions[-1].node, order)
                 break
 
     def close(self) -> None:

@@ -135,6 +135,12 @@ class MessageWork(Workload):
         system.actor(BILLS, state=SET)(Bills)
         system.actor(POST)(Post)
 
+    def publish(self, node: str) -> None:
+        """Publishes a message at a node, for a directed run."""
+        errand = Errand(number=len(self._errands), node=node, actor=DESK, invoked_ns=self._scheduler.now_ns)
+        self._errands.append(errand)
+        self._endpoint.submit(errand, lambda _: None)
+
     def take(self, actor: str, number: int, node: str) -> None:
         """A listener gets a message; some are rejected at first.
 
@@ -226,25 +232,27 @@ class MessageWork(Workload):
         return lost
 
     def _disordered(self) -> list[str]:
-        """Messages of one run of one node that were taken in another order than they were published in.
+        """Returns the messages of one node that were taken out of order, also across restarts that kept its disk.
 
-        One that has waited for an earlier one for long may go first.
+        A message that has waited long for an earlier message may go first.
         """
         published = self._published()
         first: dict[int, tuple[int, Taken]] = {}
         for place, each in enumerate(self.taken):
             if each.actor == BILLS:
                 first.setdefault(each.number, (place, each))
-        last: dict[tuple[str, int], Taken] = {}
+        last: dict[str, Taken] = {}
         found = []
         for each in self.taken:
             if each.actor != DESK.name or each.number not in published or each.number not in first:
                 continue
-            before = last.get((each.node, each.run))
+            before = last.get(each.node)
+            if before is not None and self._history.wipes_between(each.node, before.at_ns, each.at_ns):
+                before = None
             has_waited = first[each.number][1].at_ns - each.at_ns >= WAITED_NS
             if before is not None and first[before.number][0] > first[each.number][0] and not has_waited:
                 found.append(f"{BILLS} took message {each.number} of {each.node} before {before.number}")
-            last[each.node, each.run] = each
+            last[each.node] = each
         return found
 
 

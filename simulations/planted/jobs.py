@@ -16,6 +16,7 @@ from crdtmesh.runtime.durable.jobs.store import Record
 from crdtmesh.runtime.durable.jobs.submissions import Submissions
 from crdtmesh.runtime.registry.lease_view import LeaseView
 from crdtmesh.runtime.registry.records import Host
+from simulations.flows import job_stories
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
 from simulations.runs.plan import DiskShape, FaultPlan, JobPlan, PathShape, RunPlan
@@ -31,6 +32,16 @@ def take_over_jobs_of_a_live_owner(patch: Patch) -> None:
     """A job stays with its recorded owner while that node lives, whatever the hash says."""
     # Only the first attempt is taken, or the nodes would take the job from each other forever.
     patch.setattr(Failover, "is_orphan", lambda self, job: job.run.is_running and job.attempt == 1)
+
+
+def take_over_jobs_right_after_healing(patch: Patch) -> None:
+    """A node acts only on failures that it has observed while it was current, and that a majority confirms."""
+    patch.setattr(Failover, "_has_failed", lambda self, node: self._lease.is_current and self.is_missing(node))
+
+
+def cancel_the_local_jobs_of_other_nodes(patch: Patch) -> None:
+    """Only its owner decides a job that was accepted without a majority."""
+    patch.setattr(Failover, "is_protected", lambda self, job: False)
 
 
 def never_take_over_jobs(patch: Patch) -> None:
@@ -174,6 +185,7 @@ def one_of_two_stays_down(plan: RunPlan) -> RunPlan:
 PLANTED: Sequence[Planted] = (
     Planted(blame_every_job_for_a_crash, poison_jobs),
     Planted(cancel_jobs_without_a_ballot, short_jobs, first=4),
+    Planted(cancel_the_local_jobs_of_other_nodes, history=job_stories.local_job_reaches_the_majority),
     Planted(confirm_job_outcomes_under_old_ballots, short_jobs),
     Planted(free_a_slot_before_its_handler_has_ended, one_slot),
     Planted(let_the_survivor_of_two_wait, one_of_two_stays_down),
@@ -184,5 +196,6 @@ PLANTED: Sequence[Planted] = (
     Planted(start_chosen_job_ids_unclaimed, short_jobs, first=2),
     Planted(start_jobs_before_catching_up, queued_jobs_in_crashes),
     Planted(take_over_jobs_of_a_live_owner, long_jobs),
+    Planted(take_over_jobs_right_after_healing, history=job_stories.isolated_node_returns_during_long_jobs),
 )
 """All of them."""

@@ -15,6 +15,7 @@ from crdtmesh.replication.update import Update
 from crdtmesh.runtime.durable.dispatcher import Dispatcher, _Run
 from crdtmesh.runtime.durable.messages.backlog import Backlog, Stored
 from crdtmesh.runtime.durable.messages.limits import BacklogLimits
+from crdtmesh.runtime.durable.messages.order import MessageOrder
 from crdtmesh.runtime.durable.messages.source import DurableMessages
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallFailure
@@ -27,6 +28,7 @@ from crdtmesh.runtime.state.durable_calls import CallKind
 from crdtmesh.runtime.turns import outbox_calls
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.workflow import Workflow
+from simulations.messages.stories import publisher_restarts_before_its_push
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
 from simulations.runs.plan import FaultPlan, MessagePlan, PathShape, RunPlan, WorkloadPlan
@@ -79,6 +81,11 @@ def take_the_next_message_before_an_earlier_one_came(patch: Patch) -> None:
         return True
 
     patch.setattr(Replica, "has_all_between", has_all_between)
+
+
+def take_the_messages_of_a_new_run_without_catching_up(patch: Patch) -> None:
+    """In order, the first message after a node's restart waits for the messages of the node's earlier runs."""
+    patch.setattr(MessageOrder, "_lacks_earlier_run", lambda self, run: False)
 
 
 def route_a_stateless_turns_effects_before_storing_them(patch: Patch) -> None:
@@ -232,6 +239,7 @@ PLANTED: Sequence[Planted] = (
     Planted(claim_occurrences_by_the_own_clock, one_clock_jumps, first=4),
     Planted(note_each_try_in_the_message, messages_that_are_often_rejected, first=8),
     Planted(take_a_message_from_all_groups, messages_all_the_time),
+    Planted(take_the_messages_of_a_new_run_without_catching_up, history=publisher_restarts_before_its_push),
     Planted(take_the_next_message_before_an_earlier_one_came, messages_over_bad_lines),
 )
 """All of them."""

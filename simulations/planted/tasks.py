@@ -11,9 +11,10 @@ from crdtmesh.runtime.durable.call_list import ListedCall
 from crdtmesh.runtime.durable.dispatcher import Dispatcher, _Run
 from crdtmesh.runtime.durable.ownership import Ownership, Permit, Queue
 from crdtmesh.runtime.durable.retry import Retry
-from crdtmesh.runtime.messages import CallFailure
+from crdtmesh.runtime.messages import CallFailure, TaskGuard
 from crdtmesh.runtime.registry.lease_view import LeaseView
-from crdtmesh.runtime.turns.task_pins import TaskPins
+from crdtmesh.runtime.registry.records import Activation
+from crdtmesh.runtime.turns.task_pins import Admission, TaskPins
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
 from simulations.tasks import stories
@@ -75,6 +76,23 @@ def pin_no_task(patch: Patch) -> None:
     patch.setattr(TaskPins, "updated", lambda self, state, guard, pins, stamp: b"")
 
 
+def adopt_a_state_without_catching_up(patch: Patch) -> None:
+    """A node that finds pins dropped by another node fetches the removals of their tasks before it starts any task."""
+    patch.setattr(TaskPins, "_has_removals", lambda self, state, mark: True)
+
+
+def start_a_task_that_was_removed_meanwhile(patch: Patch) -> None:
+    """A task that has waited in a mailbox starts only if it is still open. Two mechanisms ensure that."""
+    original = TaskPins.admission
+
+    def admission(self: TaskPins, activation: Activation, guard: TaskGuard, pins: bytes) -> Admission:
+        found = original(self, activation, guard, pins)
+        return Admission.RUN if found is Admission.DROP else found
+
+    patch.setattr(TaskPins, "admission", admission)
+    patch.setattr(Dispatcher, "closed", lambda self, key: self.attempts.forget(key))
+
+
 def trust_the_own_clock(patch: Patch) -> None:
     """A call is due by the voters' median clock."""
     patch.setattr(VoterClock, "median_ms", lambda self, now_ns, wall_ms: wall_ms)
@@ -125,6 +143,7 @@ def count_no_attempt(patch: Patch) -> None:
 
 
 PLANTED: Sequence[Planted] = (
+    Planted(adopt_a_state_without_catching_up, history=stories.next_owner_lacks_a_removal),
     Planted(cancel_without_asking_the_owner, history=stories.running_call_is_cancelled),
     Planted(charge_all_tasks_with_a_lost_host, history=stories.call_kills_its_host),
     Planted(compute_owners_from_the_members, history=stories.owner_returns_during_a_long_call),
@@ -134,6 +153,7 @@ PLANTED: Sequence[Planted] = (
     Planted(pin_no_task, history=stories.operation_id_expires),
     Planted(run_all_tasks_without_a_majority, history=stories.owner_is_isolated),
     Planted(run_no_task_without_a_majority, history=stories.owner_is_isolated),
+    Planted(start_a_task_that_was_removed_meanwhile, history=stories.next_owner_lacks_a_removal),
     Planted(start_tasks_without_a_lease, history=stories.owner_resumes),
     Planted(take_over_by_the_own_view, history=stories.isolated_node_returns_during_a_long_call),
     Planted(transfer_a_busy_queue, history=stories.owner_returns_during_a_long_call),

@@ -11,7 +11,7 @@ from typing import Any, Final
 from crdtmesh.replication.options import ReplicationOptions
 from simulations.runs.plan import RunPlan, TaskPlan, WorkloadPlan
 from simulations.runs.run import Run
-from simulations.tasks.actors import TALLY, VAULT
+from simulations.tasks.actors import TALLY, VAULT, address_of
 from simulations.tasks.history import Task
 from simulations.tasks.workload import TaskWork
 from simulations.world.partitions import around
@@ -66,11 +66,12 @@ class Story:
 
 
 @contextlib.contextmanager
-def _story(seed: int, target: str = TALLY, nodes: int = 3) -> Iterator[Story]:
+def _story(seed: int, target: str = TALLY, nodes: int = 3, **replication: Any) -> Iterator[Story]:
     plan = RunPlan(
         seed=seed, nodes=nodes, faulty_ns=0, workload=WorkloadPlan(clients=0), tasks=TaskPlan(think_ns_mean=0)
     )
-    with contextlib.closing(Run(replace(plan, replication=ReplicationOptions(expected_nodes=nodes)))) as run:
+    options = ReplicationOptions(expected_nodes=nodes, **replication)
+    with contextlib.closing(Run(replace(plan, replication=options))) as run:
         yield Story(run, target)
 
 
@@ -161,6 +162,29 @@ def operation_id_expires(seed: int) -> list[str]:
         story.run.history.clocks_erred = True
         story.advance(15)
         return story.verdict()
+
+
+def next_owner_lacks_a_removal(seed: int) -> list[str]:
+    """A current node misses a call's removal, and gets the actor after the call's pin and operation id are gone."""
+    with _story(seed, VAULT, push_tree=False, repair_interval_ns=40 * 10**9) as story:
+        placement = story.cluster.nodes[story.owner].engine.runtime._kernel.placement  # private, as in `workload`
+        heir = placement.winner(address_of(VAULT), story.others)
+        story.submit(story.owner, delay_ms=1_000)
+        story.advance(0.5)
+        story.cluster.network.cut([(story.owner, heir), (heir, story.owner)])
+        story.advance(4)
+        second = story.submit(story.owner)  # its write drops the pin of the first call
+        story.wait_for(lambda: second.has_succeeded, 10)
+        story.advance(0.5)
+        story.cluster.crash(story.owner, wipe=False)
+        for name in story.cluster.names:
+            story.cluster.jump_clock(name, _HOUR_MS)
+        story.run.history.clocks_erred = True
+        story.advance(20)
+        last = story.submit(heir)
+        story.wait_for(lambda: last.has_succeeded, 60)
+        story.advance(1)
+        return story.verdict(last)
 
 
 def one_clock_jumps(seed: int) -> list[str]:

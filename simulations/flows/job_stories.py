@@ -1,0 +1,76 @@
+"""Directed runs for the rules of jobs whose situations random faults seldom produce.
+
+Each takes a seed and returns the broken guarantees, by the checks of the random runs and by its own expectation.
+"""
+
+import contextlib
+from collections.abc import Iterator
+
+from crdtmesh.replication.options import ReplicationOptions
+from simulations.flows.job_history import Order
+from simulations.flows.jobs import JobWork
+from simulations.runs.plan import JobPlan, RunPlan, WorkloadPlan
+from simulations.runs.run import Run
+from simulations.world.network import Path
+
+
+@contextlib.contextmanager
+def _settled(seed: int, nodes: int) -> Iterator[tuple[Run, JobWork]]:
+    """Yields a mesh without clients, in which all nodes are current."""
+    plan = RunPlan(
+        seed=seed,
+        nodes=nodes,
+        faulty_ns=0,
+        workload=WorkloadPlan(clients=0),
+        jobs=JobPlan(clients=0, limit=8),
+        replication=ReplicationOptions(expected_nodes=nodes),
+    )
+    with contextlib.closing(Run(plan)) as run:
+        run.start()
+        run.advance(4)
+        yield run, next(each for each in run.workloads if isinstance(each, JobWork))
+
+
+def _between(node: str, *others: str) -> list[Path]:
+    return [path for other in others for path in ((node, other), (other, node))]
+
+
+def _verdict(run: Run, work: JobWork, *once: Order) -> list[str]:
+    """Returns the broken guarantees; each of these jobs must have run exactly once."""
+    wrong = [f"{job.id} ran on {[each.node for each in job.executions]}" for job in once if len(job.executions) != 1]
+    return [*run.cluster.breakages, *work.verdict(was_peaceful=False), *wrong]
+
+
+def isolated_node_returns_during_long_jobs(seed: int) -> list[str]:
+    """A node that has seen all others die regains a majority before it learns that the jobs' owner is alive."""
+    with _settled(seed, 3) as (run, work):
+        network = run.cluster.network
+        network.cut(_between("n3", "n1", "n2"))
+        run.advance(12)
+        jobs = [work.submit("n1", work_ms=18_000) for _ in range(8)]
+        run.advance(2)
+        network.mend(_between("n3", "n2"))
+        run.advance(10)
+        network.mend(_between("n3", "n1"))
+        run.advance(15)
+        return _verdict(run, work, *jobs)
+
+
+def local_job_reaches_the_majority(seed: int) -> list[str]:
+    """A node of a minority accepts a job. Another node carries it to the majority, where a client cancels it."""
+    with _settled(seed, 5) as (run, work):
+        network, majority = run.cluster.network, ("n3", "n4", "n5")
+        network.cut([*_between("n1", *majority), *_between("n2", *majority)])
+        run.advance(3)
+        job = work.submit("n1", work_ms=3_000)
+        run.advance(1)
+        network.cut(_between("n1", "n2"))
+        network.mend(_between("n2", *majority))
+        run.advance(5)
+        work.endpoint.send(work.endpoint.cancel, "n3", job)
+        work.endpoint.send(work.endpoint.result, "n1", job)
+        run.advance(2)
+        stalled = [] if any(each.node == "n1" for each in job.reports) else ["the isolated node reported no outcome"]
+        network.mend(_between("n1", "n2", *majority))
+        run.advance(10)
+        return _verdict(run, work, job) + stalled

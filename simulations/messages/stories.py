@@ -1,0 +1,56 @@
+"""Directed runs for the rules of durable messages whose situations random faults seldom produce."""
+
+import contextlib
+from collections.abc import Iterator
+from typing import Any
+
+from crdtmesh.replication.messages import Kind
+from crdtmesh.replication.options import ReplicationOptions
+from simulations.messages.listeners import BILLS, MessageWork
+from simulations.runs.plan import MessagePlan, RunPlan, WorkloadPlan
+from simulations.runs.run import Run
+from simulations.world.node import SimulatedNode
+from simulations.world.partitions import around
+
+
+@contextlib.contextmanager
+def _losing_repairs(node: SimulatedNode) -> Iterator[None]:
+    """Makes a node discard the repairs that it receives, while pushes and the voters' messages still arrive."""
+    handlers: Any = node.replica._receiver._takers  # private: the kind of a message is known only after decompression
+    original, handlers[Kind.REPAIR] = handlers[Kind.REPAIR], lambda *_: None
+    yield
+    handlers[Kind.REPAIR] = original
+
+
+def publisher_restarts_before_its_push(seed: int) -> list[str]:
+    """The first message after a restart is pushed while the last message before it still waits for a repair."""
+    options = ReplicationOptions(expected_nodes=3, push_tree=False)
+    plan = RunPlan(
+        seed=seed,
+        nodes=3,
+        faulty_ns=0,
+        workload=WorkloadPlan(clients=0),
+        messages=MessagePlan(clients=0),
+        replication=options,
+    )
+    with contextlib.closing(Run(plan)) as run:
+        cluster, work = run.cluster, next(each for each in run.workloads if isinstance(each, MessageWork))
+        run.start()
+        run.advance(6)
+        work.publish(cluster.names[0])
+        run.advance(3)
+        owner = cluster.nodes[next(each.node for each in work.taken if each.actor == BILLS)]
+        publisher = next(name for name in cluster.names if name != owner.name)
+        paths = around(publisher, cluster.names)
+        cluster.network.cut(paths)
+        work.publish(publisher)
+        run.advance(0.3)
+        cluster.crash(publisher, wipe=False)
+        cluster.network.mend(paths)
+        with _losing_repairs(owner):
+            cluster.restart(publisher)
+            run.advance(3)
+            work.publish(publisher)
+            run.advance(2)
+        run.advance(15)
+        return [*cluster.breakages, *work.verdict(was_peaceful=False)]
