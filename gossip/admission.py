@@ -32,7 +32,7 @@ class Admission:
         self._networks = tuple(ipaddress.ip_network(network) for network in kernel.config.networks_allowed)
 
     def allows_alive(self, claim: Alive, endpoint: Endpoint, known: Member | None, source: Endpoint) -> bool:
-        """Whether a node may be announced like this: versions, address, room, a free name, a plausible incarnation."""
+        """Whether an alive claim is admissible: versions, address, capacity, a free name, a plausible incarnation."""
         reject, config = self._kernel.reject, self._config
         if not are_sane(claim.versions) or not are_compatible(config.versions.wire, claim.versions):
             reject(RejectReason.VERSION, source, f"{claim.node[:64]!r} announces versions {claim.versions.hex()}")
@@ -56,8 +56,8 @@ class Admission:
     def report_conflict(self, claim: Alive, endpoint: Endpoint, known: Member) -> None:
         """Reports a second node of one name, here and to the member that holds the name.
 
-        Nobody passes the claim of the second one on, so its holder would never hear of it. One packet per probe
-        interval is enough for that, and no more than was sent to us.
+        The second node's claim is not gossiped, so the holder would otherwise never receive it. One packet per probe
+        interval is enough, and is never more traffic than we received.
         """
         kernel = self._kernel
         kernel.emit(NameConflict(claim.node, known.endpoint, endpoint))
@@ -74,9 +74,9 @@ class Admission:
         return not self._networks or any(ipaddress.ip_address(host) in network for network in self._networks)
 
     def _is_elsewhere(self, endpoint: Endpoint, source: Endpoint) -> bool:
-        """Whether an address on loopback was told by another machine, and would lead to this node or to nobody.
+        """Whether another machine announced a loopback address, which would lead to this node or nowhere.
 
-        A node that is on loopback itself may have neighbours there of whom it hears from outside.
+        A node that is itself on loopback may learn of its local neighbours through other machines.
         """
         local = self._kernel.local.endpoint
         is_near = is_loopback(source.host) or source.host == local.host

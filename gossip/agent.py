@@ -150,10 +150,10 @@ class Agent:
         return swim if config.serf is None else Serf(swim, config.serf, swim_config=config.swim, rng=rng)
 
     async def leave(self) -> bool:
-        """Departs in good order; the agent goes on answering until it is closed.
+        """Leaves gracefully. The agent keeps responding until it is closed.
 
         Returns:
-            True if enough others were told; false if that took longer than `leave_timeout_s`.
+            True if enough others were notified; false if that took longer than `leave_timeout_s`.
         """
         swim, driver = self._active()
         if self._left is None:
@@ -266,7 +266,7 @@ class Agent:
         driver.flush()
 
     def announce_anew(self) -> None:
-        """Tells all members of this node once more; for when one of them takes it for an earlier run."""
+        """Announces this node to all members again. Use it if a member mistakes this node for an earlier run."""
         swim, driver = self._active()
         swim.announce_anew(now_ns=driver.now_ns())
         driver.flush()

@@ -37,9 +37,9 @@ class AgentConfig:
     """Endpoints or DNS names of other nodes; tried until one answers, again whenever this node is alone, and
     now and then while they are no members."""
     discoveries: tuple[Discovery, ...] = ()
-    """Ways to find nodes beside the list."""
+    """Ways to find nodes in addition to the join list."""
     join_interval_s: float = 1.0
-    """How often joining is tried while this node is alone, and candidates are looked at."""
+    """How often joining is tried while this node is alone, and candidates are checked."""
     is_insecure: bool = False
     """Written out to run beyond loopback without keys: then anyone who reaches the port controls the membership."""
     swim: SwimConfig = LAN

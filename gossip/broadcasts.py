@@ -75,7 +75,7 @@ class BroadcastQueue:
 
         Args:
             room_bytes: for all messages together.
-            overhead_bytes: of each message, beside its own length.
+            overhead_bytes: added to the length of each message.
             limit: after so many transmissions a message is finished; at least one is always made.
 
         Complexity: O(picked x log queued), plus a memory move for each.

@@ -69,7 +69,7 @@ def pack(value: object) -> bytes:
 
 
 def unpack_map(data: bytes | memoryview) -> Body:
-    """Reads one map at the start of `data`; bytes behind it are ignored.
+    """Reads one map at the start of `data`; bytes after it are ignored.
 
     Raises:
         DecodeError: it is no msgpack map, or exceeds a limit.
@@ -265,7 +265,7 @@ def read_body(kind: int, body: Body) -> Message:
 
 
 def decode(data: bytes) -> Message:
-    """Reads one message as it stands in a datagram: its type byte and its body.
+    """Reads one message from a datagram: its type byte and its body.
 
     Raises:
         DecodeError: with the reason; nothing that fails a check is returned.

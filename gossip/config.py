@@ -67,7 +67,7 @@ class SwimConfig:
     indirect_probes: int = 3
     """How many members are asked to probe on our behalf."""
     is_stream_probe_enabled: bool = True
-    """Whether a silent member is tried over TCP, too: it tells lost packets from a lost member."""
+    """Whether a silent member is tried over TCP, too: this distinguishes lost packets from a lost member."""
 
     gossip_interval_s: float = 0.2
     """Rhythm of packets that carry nothing but updates; only while there are updates."""
@@ -123,7 +123,7 @@ class SwimConfig:
     keyring: Keyring | None = None
     """Keys that seal everything; None: plain text."""
     is_incoming_verified: bool = True
-    """False accepts plain text beside sealed, while a cluster migrates to encryption."""
+    """False accepts unencrypted as well as encrypted packets, while a cluster migrates to encryption."""
     is_outgoing_verified: bool = True
     """False sends plain text although there are keys, while a cluster migrates to encryption."""
     is_compression_enabled: bool = False

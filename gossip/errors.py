@@ -75,7 +75,7 @@ class RejectReason(enum.StrEnum):
     ADDRESS = "address"
     """An announced address outside the allowed networks."""
     LOOPBACK = "loopback"
-    """An address that only the machine reaches that told it."""
+    """An address that is reachable only from the machine that announced it."""
     MEMBERS_FULL = "members_full"
     """The member table is full."""
     STREAMS_FULL = "streams_full"

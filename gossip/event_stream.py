@@ -13,7 +13,8 @@ EVENTS_WAITING_MAX = 4_096
 class EventStream:
     """An asynchronous iterator of events for one reader.
 
-    A reader that is too slow loses the oldest events; `missed` counts them, and `Agent.members` tells how things stand.
+    A reader that is too slow loses the oldest events; `missed` counts them, and `Agent.members` returns the current
+    state.
     """
 
     def __init__(self, registry: set["EventStream"]) -> None:
@@ -45,7 +46,7 @@ class EventStream:
         return is_full
 
     def close(self) -> None:
-        """Ends the iteration behind the events that wait."""
+        """Ends the iteration after the queued events."""
         self._is_closed = True
         self._registry.discard(self)
         self._ready.set()

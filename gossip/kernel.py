@@ -27,7 +27,7 @@ _SEQUENCE_MASK = 2**32 - 1
 
 
 class TimerKind(enum.Enum):
-    """The purpose of a timer; the token beside it names its member or round."""
+    """The purpose of a timer; the token paired with it identifies its member or round."""
 
     PROBE = enum.auto()
     PROBE_TIMEOUT = enum.auto()

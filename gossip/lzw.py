@@ -85,7 +85,7 @@ def compress(data: bytes) -> bytes:
 def decompress(data: bytes, *, size_bytes_max: int) -> bytes:
     """Decodes the output of `compress`, up to its end code.
 
-    A leading clear code may be there or not: old encoders left it out. Bytes behind the end code are ignored.
+    A leading clear code may be there or not: old encoders left it out. Bytes after the end code are ignored.
 
     Raises:
         DecodeError: `malformed` for an impossible code or a missing end, `too_large` for more output than allowed.

@@ -113,7 +113,7 @@ class UserState:
 class JoinFinished:
     """The contact that `join` or a reconnect made with an endpoint; `error` is None if it answered and was merged.
 
-    A name on the list of `AgentConfig.join` that has no address is told in the same way.
+    A name on the list of `AgentConfig.join` that has no address is reported in the same way.
     """
 
     endpoint: Endpoint

@@ -14,7 +14,7 @@ from gossip.messages import Alive, MemberState, NodeState
 from gossip.outputs import NameConflict, Refuted
 
 REFUTATIONS_BURST = 8
-"""Refutations at once. An honest cluster accuses a node a few times before it hears of the refutation."""
+"""Maximum burst of refutations. A healthy cluster accuses a node a few times before the refutation spreads."""
 
 
 class Refuter:
@@ -95,9 +95,9 @@ class Refuter:
     def _on_name_conflict(self, other: Endpoint) -> None:
         """Our name at another address: a former run of ours, or another node.
 
-        The node that the members probe holds the name, and is told of the other by them. If we come second, a former
-        run will be declared dead soon, and then a member that knows so has to hear of us: so we go on exchanging
-        tables.
+        The node that the members probe holds the name, and they report the other node to it. If we are the second node,
+        the holder may be a former run that will soon be declared dead. A member must then learn of us, so we keep
+        exchanging tables.
         """
         kernel = self._kernel
         home = kernel.local.endpoint

@@ -78,7 +78,7 @@ class Rules:
 
     Args:
         disseminator: sends on a claim that changed the table.
-        synchronizer: is told of members that failed or came back.
+        synchronizer: is notified of members that failed or came back.
         refuter: takes the claims about this node.
     """
 

@@ -241,7 +241,7 @@ class _PlainReader:
         return message
 
     def _begin_table(self, header: Body, data: bytes) -> "_TableReader":
-        """The reader of the entries; those in the last chunk, `data`, begin behind the header."""
+        """The reader of the entries; those in the last chunk, `data`, begin after the header."""
         count = read_uint(header, b"Nodes", STATES_MAX)
         at = self._unpacker.tell()
         return _TableReader(self._unpacker, self._known(), count=count, at=at, data=data[len(data) - self._fed + at :])
@@ -266,10 +266,10 @@ class _TableReader:
     """Reads the entries of a push/pull one by one, from a stream that an unpacker reads along.
 
     Args:
-        unpacker: stands where the entries begin; it finds where each one ends.
+        unpacker: positioned at the first entry; it finds where each one ends.
         known: entries that need no decoding.
         count: how many there are.
-        at: the place in the stream where they begin.
+        at: the offset in the stream where they begin.
         data: the bytes from there on.
     """
 

@@ -83,5 +83,5 @@ class Suspicion:
 
     @property
     def deadline_ns(self) -> int:
-        """When the member is to be declared dead, as things stand."""
+        """When the member is to be declared dead, given the confirmations so far."""
         return self.started_ns + self.bounds.timeout_ns(len(self.confirmers))

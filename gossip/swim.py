@@ -219,7 +219,7 @@ class Swim:
             self._exchanges.push_pull(endpoint, purpose=Purpose.JOIN)
 
     def leave(self, *, now_ns: int) -> None:
-        """Departs in good order: `LeaveFinished` comes when enough others were told, or time is up."""
+        """Leaves gracefully. Emits `LeaveFinished` when enough members were notified, or on timeout."""
         self._kernel.now_ns = now_ns
         if self._refuter.is_leaving:
             return

@@ -18,7 +18,8 @@ class Timers(Generic[K]):
     """Due times by key; equal due times come up in the order of arming.
 
     Attributes:
-        due_ns: nothing comes up before; NEVER_NS while nothing is armed. A look at it is all that an idle turn costs.
+        due_ns: no timer is due before this time; NEVER_NS while none is armed. An idle loop iteration only has to read
+            this value.
     """
 
     __slots__ = ("_armed", "_epoch", "_heap", "due_ns")

@@ -31,5 +31,5 @@ def key_text(key: str) -> str:
 
 
 def page_token(key: str, type_name: str = "") -> str:
-    """The `page_token` of a listing that goes on behind an entry; without a type, with the first one under the key."""
+    """Returns the token that resumes a listing after an entry; without a type, at the key's first entry."""
     return base64.urlsafe_b64encode(f"{key}\0{type_name}".encode()).decode()

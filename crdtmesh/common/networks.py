@@ -79,6 +79,6 @@ def is_loopback_peer(text: str) -> bool:
 
 
 def address_failure(error: OSError) -> str:
-    """Why an address can't be had, in the system's words: asyncio puts the address in front of them once more."""
-    number = error.errno or 0  # below zero where a name can't be resolved, which the system has no words for
+    """Returns the system's message for an address error, without the address that asyncio prepends."""
+    number = error.errno or 0  # below zero where a name can't be resolved, which `strerror` does not know
     return os.strerror(number) if number > 0 else error.strerror or str(error)

@@ -54,12 +54,12 @@ def pem(data: bytes) -> bytes:
 def load_files(
     context: ssl.SSLContext, certificate: Path, key: Path | None = None, trusted: Path | None = None
 ) -> None:
-    """Has a context show a certificate, and believe those that a file holds.
+    """Loads a certificate, its key and the trusted authorities into a TLS context.
 
     Args:
         context: of either side.
         certificate: with its chain.
-        key: its private key; None when it stands in the certificate's file.
+        key: its private key; None if it is in the certificate's file.
         trusted: the authorities' certificates; None for no others than before.
 
     Raises:
@@ -108,7 +108,7 @@ def _block(label: str, body: str) -> str:
 
 @functools.cache
 def _password() -> str:
-    """Of a private key, asked for once: OpenSSL would ask at each look, and keep the node waiting."""
+    """Prompts once for a private key's password. OpenSSL would prompt at each load, and block the node."""
     if sys.stdin is None or not sys.stdin.isatty():
         raise UnreadableText(HAS_PASSWORD)
     return getpass.getpass("Password of the private key: ")

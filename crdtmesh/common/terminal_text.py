@@ -26,7 +26,7 @@ def visible(text: str) -> str:
 
 
 def entry_text(system: str, key: str) -> str:
-    """How people read whose state an entry is; that of an instance tells its template behind the name."""
+    """Returns an entry's name for display. The name of an instance is followed by its template."""
     name, parent = split_entry_key(key)
     return visible(f"{system}/{name} ({parent})" if parent else f"{system}/{name}")
 

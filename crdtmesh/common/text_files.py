@@ -32,11 +32,10 @@ class UnreadableText(ValueError):
 
 
 def saved_value(text: str) -> str:
-    """The value of a variable as it was meant.
+    """Returns an environment variable's value as a shell would have read it.
 
-    A shell takes quotes, blanks and a comment behind them away. `docker run --env-file` and `envFrom` of
-    Kubernetes pass them on, and the carriage return of a file that was saved on Windows: a path would then be that of
-    another file.
+    A shell removes quotes, surrounding blanks and a trailing comment. `docker run --env-file` and Kubernetes' `envFrom`
+    keep them, along with the carriage return of a file saved on Windows, so a path would name a different file.
     """
     bare = text.removeprefix(MARK).strip()
     quoted = _QUOTED.fullmatch(bare)
@@ -44,9 +43,9 @@ def saved_value(text: str) -> str:
 
 
 def saved_path(text: str) -> str:
-    """The path that a variable names: as it stands if that is there, else as `saved_value` reads it.
+    """Returns the path in a variable: unchanged if it exists, otherwise as `saved_value` reads it.
 
-    A comment goes without quotes, too: in other values a number sign may be meant.
+    A trailing comment is removed even from an unquoted path. In other values, a `#` may be intended.
     """
     if os.path.exists(os.path.expanduser(text)):
         return text

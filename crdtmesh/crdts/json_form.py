@@ -19,7 +19,7 @@ JsonValue: TypeAlias = Union[bool, int, float, str, list["JsonValue"], dict[str,
 
 
 def json_form(value: PlainValue) -> JsonValue:
-    """A plain value, as JSON can tell it.
+    """Converts a plain value to a JSON-compatible value.
 
     Raises:
         InvalidValue: it is NaN, or no plain value.

@@ -180,7 +180,7 @@ class Sealed:
 
 
 def carried(name: str) -> DataType[Any]:
-    """The type by which a value is kept and sent where its type is named beside it: never refuses a name."""
+    """Returns the type used to store and send a value together with its type name. Accepts unknown names."""
     if registry.is_built_in(name):
         return registry.get(name)
     try:

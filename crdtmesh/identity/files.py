@@ -81,7 +81,7 @@ class IdentityFolder:
         return self.path / "nodes" / f"{name}.inviter"
 
     def renewal(self, name: str) -> str:
-        """The command by which an operator renews the certificate of a node of this machine, in words."""
+        """Returns instructions for an operator on renewing the certificate of a node on this machine."""
         if self.authority_key.exists() or not self.authority.exists():
             return f"crdtmesh certs issue {name} --renew"
         return (

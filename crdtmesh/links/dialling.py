@@ -16,7 +16,7 @@ P = TypeVar("P", bound=asyncio.Protocol)
 
 
 async def dial(protocol: Callable[[], P], host: str, port: int, *, timeout_s: float) -> P:
-    """Connects, and hands the connection to a protocol, which hears of its end in any case.
+    """Connects, and hands the connection to a protocol, which is always notified when the connection ends.
 
     Cancelled before the socket is connected, nothing was made. Cancelled later, the protocol gets its connection all
     the same; its owner closes it there.

@@ -194,7 +194,7 @@ class LinkManager:
         return [each.link.session.status(name, each.address.start_id) for name, each in found if each.link is not None]
 
     def heard_ns(self, peer: str) -> int:
-        """When a peer was last heard by a link that is down now; 0 for never. `on_down` may still ask."""
+        """Returns when a peer's closed link last received data, or 0 if never. May be called from `on_down`."""
         return self._peers[peer].heard_ns if peer in self._peers else 0
 
     def troubles(self) -> dict[str, str]:
@@ -208,7 +208,7 @@ class LinkManager:
     # --- callbacks of connections
 
     def opened(self, connection: Connection) -> None:
-        """Count the connection, and make room when too many have no admitted peer."""
+        """Count the connection, and drop an old pending connection if there are too many."""
         self._connections.add(connection)
         if self._is_closing:
             self._end(connection, CloseReason.SHUTDOWN, "this node goes")
@@ -279,7 +279,7 @@ class LinkManager:
             self._callback_failed(connection)
 
     def closed(self, connection: Connection, closed: Closed) -> None:
-        """Forget the connection, tell the node, and dial again if the peer is still one."""
+        """Forget the connection, notify the node, and redial if the other node is still a peer."""
         self._pending.pop(connection, None)
         self._waiting.pop(connection, None)
         self._log_closed(connection, closed)

@@ -65,7 +65,7 @@ class LinkOptions:
             plus 64 bytes. A full queue refuses; it must hold the largest message.
         repair_queue_size_bytes_max: likewise on the channel REPAIR, where all parts of one large message are queued at
             once; at least the largest message of replication (`replication.options.MESSAGE_BYTES_MAX`).
-        keepalive_interval_s: a ping is sent after this long without hearing from the peer.
+        keepalive_interval_s: a ping is sent after this long without data from the peer.
         idle_timeout_s: the link is closed after this long without data from the peer; leave room for at
             least two pings. Membership detects dead nodes faster: this is for dead *connections*.
         handshake_timeout_s: from the start of a dial, or from an accepted connection, to an admitted hello; above

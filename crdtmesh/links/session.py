@@ -173,7 +173,7 @@ class LinkSession:
                 self._protocol_frames.append(self._encoder.ping(self._ping_token))
 
     def next_deadline_ns(self) -> int | None:
-        """When `tick` is wanted again; None when closed. Hearing from the peer only moves it later."""
+        """Returns when `tick` is due next, or None if closed. Data from the peer can only postpone it."""
         if self.state is State.CLOSED:
             return None
         if self.state in (State.UP, State.DRAINING):
@@ -294,7 +294,7 @@ class LinkSession:
     def close(
         self, *, now_ns: int, reason: CloseReason = CloseReason.GOODBYE, detail: str = "", drains: bool = True
     ) -> None:
-        """End the session: an up one drains its queues first unless told otherwise. Does nothing when closed."""
+        """End the session: by default an established session drains its queues first. Does nothing when closed."""
         if self.state is State.CLOSED:
             return
         if self.state is State.UP and drains:

@@ -102,8 +102,8 @@ class TlsLinks:
     Args:
         authority: certificates of the cluster's authority, PEM.
         certificate: of this node, PEM.
-        key: its private key; None when it stands in the certificate's file.
-        renewal: how this machine gets another certificate, in words.
+        key: its private key; None if it is in the certificate's file.
+        renewal: instructions for renewing this machine's certificate.
 
     Raises:
         IdentityError: a file can't be used, or the certificate does not name this node.

@@ -29,7 +29,7 @@ class Discovery(Protocol):
     """One way to find nodes."""
 
     async def start(self, announcement: Announcement, on_candidate: OnCandidate) -> None:
-        """Begins to look, and to be found if this way can; returns without waiting for either."""
+        """Starts searching, and announces this node if the method supports it. Waits for neither."""
 
     async def close(self) -> None:
         """Stops and withdraws the announcement; repeating is harmless."""

@@ -27,17 +27,17 @@ ADDRESSES_MAX = 256
 """Candidates of one round; as many as the agent remembers. Of more, a random choice is offered."""
 
 NAMES_MAX = 32
-"""Names that one agent may be told; each costs a lookup per round."""
+"""Maximum number of names for one agent; each costs a lookup per round."""
 
 INTERVAL_MIN_S = 0.1
 """Rounds that follow each other faster would only load the name server."""
 
 
 class DnsDiscovery(Rounds):
-    """Offers the addresses behind names, again and again; it announces nothing.
+    """Periodically offers the addresses that names resolve to; it announces nothing.
 
     Args:
-        names: plain names with their port, or services; the port beside a service is not used.
+        names: plain names with their port, or services; the port given with a service is not used.
         interval_s: time between rounds, in seconds.
         server: name server for services; None takes those of `/etc/resolv.conf`, and its search list. Plain names go
             through the system's resolver.

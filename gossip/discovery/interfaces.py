@@ -32,14 +32,14 @@ class Interfaces:
 
 
 def in_use(chosen: Sequence[str], adapters: Iterable[ifaddr.Adapter] | None = None) -> Interfaces:
-    """Looks at the interfaces of this machine.
+    """Returns the interfaces of this machine.
 
     Args:
         chosen: addresses whose interfaces are used, with these senders; empty: all interfaces.
         adapters: in place of those of this machine.
 
     Raises:
-        OSError: the system does not tell.
+        OSError: the interfaces cannot be listed.
     """
     senders: dict[str, int] = {}
     networks: list[Network] = []

@@ -42,7 +42,7 @@ NAMES_WAITING_MAX = 256
 RESOLVE_TIMEOUT_MS = 3_000
 
 FOLLOW_INTERVAL_S = 3.0
-"""Time between two looks at the interfaces; one costs about a millisecond."""
+"""Time between two checks of the interfaces; each costs about a millisecond."""
 
 _INSTANCE_MAX = 63
 _PROPERTY_MAX = 255

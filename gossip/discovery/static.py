@@ -16,7 +16,7 @@ RESOLVE_INTERVAL_S = 30.0
 
 
 async def resolve(endpoint: Endpoint) -> list[Endpoint]:
-    """The IP addresses behind an endpoint; an address stays itself, a name that can't be resolved gives none."""
+    """Returns an endpoint's IP addresses: an IP address unchanged, and none for a name that can't be resolved."""
     try:
         return await addresses_of(endpoint)
     except OSError as error:
@@ -28,7 +28,8 @@ class Seeds:
     """A join list, whose names are resolved on every use, because their addresses may change or not exist yet.
 
     Args:
-        on_unresolved: told each time of a name without an address, and why. The log has it once, until there is one.
+        on_unresolved: called with the name and the reason whenever resolving fails. The failure is logged only once
+            until the name resolves.
     """
 
     def __init__(self, endpoints: Sequence[Endpoint], *, on_unresolved: Callable[[Endpoint, str], None]) -> None:
@@ -52,7 +53,7 @@ class Seeds:
 
 
 async def addresses_of(endpoint: Endpoint) -> list[Endpoint]:
-    """The IP addresses behind an endpoint.
+    """Returns the IP addresses of an endpoint.
 
     Raises:
         OSError: the name can't be resolved.

@@ -82,7 +82,7 @@ class Characters:
 
 @dataclass(slots=True)
 class _State:
-    """Where a text may stand: behind it come other states, at once or after a character."""
+    """A state of the automaton. It leads to other states, either immediately or after a character."""
 
     following: tuple[int, ...]
     characters: Characters | None = None
@@ -143,7 +143,7 @@ class Automaton:
         return False
 
     def _advance(self, reached: frozenset[int], before: str, after: str) -> tuple[frozenset[int], int]:
-        """The states that are reached behind the next character, or the end alone; and how many were looked at."""
+        """Returns the states after the next character, or only the final state, and the number of states visited."""
         waiting = [*reached, self.start]
         seen: set[int] = set()
         following: set[int] = set()

@@ -4,7 +4,7 @@ TIME_MAX = 2**63
 """Times are u64 on the wire. Those in the upper half are refused, so a forged one can't make anyone's clock wrap."""
 
 TIME_CLAIM_MAX = 2**62
-"""The highest time believed of anyone: above it there is room for more messages of our own than anybody can send."""
+"""The highest time accepted from a peer. The range above it is larger than this node can ever use up."""
 
 TIME_JUMP_MAX = 2**32
 """How far a received time may be ahead of ours. A partitioned cluster needs 50 days at 1,000 events a second to drift

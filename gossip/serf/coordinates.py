@@ -98,11 +98,11 @@ def _number(value: Any) -> float:
 
 
 class Vivaldi:
-    """This node's place, and those of the members that answered it.
+    """This node's coordinate, and the coordinates of the members that acked its pings.
 
     Args:
-        rng: directions between nodes at one place come from it.
-        members_max: places kept; the one that was heard of longest ago makes room.
+        rng: chooses a direction when two nodes have the same coordinate.
+        members_max: maximum number of coordinates kept; the least recently updated is evicted.
     """
 
     def __init__(self, rng: Random, *, members_max: int) -> None:
@@ -114,7 +114,7 @@ class Vivaldi:
         self.own = Coordinate()
 
     def get(self, name: NodeName) -> Coordinate | None:
-        """The place that a member told last."""
+        """Returns the coordinate that a member reported last."""
         return self._others.get(name)
 
     def forget(self, name: NodeName) -> None:

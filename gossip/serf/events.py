@@ -7,7 +7,7 @@ RING_TIMES = 512
 """Times remembered; an older message is dropped unseen. The value of the other implementation."""
 
 SAME_TIME_MAX = 64
-"""Messages of one time. Two share a time when their senders had not heard of each other: 64 at once are plenty."""
+"""Maximum number of messages with the same Lamport time. Only concurrent messages share a time, so 64 is plenty."""
 
 T = TypeVar("T", bound=Hashable)
 

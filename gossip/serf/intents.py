@@ -39,7 +39,7 @@ class MemberStatuses:
 
     Args:
         clock: the member clock.
-        members_max: statuses kept; those gone longest make room.
+        members_max: statuses kept; the members that have been gone longest are evicted.
     """
 
     def __init__(self, name: NodeName, clock: LamportClock, *, members_max: int) -> None:

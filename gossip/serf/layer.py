@@ -133,7 +133,7 @@ class Serf:
 
     @property
     def coordinate(self) -> Coordinate:
-        """Where this node stands in the network."""
+        """This node's network coordinate."""
         return self._vivaldi.own
 
     def rtt_s(self, name: str) -> float | None:
@@ -235,7 +235,7 @@ class Serf:
         self._digest(now_ns)
 
     def set_state(self, state: Callable[[], bytes]) -> None:
-        """Sets the state that goes along with this node's table, beside the layer's own; Serf's agents skip it."""
+        """Sets the state that is sent with this node's table, in addition to the layer's own; Serf agents skip it."""
         self._extra = state
 
     def broadcast(self, payload: bytes, *, key: str | None = None, now_ns: int) -> Ticket:
@@ -454,8 +454,8 @@ class Serf:
     def _set_clocks(self, state: State, *, is_join: bool) -> bool:
         """Moves our clocks past those of a peer; false if they are implausible.
 
-        The first member that this node joined says where the cluster stands, be it far ahead; from then on a peer is
-        believed a jump at most. Events from before this node came are none of its business.
+        The first member that this node joined sets the clocks, however far ahead it is. After that, a peer may advance
+        them by at most `TIME_JUMP_MAX`. Events from before this node joined are ignored.
         """
         clocks = (self._clock, self._event_clock, self._queries.clock)
         times = (state.time, state.event_time, state.query_time)

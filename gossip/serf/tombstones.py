@@ -17,7 +17,7 @@ class Tombstones:
 
     Args:
         life_ns: how long one is kept.
-        members_max: how many are kept; those gone longest make room.
+        members_max: how many are kept; the members that have been gone longest are evicted.
     """
 
     def __init__(self, *, life_ns: int, members_max: int) -> None:

@@ -86,7 +86,7 @@ class TcpStreams:
 
 
 class _Connection(asyncio.Protocol):
-    """One TCP connection. `number` gives its stream id once it stands."""
+    """One TCP connection. `number` gives its stream id once it is established."""
 
     def __init__(
         self,

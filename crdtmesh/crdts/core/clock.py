@@ -28,8 +28,8 @@ most."""
 class Stamp(NamedTuple):
     """A position in the total order of writes, compared as a tuple.
 
-    Two stamps are equal only after an identity collision; then the order falls to the canonical bytes of the values,
-    which registers keep behind the stamp.
+    Two stamps are equal only after an identity collision; the tie is then broken by the canonical bytes of the values,
+    which registers store after the stamp.
 
     Attributes:
         time: packed time, `l << 16 | c`.
@@ -91,9 +91,9 @@ class HybridClock:
 
         Args:
             now_ms: wall clock, in milliseconds since 1970.
-            after: the stamp that is being overwritten. If it lies beyond the drift guard, only the answer exceeds it
-                and this clock stays where it was: a poisoned key remains writable, and the poison stays with that
-                key.
+            after: the stamp that is being overwritten. If it is beyond the drift guard, only the returned stamp exceeds
+                it and this clock does not advance. A key with a far-future stamp thus stays writable without affecting
+                other keys.
         """
         time = self._time = min(max(self._time + 1, now_ms << LOGICAL_BITS), TIME_MAX)
         if after is not None and after.time >= time:
@@ -103,7 +103,7 @@ class HybridClock:
         return Stamp(time, self.replica_id)
 
     def observe(self, time: int, *, now_ms: int) -> bool:
-        """Take note of a remote stamp's time.
+        """Advances the clock to a remote stamp's time.
 
         Args:
             time: packed time of the remote stamp.
@@ -124,7 +124,7 @@ class HybridClock:
         return max(now_ms, self._time >> LOGICAL_BITS)
 
     def renew_bound(self, *, now_ms: int) -> int | None:
-        """The bound to persist before, or together with, the next write; None while the persisted one still has room.
+        """Returns the bound to persist no later than the next write, or None if the stored bound suffices.
 
         Returns:
             Milliseconds since 1970: no stamp of this run has l above it, once it is on disk with the write. Hand it

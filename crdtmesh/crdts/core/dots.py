@@ -106,7 +106,7 @@ class ReplicaTable:
         return self._numbers.get(replica_id)
 
     def id_of(self, replica: int) -> bytes:
-        """The replica id behind a small integer.
+        """Returns the replica id of an interned integer.
 
         Raises:
             LookupError: the integer was not handed out by this table.
@@ -117,7 +117,7 @@ class ReplicaTable:
         return replica_id
 
     def ids_of(self, replicas: Iterable[int]) -> bytes:
-        """The replica ids behind small integers that this table handed out, one after the other."""
+        """Returns the concatenated replica ids of integers that this table interned."""
         return b"".join(map(self._ids.__getitem__, replicas))
 
     def sort_key(self, dot: Dot) -> tuple[bytes, int]:

@@ -266,17 +266,17 @@ class Reader:
         return dots
 
     def alike(self, width: int, at: int, code: int, limit: int) -> list[list[Any]]:
-        """Take things that follow each other in the same form, as columns.
+        """Reads consecutive records with the same layout, as columns.
 
         Args:
-            width: how many items each of them is.
-            at: which of these tells the form.
-            code: what stands there.
-            limit: take so many at most.
+            width: number of items in each record.
+            at: index of the item that identifies the layout.
+            code: the required value of that item.
+            limit: maximum number of records.
 
         Returns:
-            `width` columns, whose items nobody has looked at. They are empty where few are alike: then one by one is
-            quicker.
+            `width` columns of unvalidated items. They are empty if few records match, because reading those one by one
+            is faster.
         """
         items = self._items
         start = self._at + at

@@ -24,9 +24,9 @@ item."""
 
 
 SHORT_BYTES_MAX: Final = 256
-"""Up to here a message is decoded in one call, which takes a sixth of the time that an `Unpacker` does. That call has
-no way to refuse arrays within the message before it makes room for them: 85 of them, one in the other, of 256 slots
-each are 174 kB for an instant. Whoever reads the items refuses a list among them."""
+"""Messages up to this size are decoded in one call, which takes a sixth of the time of an `Unpacker`. That call cannot
+reject nested arrays before it allocates them: 85 nested arrays of 256 slots each briefly take 174 kB. The code that
+reads the items rejects any list among them."""
 
 
 _AT_A_TIME: Final = 4 * 1024
@@ -100,7 +100,7 @@ def unpack_scalars(data: bytes) -> list[Scalar]:
 
 
 def unpack_first(data: bytes, count: int) -> list[Scalar]:
-    """The first scalars of a flat run that was written here; the rest is not looked at."""
+    """Returns the first scalars of a flat sequence that this process wrote, without reading the rest."""
     return list(islice(_unpacker(data), count))
 
 

@@ -115,7 +115,7 @@ def absorb_dot_fun(
 
 
 def are_news(context: CausalContext, dots: Collection[Dot]) -> bool:
-    """Whether a context has none of these dots, if that shows without a look at each; they are of one run mostly."""
+    """Returns True if a quick range check shows that the context contains none of these dots."""
     if not dots:
         return True
     bounds = context.bounds
@@ -149,7 +149,7 @@ def write_dot_fun(store: Mapping[Dot, V], writer: Writer, write_payload: Callabl
 
 
 def read_dot_fun(reader: Reader, read_payload: Callable[[Dot], V]) -> dict[Dot, V]:
-    """Read a dot function; `read_payload` is told the dot."""
+    """Read a dot function; `read_payload` receives the dot."""
     store: dict[Dot, V] = {}
     ranks: list[int] = []
     for _ in range(reader.count()):
@@ -259,8 +259,8 @@ class KeyedDots:
     def absorb(self, context: CausalContext, delta: "KeyedDots", delta_context: CausalContext) -> list[bytes]:
         """Join a delta into this map in place.
 
-        Every dot that the delta speaks for is either accounted for under a key of the delta, or perhaps live under
-        another key. Only if the first kind does not make up the whole context is the second looked for.
+        Each dot in the delta's context is either accounted for under a key of the delta, or may be live under another
+        key. The other keys are searched only if some dots are unaccounted for.
 
         Returns:
             The keys whose dots became different.

@@ -35,8 +35,8 @@ PlainValue: TypeAlias = bool | int | float | str | bytes | Sequence["PlainValue"
 T = TypeVar("T")
 
 VALUE_SIZE_BYTES_MAX: Final = 3 * 1024 * 1024
-"""Largest canonical encoding of one value. An entry holds 4 MiB (`replication.options`): room for the value that two
-writers left of a smaller one, for its context, and for what else a shared entry has."""
+"""Largest canonical encoding of one value. An entry holds 4 MiB (`replication.options`): the remainder is for smaller
+concurrent values, the context, and the entry's other data."""
 
 VALUE_DEPTH_MAX: Final = 28
 """Deepest nesting of lists and dicts: far beyond what documents need, far below Python's recursion limit of 1,000; and
@@ -58,7 +58,7 @@ _DICT: Final = 2
 """Ext codes of the two containers."""
 
 _EXT_HEADS: Final = {**dict.fromkeys(range(0xD4, 0xD9), 2), 0xC7: 3, 0xC8: 4, 0xC9: 6}
-"""By the first byte of a container, where its items begin; its code stands before them."""
+"""Maps a container's first byte to the offset of its items. Its ext code is the byte before that offset."""
 
 _ONE: Final = pack_header(1)
 
@@ -119,7 +119,7 @@ def first_items_of(canonical: bytes, count: int) -> list[Scalar]:
 
 
 def is_text(canonical: bytes) -> bool:
-    """Whether canonical bytes are those of a text, in the time of a look at the first of them."""
+    """Returns whether canonical bytes encode a string. Checks only the first byte."""
     return canonical[0] in _TEXT_HEADS
 
 
@@ -194,9 +194,9 @@ _PLAIN_SCALARS: Final = frozenset({str, int, bool, float, bytes, type(None)})
 
 
 def are_scalars(items: Sequence[object]) -> bool:
-    """Whether all items are scalars that have canonical bytes, found in the time of C.
+    """Returns whether all items are scalars that have canonical bytes, using loops that run in C.
 
-    What is most of a long value is looked at together: to ask each item for its type takes longer than to write it.
+    The items of a large value are checked in bulk, because checking each item's type takes longer than encoding it.
     """
     kinds = set(map(type, items))
     if not kinds <= _PLAIN_SCALARS:

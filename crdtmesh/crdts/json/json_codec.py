@@ -238,7 +238,7 @@ class _Decoder:
         self._contents((), header, None)
 
     def _place(self, path: Path) -> None:
-        """Read what stands under a key."""
+        """Reads the content under a key."""
         header = self._reader.integer(_HEADER_MAX, least=1)
         if header & _WRITES == _MAKER or header & _PLACES:
             raise CodecError("only elements of lists have a dot that made them, and places")

@@ -267,10 +267,11 @@ class Draft:
                 self._write_elements(path, positions, value)
 
     def _make_room(self, path: Path, node: Node, at: int, count: int, *, without: int | None = None) -> list[bytes]:
-        """Positions for elements that are to stand before an index of a list, as if one of its elements were not there.
+        """Returns positions for new elements before an index of a list, ignoring the element `without`.
 
-        A position is used again when its element was deleted, and an element that was changed meanwhile comes back to
-        it. There is no room between elements that share one: those from the index on move to the right of the new ones.
+        A deleted element's position can be reused, and a concurrent change can restore that element, so two elements
+        can share a position. Nothing fits between them, so those from the index on are moved to the right of the new
+        elements.
         """
         order = node.order
         before, _ = _around(node, at, without=without)
@@ -306,14 +307,14 @@ class Draft:
 
 
 def require_room(path: Sequence[object], value: PlainValue) -> None:
-    """Refuse a value that would lie too deep, or keys that are too long.
+    """Rejects a value that would be nested too deeply, or keys that are too long.
 
     Args:
         path: where the value is to go; its text steps are keys.
         value: what is to go there.
 
     Raises:
-        InvalidOperation: so it is.
+        InvalidOperation: a limit is exceeded.
     """
     for step in path:
         if isinstance(step, str):
@@ -352,10 +353,10 @@ def _around(node: Node, at: int, *, without: int | None = None) -> tuple[_Elemen
 def _bias(left: int, left_of_left: int, right: int, right_of_right: int) -> Bias:
     """Where in a gap to put an element, by the ages of its neighbours; greater is newer, 0 is another replica's.
 
-    Who types forwards makes each element to the right of the newest, whose left neighbour is the second newest: the
-    room to the right is what the next one needs. Backwards is the same, mirrored. Who inserts in the middle of a
-    growing list does so between the newest and the second newest, and goes on beside the new element on the side of the
-    newest: the room between these two must be left.
+    Typing forwards puts each element to the right of the newest, whose left neighbour is the second newest, so the next
+    insert needs the gap on the right. Typing backwards is the mirror image. Inserting in the middle of a growing list
+    goes between the newest and the second newest element. The next insert then goes between the new element and the
+    previously newest, so that gap must stay large.
     """
     if left > right and left - max(left_of_left, right) <= _IN_A_ROW:
         if left > left_of_left > right:

@@ -124,14 +124,14 @@ class Node:
 
     @property
     def is_object(self) -> bool:
-        """Whether an object is to be seen here, perhaps among other shapes."""
+        """Whether an object is visible here, possibly among other shapes."""
         return any(fact.kind is Kind.OBJECT for fact in self.facts.values()) or any(
             weight_of(child) for child in self.keys.values()
         )
 
     @property
     def is_list(self) -> bool:
-        """Whether a list is to be seen here, perhaps among other shapes."""
+        """Whether a list is visible here, possibly among other shapes."""
         return any(fact.kind is Kind.LIST for fact in self.facts.values()) or any(
             weight_of(child) for child in self.elements.values()
         )
@@ -142,12 +142,12 @@ class Node:
         return sorted(fact[2:] for fact in self.facts.values() if fact.kind is Kind.REGISTER)
 
     def place_of(self, uid: Uid) -> bytes:
-        """Where the element that this node is the content of stands: the greatest place it was moved to."""
+        """Returns the position of this node's element: its greatest move target, or else its original position."""
         return max((fact.data for fact in self.facts.values() if fact.kind is Kind.PLACE), default=uid.position)
 
     @property
     def order(self) -> list[tuple[bytes, Uid]]:
-        """The visible elements in the order of the list, each behind its place; only read it."""
+        """Returns (position, uid) of the visible elements in list order. Callers must not modify the result."""
         if self._order is None:
             self._order = sorted(
                 [

@@ -130,7 +130,7 @@ def require_position(position: bytes, *, run: bytes = b"") -> bytes:
         run: what this returned for another position; it is not read again where this position is in it too.
 
     Returns:
-        The run that the position is in, with all that stands before its number.
+        The position's run: all bytes before its last number.
 
     Raises:
         CodecError: they are too long, end early, or hold a number that is not in its shortest form.
@@ -160,15 +160,15 @@ def require_position(position: bytes, *, run: bytes = b"") -> bytes:
 
 
 def first_digit(position: bytes, run: bytes) -> int:
-    """Where the number of an element begins, if it counts up in a run that `require_position` returned; else 0.
+    """Returns the offset of an element's number if it ascends in a run from `require_position`, otherwise 0.
 
-    Any position of the same length is valid too that differs from this one behind that byte, and before the last.
+    A position of the same length is also valid if it differs only after that offset and before the last byte.
     """
     return len(run) + 1 if _is_next(position, len(run)) else 0
 
 
 def _in_own_run(left: bytes | None, right: bytes | None, tag: bytes, bias: Bias) -> bytes | None:
-    """A position in an own run that a neighbour is in, or hangs in; the nearest one that has room."""
+    """Returns a position in the nearest own run that contains a neighbour or its ancestor and has a free number."""
     runs = [each for neighbour in (left, right) for each in enumerate(_runs(neighbour)) if each[1].endswith(tag)]
     for _, run in sorted(runs, key=_depth, reverse=True):
         place = _choose(_number_in(left, run), _number_in(right, run), bias)
@@ -178,9 +178,10 @@ def _in_own_run(left: bytes | None, right: bytes | None, tag: bytes, bias: Bias)
 
 
 def _in_new_run(left: bytes | None, right: bytes | None, tag: bytes) -> bytes:
-    """The first position of a new run: beside one that a neighbour is in, the outermost where tags allow it.
+    """Returns the first position of a new run, as a sibling of the outermost neighbouring run that tags allow.
 
-    Otherwise it hangs on a neighbour. Were it always so, each writer in turn would make positions longer.
+    Otherwise the run becomes a child of a neighbour. Always doing that would lengthen positions at each change of
+    writer.
     """
     first = tag + bytes([_ZERO]) + _END
     runs = [each for neighbour in (left, right) for each in enumerate(_runs(neighbour))]
@@ -232,7 +233,7 @@ def _ascending(run: bytes, start: int, stop: int) -> list[bytes]:
 
 
 def _is_next(position: bytes, start: int) -> bool:
-    """Whether a position ends with a positive integer in its shortest form, behind its run: most elements do."""
+    """Whether a position ends with a positive integer in its shortest encoding after its run, as most do."""
     length = len(position) - start - 2
     return (
         0 < length <= _LENGTHS_MAX
@@ -247,7 +248,7 @@ def _depth(run: tuple[int, bytes]) -> int:
 
 
 def _runs(position: bytes | None) -> list[bytes]:
-    """The runs that a position is in, the outermost first, each with all that stands before its number."""
+    """The runs that a position is in, the outermost first, each as the whole prefix before its number."""
     runs: list[bytes] = []
     at = 0
     while position is not None:
@@ -261,14 +262,14 @@ def _runs(position: bytes | None) -> list[bytes]:
 
 
 def _number_in(position: bytes | None, run: bytes) -> tuple[int, int] | None:
-    """The number of a run that a position is at, or hangs on; None if it lies outside of the run."""
+    """Returns the number in a run of a position or of its ancestor; None if the position is outside the run."""
     if position is None or not position.startswith(run):
         return None
     return _number(position, len(run))[:2]
 
 
 def _number(position: bytes, at: int) -> tuple[int, int, int]:
-    """The number at an offset, as an integer scaled by its digits, their count, and the offset behind it."""
+    """The number at an offset, as an integer scaled by its digits, their count, and the offset after it."""
     header = position[at]
     at += 1
     length = abs(header - _ZERO + (header < _ZERO)) - _SMALL + 1

@@ -102,7 +102,7 @@ class RWMap(MixedMap):
 
 
 class _Removals(DotFunType[bytes]):
-    """The removals of a key that stand: dot to name. The cell makes and reads them."""
+    """The live removals of a key, as a map from dot to name. The cell creates and reads them."""
 
     name: ClassVar[str] = "RWMap"
     operations: ClassVar[Mapping[str, tuple[str, ...]]] = {}
@@ -171,10 +171,10 @@ def _standing(cell: Nested) -> Names:
 
 
 def _parted(cell: Nested, kind: str) -> tuple[list[Any], list[Any]]:
-    """The stores of a type that count, and those that are beaten.
+    """Returns the visible stores of a type, and its beaten stores.
 
-    A removal that a later one has seen stands no more, and who has seen the later one has seen it too. So it is enough
-    to ask for those that stand.
+    A later removal supersedes the removals that it has seen, and an update that has seen the later removal has seen
+    those too. Checking the live removals is therefore enough.
     """
     standing = _standing(cell)
     counting: list[Any] = []

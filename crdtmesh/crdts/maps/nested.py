@@ -177,9 +177,10 @@ class NestedType(abc.ABC):
         return list(dict.fromkeys((*named, *spoken_live.values())))
 
     def _is_accounted(self, store: Nested, delta: Delta[Nested]) -> bool:
-        """Whether all dots that a delta speaks for are in its own entries, there or in the store.
+        """Whether every dot in a delta's context belongs to one of the delta's entries, in the delta or the store.
 
-        At most as many live dots are looked at as the store has entries: beyond that, asking each costs less.
+        Examines at most as many live dots as the store has entries, because beyond that a scan of all entries is
+        cheaper.
         """
         spoken = delta.context
         left = len(spoken)

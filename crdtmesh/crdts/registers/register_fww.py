@@ -44,7 +44,7 @@ class FWWRegister(DotFunType[Cell]):
     later:  A   set("green")                    no effect, still "blue"
     ```
 
-    A read "red" before the two met, so a value is final only when all replicas have heard of each other. Where that
+    A read "red" before the two met, so a value is final only when all replicas have exchanged their writes. Where that
     matters, read at majority.
 
     - `set(value)`: writes the value if this replica sees none

@@ -33,7 +33,7 @@ class TwoPhaseSet(AddRemoveType):
     ```
     A   add("k17") ─────┐                    reads {}
                         ├─ meet ─
-    B   remove("k17") ──┘                    reads {}: B removed what it had not heard of
+    B   remove("k17") ──┘                    reads {}: B removed an element it had never seen
 
     later:  A   add("k17")                   no effect
     ```

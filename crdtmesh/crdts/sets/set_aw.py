@@ -38,8 +38,8 @@ class ORSet(KeyedDotsType):
     - `clear()`: removes all elements that it has seen
 
     Reads as the elements, in the order of their canonical bytes. An element is in if and only if some add of it
-    happened that no removal has seen; so a `remove` or `clear` never removes what it has not heard of, and an add that
-    has seen a removal brings the element back.
+    happened that no removal has seen; so a `remove` or `clear` never removes an add that it has not seen, and an add
+    that has seen a removal brings the element back.
 
     Nothing is kept of a removed element. Removing the key does what `clear` does. If a removal should win, use `RWSet`.
     """

@@ -55,7 +55,7 @@ MERGED_BYTES_MAX: Final = 128 * 1024
 """Largest merged update, most of it deletions by all."""
 
 _PIECE_BYTES: Final = 12
-"""The size of a piece in an encoded state besides its update, about."""
+"""Approximate encoded size of a piece, excluding its update."""
 
 _CLIENT_BITS: Final = 53
 
@@ -123,7 +123,7 @@ class Pieces:
         return sequence
 
     def expect(self, dot: Dot, piece: Piece) -> None:
-        """Take note that the open document has a piece that is to be absorbed next."""
+        """Records that the open document already contains the piece that will be absorbed next."""
         self._ahead = dot, piece
 
     def absorb(self, context: CausalContext, delta: Delta["Pieces"]) -> bool:
@@ -382,7 +382,7 @@ def _merged(store: Pieces, home: Home, sequence: "Sequence", update: bytes, repl
 
 
 def _own(store: Pieces, home: Home, replica: int) -> Iterator[tuple[Dot, bytes]]:
-    """The updates of a text that one replica wrote; few edits have to look at them."""
+    """The updates of a text that one replica wrote; few edits need them."""
     for dot, piece in store.live.items():
         if replica_of(dot) == replica and piece.update and piece.home == home:
             yield dot, piece.update

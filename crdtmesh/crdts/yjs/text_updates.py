@@ -41,11 +41,11 @@ _HAS_RIGHT: Final = 0x40
 
 
 class Block(NamedTuple):
-    """Characters that stand together, or their places.
+    """Consecutive characters, or placeholders for deleted characters.
 
     Attributes:
         start: clock of the first.
-        end: clock behind the last.
+        end: clock after the last.
         needs: the neighbours that it was put between, as client and clock.
         data: its encoding.
     """

@@ -47,7 +47,7 @@ MERGED_BYTES_MAX: Final = 256 * 1024
 """Most that is merged at once."""
 
 _PIECE_BYTES: Final = 12
-"""The size of a piece in an encoded state besides its update, about."""
+"""Approximate encoded size of a piece, excluding its update."""
 
 
 class Updates:
@@ -133,7 +133,7 @@ class Updates:
         return True
 
     def expect(self, data: bytes, update: Update) -> None:
-        """Notes a piece that takes nothing away, and the news that it brings: it is not compared when it is joined."""
+        """Records a piece that supersedes nothing, and its new items, so that joining it needs no comparison."""
         self._news = data, update
 
     def _takes_news(self, added: Mapping[Dot, Piece], removed: Sequence[Dot]) -> bool:
@@ -227,7 +227,7 @@ class YDocument:
     both have the paragraph "milk"
     editor at A   types "oat " in front   ──┐
                                             ├─ meet ─  both editors show "oat milk, eggs"
-    editor at B   types ", eggs" behind   ──┘
+    editor at B   types ", eggs" after it ──┘
     ```
 
     - `merge(update)`: takes in an update of Yjs, version 1; one that brings nothing has no effect

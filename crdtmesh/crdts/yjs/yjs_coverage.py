@@ -52,7 +52,7 @@ class Coverage:
         return False
 
     def goes_on(self, update: Update) -> bool:
-        """Whether an update has items, all of them behind those that are there of their clients, and no new root."""
+        """Whether an update has items, all of them after their clients' existing items, and adds no root."""
         for client, blocks in update.runs.items():
             known = self._written.get(client)
             if known and blocks[0].start < known[-1][1]:

@@ -30,7 +30,7 @@ EMPTY: Final = b"\x00\x00"
 """The update that brings nothing."""
 
 _BLOCK_BYTES: Final = 10
-"""The size of a block besides its content, about."""
+"""Approximate size of a block, excluding its content."""
 
 _START: Final = attrgetter("start")
 
@@ -87,7 +87,7 @@ def split(update: bytes, size_bytes: int = 1024 * 1024) -> list[bytes]:
 
 
 def _pieces(client: int, block: Block, size_bytes: int) -> Iterator[Block]:
-    """A block, or one after the other what is to stand for it: a long text or list is cut."""
+    """Yields a block, or its consecutive parts if it is a large text or list."""
     if len(block.content) <= size_bytes or block.kind not in {STRING, ANY}:
         yield block
         return
@@ -116,10 +116,9 @@ def condensed(update: Update, deleted: Mapping[int, Sequence[Span]]) -> Update:
 
 
 def contradiction(document: Update, update: Update) -> int | None:
-    """A client that wrote other items in an update than a document has of it, where that can be told.
+    """Returns a client whose items in an update detectably differ from those in a document, or None.
 
-    Libraries spell values differently, so only texts and neighbours are compared. What is deleted may have been
-    anything.
+    Libraries encode values differently, so only texts and neighbours are compared. Deleted content matches anything.
     """
     for client, blocks in update.runs.items():
         known = document.runs.get(client, [])
@@ -336,7 +335,7 @@ class _Document:
         self._runs.setdefault(client, []).append(part)
 
     def _is_gone(self, part: Block) -> bool:
-        """Whether what a part is in, or beside, is gone."""
+        """Whether a part's parent or neighbour is gone."""
         if part.item is not None:
             return part.item not in self._types
         for place in (part.left, part.right):

@@ -22,7 +22,7 @@ _PART: Final = b"\x80\x00"
 _PARTS_MAX: Final = 1 << 16
 
 _ROOM: Final = PIECE_BYTES_MAX - 16
-"""For the content of a part, beside what says which one it is."""
+"""Maximum content size of a part, excluding its header."""
 
 
 class Piece(NamedTuple):

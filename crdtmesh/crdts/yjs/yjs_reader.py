@@ -74,7 +74,7 @@ class ContentReader:
         return number
 
     def binary(self) -> bytes:
-        """Bytes behind their number."""
+        """Reads length-prefixed bytes."""
         size = self.number(len(self.data))
         return self._skip(size)
 

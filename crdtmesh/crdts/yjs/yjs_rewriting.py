@@ -27,7 +27,7 @@ _BLOCKS_MAX: Final = 4 * 1024
 """Of what is rewritten at once: 0.2 s at worst, for a text of single letters. A single update may have more bytes."""
 
 _PIECE_WASTE: Final = 128
-"""What an update costs beside its contents: its dot, its clients, neighbours that are named again, and its handling."""
+"""Overhead of an update in bytes: its dot, its clients, neighbours that are named again, and its handling."""
 
 _LARGE_BYTES: Final = 256
 """A content of this size is weighed by itself, smaller ones with their neighbours."""
@@ -36,13 +36,13 @@ _TRIES_MAX: Final = 8
 
 
 class Outline(NamedTuple):
-    """What an update has, as far as it matters here.
+    """Summary of an update, used to choose which updates to rewrite.
 
     Attributes:
         size_bytes: its size.
-        blocks: how many there are.
-        written: client to the clocks that it speaks of.
-        contents: client, first clock, the one behind the last, and bytes of what can be deleted.
+        blocks: number of blocks.
+        written: client to the clock ranges that the update covers.
+        contents: (client, start clock, end clock, bytes) of each range of deletable content.
     """
 
     size_bytes: int
@@ -136,7 +136,7 @@ def _loose(ranked: Iterable[int], outlines: Sequence[Outline]) -> list[int]:
 
 
 def _bytes_within(contents: Iterable[tuple[int, int, int, int]], spans: Mapping[int, Sequence[Span]]) -> int:
-    """About how much of contents lies within some clocks."""
+    """Estimates how many bytes of the contents fall within the given clock ranges."""
     size_bytes = 0
     for client, start, end, size in contents:
         if client in spans:

@@ -19,7 +19,7 @@ from crdtmesh.crdts.yjs.yjs_reader import ANY, DELETED, STRING, ContentReader
 
 GC: Final = 0
 SKIP: Final = 10
-"""Kinds of blocks beside those of what items hold: places whose items are gone, and a gap."""
+"""Kinds of blocks without content: garbage-collected items, and a gap."""
 
 IS_KEYED: Final = 0x20
 _HAS_LEFT: Final = 0x80
@@ -47,14 +47,14 @@ Span = tuple[int, int]
 
 
 class Block(NamedTuple):
-    """Items that one client wrote in a row, or their places.
+    """Consecutive items of one client, or placeholders for deleted items.
 
     Attributes:
         start: clock of the first.
-        end: clock behind the last.
+        end: clock after the last.
         kind: of the content, with `IS_KEYED`.
-        left: the item that it was put behind.
-        right: the item that it was put before.
+        left: the item that it was inserted after.
+        right: the item that it was inserted before.
         parent: what it is in, as encoded; empty for one with a neighbour, which is in the same.
         item: the item whose type it is in, where that is said.
         content: as encoded, without a count of its own where it may be cut.

@@ -21,7 +21,7 @@ _Waiting = tuple[int, int, int, list[Block], int]
 
 
 class Waiting:
-    """Stands before a document of the library, which gets what `take` returns and nothing else."""
+    """A buffer in front of a library document, which receives only what `take` returns."""
 
     __slots__ = ("_blocks", "_clocks", "_count", "_deleted", "_emptied", "_gone", "_types")
 
@@ -109,7 +109,7 @@ class Waiting:
         return None
 
     def _known(self, deleted: Mapping[int, Iterable[Span]], grown: Iterable[int]) -> dict[int, list[Span]]:
-        """Of what is deleted that whose items are in, without what was told before; the rest waits."""
+        """Returns the deletions whose items have arrived and that were not returned before. The others stay pending."""
         known: dict[int, list[Span]] = {}
         for client in {**deleted, **dict.fromkeys(grown)}:
             spans = self._deleted.pop(client, [])
