@@ -12,7 +12,7 @@ prepares once, and then writes repeatedly under the same ballot until it is pree
 Invariants:
 
 - A promise is on disk before another node learns of it.
-- A voter never confirms a write under a lower ballot than it has promised.
+- A voter never confirms a write whose ballot is lower than the ballot that it has promised.
 - Among concurrent values, the greatest stamp (ballot, write number) wins, regardless of the clocks.
 
 Unlike in Paxos, a refused write still replicates, so a later proposer may adopt it (`runtime.turns.in_doubt_writes`).

@@ -7,12 +7,13 @@ A promise is on disk before the response is sent. A voter that lost it in a cras
 
 A promise outlives its entry, so ballots keep growing after a removal, and a reacquired lock gets a greater token.
 
-A sole voter keeps its promises only in memory, because all activations end with its process. These ballots are below
-the bound of its hybrid clock, which is on disk, and the next run promises only ballots above that bound. When another
-node catches up, it receives all promises, and they are written to disk at that point.
+A sole voter keeps its promises only in memory, because all activations end with its process. The promised ballots are
+below the upper bound of the voter's hybrid clock. That bound is on disk, and the next run promises only ballots above
+it. When another node catches up, the voter sends it all promises and also writes them to disk.
 
-The number of promises is bounded. The oldest promises are merged into the *floor*, a single promise that applies to all
-keys without their own. The floor may refuse a very old activation, which then continues with a higher ballot.
+The number of promises is bounded. The oldest promises are merged into the *floor*, a single promise that applies to
+every key that has no promise of its own. The floor may refuse a very old activation, which then continues with a higher
+ballot.
 """
 
 from collections.abc import Callable, Iterable
@@ -25,22 +26,26 @@ from crdtmesh.replication.agreement.ballots import BALLOT_BYTES, NO_BALLOT, Ball
 from crdtmesh.replication.outputs import EntryKey
 
 PROMISE_KIND: Final = b"b"
-"""First byte of a promise's row key. The hash of the entry's key follows, or nothing for the floor."""
+"""First byte of a promise's row key. The hash of the entry's key follows it, except in the floor's row."""
 
-# Equal to the number of actors that a node may have in memory. At about 200 bytes each, this is 50 MB.
+# Limit on the promises, equal to the number of actors that a node may have in memory. At about 200 bytes each, they
+# take 50 MB.
 PROMISES_MAX: Final = 262_144
 
-# One part in this many of the promises is evicted at a time, so that the floor's row is rarely written.
+# Each eviction removes 1/_PARTS of the promises, so that the floor's row is rarely written.
 _PARTS: Final = 16
 
 HASH_BYTES: Final = 16
 """Size of the hash that identifies an entry."""
 
 _STEPS: Final = 64
-"""Number of different increments between ballots. Counters are milliseconds, so an increment is small next to skew."""
+"""Largest increment from one ballot counter to the next.
+
+Counters are milliseconds, so this increment is small compared with clock skew.
+"""
 
 _ANY: Final = bytes(HASH_BYTES)
-"""Reserved hash under which a lower bound for the new ballots of all entries is stored."""
+"""Reserved key hash. Its promise is a lower bound for the new ballots of all entries."""
 
 
 class Promises:
@@ -63,7 +68,7 @@ class Promises:
         self._last = 0
 
     def load(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
-        """Loads the stored rows, each a row key without `PROMISE_KIND` and an encoded ballot.
+        """Loads the stored rows, given as pairs of row key (without `PROMISE_KIND`) and encoded ballot.
 
         Raises:
             CodecError: a row does not hold a ballot.
@@ -77,7 +82,10 @@ class Promises:
                 self._floor = ballot_of(data)
 
     def begin_above(self, bound_ms: int) -> None:
-        """Refuses new ballots up to the previous run's clock bound, as that run's promises may not have been stored."""
+        """Makes this voter promise only ballots above the previous run's clock bound.
+
+        The previous run may have promised ballots up to that bound without storing them.
+        """
         self._set(_ANY, max(self._least, Ballot(bound_ms, NO_BALLOT.replica_id)), is_stored=False)
 
     def of(self, key: EntryKey) -> Ballot:
@@ -96,7 +104,9 @@ class Promises:
         return Ballot(self._last, replica_id)
 
     def promise(self, key: EntryKey, ballot: Ballot, *, is_stored: bool = True) -> Ballot:
-        """Promises a ballot if it is higher than the current promise. Returns it, or the ballot that prevents this.
+        """Promises a ballot if it is higher than the current promise.
+
+        Returns `ballot` if it was promised, and otherwise the existing promise that blocks it.
 
         Args:
             is_stored: whether the promise is also written to disk.
@@ -116,7 +126,9 @@ class Promises:
         return self._by_key.get(_ANY, NO_BALLOT)
 
     def all(self) -> list[tuple[bytes, Ballot]]:
-        """Returns all promises by key hash for a node that is catching up, and stores any that were only in memory.
+        """Returns all promises by key hash, to be sent to a node that is catching up.
+
+        Also writes to disk any promises that were only in memory.
 
         The first item is the floor, with an empty hash.
         """

@@ -3,7 +3,7 @@
 `runtime` writes these values. Each is a list of a type URL, bytes and tags. The tags include the write's *stamp*: its
 ballot and its write number. Among concurrent values the greatest stamp wins, regardless of the clocks.
 
-The expiry time is a tag too. In a companion entry it would outlive the value that it belongs to:
+The expiry time is a tag too. If it were stored in a companion entry, it could outlive the value that it belongs to:
 
     A sets a value that expires at 10:00, and is preempted. B's value never expires. Both events reach all nodes,
     and at 10:00 they would hide B's value.
@@ -77,7 +77,7 @@ def current(store: RegisterStore) -> Any:
 
 
 def current_state(store: RegisterStore) -> Any:
-    """Like `current`, but returns None instead of decoding a large value that cannot have a stamp."""
+    """Like `current`, but skips decoding a large value that is not in the stamped format, and returns None for it."""
     if len(store) == 1:
         [(_, _, canonical)] = store.values()
         if len(canonical) > _LARGE_BYTES_MIN and [*map(type, values.first_items_of(canonical, 2))] != [str, bytes]:
@@ -93,7 +93,8 @@ def by_rank(store: RegisterStore) -> list[Cell]:
 def unheard(store: RegisterStore) -> Cell | None:
     """Returns the latest write without a ballot that is concurrent with a linearizable value, or None.
 
-    The writing node did not know yet that the register is linearizable, so the write needs a reproposal.
+    The writing node did not know yet that the register is linearizable, so the write must be proposed again under a
+    ballot.
     """
     if len(store) < 2:
         return None

@@ -1,8 +1,8 @@
 """Anti-entropy: periodic pairwise comparison of replicas, which repairs whatever pushes have missed.
 
-Two replicas compare their applied sets instead of their data, and send only the parts of entries that the missing
-events touched, as deltas (Almeida, Shoker, Baquero 2018). The dot index finds these entries, so the cost depends on the
-size of the difference and not of the shard.
+Two replicas compare their applied sets instead of their data, and then send deltas with only the parts of entries that
+the missing events touched (Almeida, Shoker, Baquero 2018). The dot index finds these entries, so the cost depends on
+the size of the difference and not of the shard.
 
     A                                          B
     DIGEST   hashes of A's applied sets  ──►

@@ -1,7 +1,8 @@
 """Catch-up: decides when a replica has the events that its peers had, so that it may count toward quorums.
 
-The catch-up target of each shard is the first vector that a peer reports in this run. Waiting for equality would not
-work, because under load a peer is always a few events ahead. A system has caught up when all its shards have.
+The catch-up target of each shard is the first vector (applied set) that any peer reports after this node starts.
+Waiting for equality would not work, because under load a peer is always a few events ahead. A system has caught up when
+all its shards have.
 """
 
 from collections.abc import Iterable

@@ -1,9 +1,9 @@
 """Grace period of anti-entropy: a difference is repaired only if it lasts longer than a push takes to arrive.
 
 Pushes deliver an update to all peers at about the same time. A round that runs at that moment finds a difference that
-is about to disappear. A replica therefore sends a peer only events that it has itself had for one grace period, and
-requests the peer's events only if they are still missing one grace period later. By then a push has either arrived or
-been lost.
+is about to disappear. A replica therefore sends an event to a peer only after holding it for one grace period.
+Likewise, it requests a peer's events only if they are still missing one grace period later. By then a push has either
+arrived or been lost.
 
 The grace period estimates the longest usual time from a DIGEST to its response, including commits on both sides. It is
 computed from the mean and deviation, like TCP's retransmission timeout (RFC 6298). It is capped at the shortest time
@@ -22,7 +22,8 @@ from crdtmesh.replication.state.shard import Shard
 # The grace period is at least a twentieth of the round interval. A shorter period would not repair anything sooner.
 _FLOOR_SHARE: Final = 20
 
-# Samples of the applied set per grace period. An event is then seen as old at most half a grace period too late.
+# Samples of the applied set per grace period. With two samples, sampling delays a repair by at most half a grace
+# period.
 _SAMPLES: Final = 2
 
 
@@ -83,7 +84,7 @@ class _Sample(NamedTuple):
 
 
 class AppliedHistory:
-    """Remembers each shard's applied set of one grace period ago. Keeps at most four samples per shard.
+    """Remembers what each shard's applied set was one grace period ago. Keeps at most four samples per shard.
 
     Attributes:
         next_ns: when the next sample is due.

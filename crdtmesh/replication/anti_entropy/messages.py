@@ -1,6 +1,7 @@
 """Codec of the anti-entropy messages with which two replicas find the events that one of them lacks.
 
-A DIGEST shows which systems and shards differ, and a VECTORS has their applied sets. `repair` describes the rounds.
+A DIGEST shows which systems and shards differ, and a VECTORS has their applied sets (*vectors*). `repair` describes the
+rounds.
 """
 
 from collections.abc import Mapping, Sequence
@@ -21,7 +22,7 @@ WHOLE_BYTES: Final = 8
 # collision (probability 2**-32), the difference is found when the next event changes either side.
 SHORT_BYTES: Final = 4
 
-# Size of the mark in a DIGEST: a hash of the receiver's vectors that the sender has cached.
+# Size of the *mark* in a DIGEST. The sender caches the receiver's vectors, and the mark is a hash of that cache.
 MARK_BYTES: Final = 4
 
 
@@ -31,7 +32,7 @@ class Digest(NamedTuple):
     Attributes:
         whole: a hash over all shards.
         shorts: a short hash of each shard; empty for a shard without events.
-        mark: a hash of the receiver's vectors that the sender has cached (see `vectors`).
+        mark: a hash of the sender's cached copy of the receiver's vectors (see `vectors`).
     """
 
     whole: bytes
@@ -53,9 +54,9 @@ class Changes(NamedTuple):
     Attributes:
         unknown: the dots of replica ids that do not occur in the base.
         column: a flat list with one record for each replica of the base that has new dots, ordered by replica id. A
-            record starts with the number of replicas skipped. If the new dots directly follow the base, their negated
-            count comes next. Otherwise the number of intervals comes next, and then `first - 1` and `last - first` for
-            each interval.
+            record starts with the number of replicas skipped. If the new dots form one range that directly follows the
+            base, the next item is their count as a negative number. Otherwise the number of intervals comes next, and
+            then `first - 1` and `last - first` for each interval.
     """
 
     unknown: CausalContext

@@ -18,7 +18,9 @@ NO_SESSION: Final = 0
 def entry_messages(
     shard: Shard, theirs: CausalContext, numbers: Sequence[int], *, options: ReplicationOptions, clock: int
 ) -> tuple[list[bytes], CausalContext]:
-    """Builds the REPAIR messages that update a peer's copies of entries, and of entries that share events with them.
+    """Builds the REPAIR messages that update a peer's copies of the given entries.
+
+    Entries that share a multi-key event with them are included.
 
     Returns:
         The messages, and the events of these entries that the peer lacks. There are no messages if the peer lacks none,

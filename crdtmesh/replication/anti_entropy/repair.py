@@ -14,8 +14,8 @@ A new link starts a round immediately; to avoid two rounds, only the end with th
 
 After a new link or missed pushes, each side sends all events that the other lacks (a *full* repair). In other rounds,
 most differences are pushes in flight, so A sends only the events that are older than the grace period (`grace`), and
-records the events that only B has. If these are still missing one grace period later, A requests them with a REPAIR
-that has its applied set and no entries.
+records the events that only B has. If A still lacks B's events one grace period later, it requests them with a REPAIR
+that has only A's applied set and no entries.
 
 With a push tree (`push.tree`), rounds back off exponentially until a link fails or an event is found missing.
 """
@@ -54,7 +54,8 @@ from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.systems import Systems
 from crdtmesh.replication.task_kinds import MaintenanceTask
 
-# Rounds for which a peer that may have missed pushes gets full repairs. Two, because one may be delayed by the disk.
+# Number of rounds with full repairs for a peer that may have missed pushes. There are two, because the disk may delay
+# the first round.
 _ROUNDS_IN_FULL: Final = 2
 
 # With a push tree, the gap between rounds doubles while nothing is missing, up to this many intervals.
@@ -62,7 +63,7 @@ _SKIPPED_ROUNDS_MAX: Final = 32
 
 
 class _MissingEvents(NamedTuple):
-    """Events of a shard that a peer has and this replica lacks, and when to request those that are still missing."""
+    """Events of a shard that a peer has and this replica lacks. They are requested at `due_ns` if still missing."""
 
     shard: Shard
     peer: str
@@ -220,7 +221,8 @@ class Repairer:
         """
         nothing = self._digest_of([_EMPTY_DIGEST] * self._options.shards)
         found: dict[str, list[int]] = {}
-        # A full DIGEST may omit empty systems that the peer knows, so their absence is not a difference.
+        # A DIGEST with SYSTEMS_MAX systems may have had no space for empty systems, so their absence is not a
+        # difference.
         expected = systems.names if len(digests) < SYSTEMS_MAX else systems.names_for_digest(0)
         for name in sorted({*digests, *expected}):
             ours = self._digest(systems, name) if name in systems else nothing
@@ -345,7 +347,10 @@ class Repairer:
     def _session_for(
         self, shard: Shard, theirs: CausalContext, *, in_full: bool, is_back: bool, now_ns: int
     ) -> RepairSession:
-        """Creates a session for all events that a peer lacks if `in_full`, else for those past the grace period."""
+        """Creates a session for the events that a peer lacks.
+
+        Unless `in_full`, skips entries with only recent events.
+        """
         if in_full:
             return self._session(shard, theirs, wants_back=not is_back and not theirs.issubset(shard.applied))
         missing = self.history.older_than_grace(shard, now_ns).difference(theirs).intervals()

@@ -1,17 +1,19 @@
 """Repair session: sends the entries of one shard that one peer lacks, in chunks that are each valid on their own.
 
-Only the difference of an entry is sent: the live dots that the receiver has not applied, and a context that has only
-dots of this entry. A dot of another entry in that context would be marked as applied without its entry, and the
-receiver would never request it. All entries of a chunk also share `base`: the dots that the receiver has applied, that
-the sender knows, and that are not live in any of these entries. It removes the elements that the sender has superseded:
+For each entry, the session sends the live dots that the receiver has not applied, and a causal context. The context
+must contain only dots of this entry. Otherwise the receiver would mark another entry's dot as applied without having
+its data, and would never request it.
+
+All entries of a chunk also share a second context, `base`, which removes the elements that the sender has superseded. A
+dot is in `base` if the receiver has applied it, the sender knows it, and it is not live in any entry of the chunk:
 
     receiver: {a: dot 1}          sender: {} (dot 1 was removed by dot 2)
     context = {2}, base = {1}     the receiver drops a
     context = {2}, base = {}      the receiver keeps a forever
 
-A live dot that the receiver has already applied is in neither set, so it stays live or removed, as the receiver has it.
-The cost is therefore proportional to the difference, even within one entry. A session is best effort: if a chunk is
-lost, the chunks that arrived are still applied, and the next round sends the rest.
+A live dot that the receiver has already applied is in neither context, so the receiver's state of that dot does not
+change. The cost is therefore proportional to the difference, even within one entry. A session is best effort: if a
+chunk is lost, the chunks that arrived are still applied, and the next round sends the rest.
 """
 
 from collections import deque
@@ -30,8 +32,8 @@ from crdtmesh.replication.state.rows import name_in
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.unknown_types import type_of
 
-# A size estimate above this is verified by encoding the entry. For a large entry that is too slow, so its estimate (an
-# upper bound) is used unless it exceeds the message limit.
+# If an entry's estimated size exceeds this, the entry is encoded to measure it. That is too slow for a large entry, so
+# its estimate (an upper bound) is used unless the estimate exceeds the message limit.
 _MEASURED_ABOVE_BYTES: Final = 4096
 
 _RUN_BYTES: Final = 8
@@ -40,7 +42,7 @@ Runs = list[tuple[Dot, Dot]]
 
 
 class RepairSession:
-    """The entries of one shard for which one peer lacks events, and the progress of sending them.
+    """Sends one peer the entries of one shard for which it lacks events, chunk by chunk.
 
     Args:
         shard: the local shard.
@@ -142,7 +144,10 @@ class RepairSession:
         return repair, body
 
     def written(self, repair: messages.Repair, body: bytes | None) -> bytes:
-        """Returns the body to send, and encodes it now if the thread failed. An oversized body loses its entries."""
+        """Returns the body to send for a drafted chunk. Encodes it now if `body` is None because the thread failed.
+
+        If the body is too large, the chunk is sent without its entries and `is_overfull` is set.
+        """
         if body is None:
             body = encode_lacking(repair, self.theirs)
         if len(body) <= REPAIR_BYTES_MAX:
@@ -158,8 +163,8 @@ class RepairSession:
     def _refresh(self) -> None:
         """Adds the dots that this replica has learned since the last chunk, so that contexts match the current entries.
 
-        The base is updated too, because this replica may have learned more of the peer's applied events and superseded
-        them (scenario `removal_learnt_between_chunks`). The peer's old applied set remains a valid base, because
+        The base is updated too, because this replica may meanwhile have received and superseded events that the peer
+        has applied (scenario `removal_learnt_between_chunks`). The peer's old applied set remains a valid base, because
         applied sets only grow.
         """
         self._base = self.shard.known.intersection(self.theirs)
@@ -192,7 +197,7 @@ class RepairSession:
         return list(numbers), list(spans)
 
     def _closure(self, number: int, spans: dict[tuple[Dot, Dot], None]) -> tuple[list[int], int]:
-        """Returns an entry and all entries linked to it by multi-key events, and their size.
+        """Returns an entry together with all entries that multi-key events link to it, and their total size.
 
         Stops at the size limit.
         """
@@ -229,9 +234,10 @@ class RepairSession:
         return self._size(entry, is_exact=is_exact) + len(entry.key.key) + around
 
     def _size(self, entry: Entry, *, is_exact: bool) -> int:
-        """Estimates the bytes sent for an entry's store, scaling a big store by the share of dots that the peer lacks.
+        """Estimates how many bytes are sent for an entry's store.
 
-        Counting the dots of a large entry is slow, so its full size is used unless `is_exact` is set.
+        Above `_MEASURED_ABOVE_BYTES`, the size is scaled by the share of dots that the peer lacks. From
+        `OFFLOAD_BYTES_MIN` on, counting dots is slow, so the full size is used unless `is_exact` is set.
         """
         is_long = entry.size_bytes >= OFFLOAD_BYTES_MIN and not is_exact
         if entry.size_bytes <= _MEASURED_ABOVE_BYTES or is_long or not self.theirs:
@@ -266,7 +272,7 @@ class RepairSession:
 
     def _entry(self, number: int) -> Entry:
         entry = self.shard.entries.peek(number)
-        # It was found in this same step, or it owns dots above the trim point and so cannot have been dropped.
+        # The entry exists: either this repair step just found it, or it has dots above the trim point.
         assert entry is not None
         return entry
 
@@ -281,7 +287,7 @@ class RepairSession:
         return EntryState(entry.name, entry.data_type, store, *self._own_dots(number))
 
     def _own_dots(self, number: int) -> tuple[CausalContext, CausalContext]:
-        """Returns the entry's dots that the peer lacks, and the subset that this replica has not applied either."""
+        """Returns two sets: the entry's dots that the peer lacks, and which of these dots are unapplied here too."""
         shard = self.shard
         context = CausalContext(shard.table)
         unapplied = CausalContext(shard.table)

@@ -41,7 +41,7 @@ class Stream:
     def may_send(self, bytes_max: int) -> bool:
         """Returns True if there is a chunk to send and the window allows it.
 
-        The window is open if no ACK is pending.
+        A full window blocks sending only while an ACK is pending, because otherwise nothing would reopen it.
         """
         if not self.sessions or self.draft is not None:
             return False

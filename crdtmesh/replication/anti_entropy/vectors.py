@@ -1,11 +1,11 @@
-"""Delta encoding of vectors: an applied set is sent in full, or as its changes since the last one sent.
+"""Delta encoding of vectors (applied sets): each is sent in full, or as its changes since the previous message.
 
 After a DIGEST that differs, a replica sends the applied set of each differing shard, at 20 bytes for every replica id
-that ever wrote to it. If both peers cache the last vectors, two bytes per replica id that has written since are enough.
-The DIGEST carries a *mark*, a hash of the responder's vectors that the requester has cached. If the mark matches the
-responder's cache, it sends changes. Otherwise it sends full vectors, and both caches start again. Either side may
-therefore evict its cache at any time, which bounds memory. Changes name the mark on which they are based, so late and
-duplicate messages are ignored.
+that ever wrote to it. If both peers cache the last vectors, the changes take only two bytes for each replica id with
+new writes. The requester's DIGEST carries a *mark*, a hash of its cached copy of the responder's vectors. If the mark
+matches the responder's own cache, the responder sends changes. Otherwise it sends full vectors, and both caches start
+again. Either side may therefore evict its cache at any time, which bounds memory. Changes name the mark on which they
+are based, so late and duplicate messages are ignored.
 
 Replica ids in the cached vector are referred to by their index in byte order, which both sides can compute.
 """
@@ -27,7 +27,10 @@ REMEMBERED_BOUNDS_MAX: Final = 250_000
 
 
 def changes_between(base: CausalContext, context: CausalContext) -> Changes:
-    """Encodes the dots that `context` adds to its subset `base`. Complexity: O(intervals + replicas log replicas)."""
+    """Encodes the dots of `context` that are not in `base`, which must be a subset of `context`.
+
+    Complexity: O(intervals + replicas log replicas).
+    """
     added = context.difference(base)
     ordered = _ordered(base)
     column: list[int] = []

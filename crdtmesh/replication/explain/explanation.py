@@ -20,7 +20,7 @@ INTERVALS_MAX: Final = 100
 # Limit on the replica ids reported. Those that wrote the entry have priority.
 WRITERS_MAX: Final = 1_000
 
-# Dot ranges of the index that are searched for an entry's last events, which takes about 10 ms.
+# Limit on the dot ranges of the index that are searched for an entry's last events. A full search takes about 10 ms.
 RUNS_MAX: Final = 100_000
 
 FINGERPRINT_BYTES: Final = 16

@@ -38,7 +38,11 @@ class PeerExplainer:
         self.is_silent = False
 
     def ask(self, ticket: Hashable, peer: str, key: EntryKey, *, timeout_ns: int, now_ns: int) -> None:
-        """Sends a request. One `PeerExplained` follows, with None after a timeout or if the request cannot be sent."""
+        """Sends a request.
+
+        Exactly one `PeerExplained` is emitted later. Its explanation is None if the request cannot be sent, times out,
+        or loses its link.
+        """
         kernel = self._kernel
         if peer not in kernel.outbox or len(self._asked) >= ASKED_MAX:
             kernel.emit(PeerExplained(ticket, None))

@@ -16,7 +16,7 @@ Invariants:
 - A voter responds only after the state that it reports is on its disk.
 - All responses in one majority were given under the same voter list (`voter_registrations`).
 - A node with a new or lost disk counts toward quorum only after it has caught up (`recovery`).
-- The voter list shrinks only after the state of a majority has been handed off (`voter_handoff`).
+- A voter is removed only after the remaining voters have fetched the state of a majority (`voter_handoff`).
 - A read returns only after enough voters have the state that it returns.
 
 Read `messages` first, then `coordinator` and `voter`. `quorum` wires the parts together.

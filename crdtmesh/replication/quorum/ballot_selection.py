@@ -30,7 +30,10 @@ class BallotSelection:
         self._rng = rng
 
     def first(self, key: EntryKey, ballot: Ballot, above: Ballot) -> Ballot:
-        """Returns `ballot` if no known ballot has preempted it, otherwise a new ballot, and promises it locally."""
+        """Chooses the first ballot of a prepare, promises it locally, and returns it.
+
+        `ballot` is reused unless it is `NO_BALLOT` or a known ballot has preempted it.
+        """
         highest = max(above, self._promises.of(key))
         if ballot == NO_BALLOT or not (ballot == highest or ballot.preempts(highest)):
             ballot = self._next(key, above)
@@ -42,7 +45,10 @@ class BallotSelection:
         return self._promises.of(key) > NO_BALLOT
 
     def above(self, key: EntryKey, ballot: Ballot, *, is_asked: bool = True) -> Ballot:
-        """Returns a new ballot above `ballot`. With `is_asked` it is about to be proposed, and is promised locally."""
+        """Returns a new ballot above `ballot`.
+
+        Set `is_asked` if the new ballot is about to be proposed. This node then also promises it.
+        """
         higher = self._next(key, ballot)
         if is_asked:
             self._promise(key, higher)
@@ -53,7 +59,7 @@ class BallotSelection:
         return self._rng.randrange(1, _PAUSE_NS << min(read.refusals, _PAUSE_DOUBLINGS))
 
     def apply_own_promises(self, batch: Batch) -> None:
-        """Records this node's own refusal of each claim in the batch for which it has promised a higher ballot."""
+        """Marks a batch's claims as refused by this node if it has promised a higher ballot for their entries."""
         for claim in batch.claims:
             if self._promises.of(EntryKey(batch.shard.system, *claim.name)) > claim.ballot:
                 batch.refused.setdefault(claim, {})[self._kernel.node] = None

@@ -1,12 +1,14 @@
-"""Bootstrap: a new node forms a single-node mesh, and dissolves it if it must yield to another (`bootstrap_status`).
+"""Bootstrap: a new node forms a single-node mesh, and may later dissolve it to join another mesh.
 
-The time that the node has run alone is replicated next to the voter list, so joining nodes know it too. *Yielding* is
-one step in memory and one commit:
+`bootstrap_status` explains which of two meshes must dissolve. The *bootstrap record* holds the time that the node has
+run alone, and is replicated with the voter list so that joining nodes know it too.
+
+Dissolving the mesh is called *yielding*. It makes these changes atomically, in memory and in one commit:
 
 1. Values that the node wrote under a ballot are rewritten without a ballot. They survive where the other mesh has no
    value, and lose against any value with a ballot. An actor's next turn receives the losing state (`resolve`).
-2. All names are removed from the node's voter lists. It continues like a new node, and counts toward quorum once it has
-   caught up.
+2. All names are removed from the node's voter lists. The node continues as a new node, and counts toward quorum once it
+   has caught up.
 3. In-flight writes under a ballot end with the outcome `unknown`. Otherwise the voters of the other mesh could confirm
    a write that began before the two meshes met.
 
@@ -103,13 +105,13 @@ class Bootstrap:
         self.loaded()
 
     def loaded(self) -> None:
-        """Arms the timer for the next age step if this node is the only voter."""
+        """Schedules the next `grow_older` call if this node is the sole voter."""
         record = self._read_record()
         if record.first_voter and record.step < LONG_STEP and self.is_sole_voter:
             self._kernel.timers.arm((Timer.AGE, None), self._kernel.now_ns + (_SECOND_NS << record.step))
 
     def grow_older(self) -> None:
-        """Records that the time this node has run alone has doubled, unless its disk has failed."""
+        """Records that this node's time as the sole voter has doubled. Does nothing if the disk has failed."""
         record = self._read_record()
         if self._kernel.read_only_reason is None and self.is_sole_voter and record.step < LONG_STEP:
             self._write_record(record.step + 1, record.disk_tag)
@@ -137,10 +139,11 @@ class Bootstrap:
     def dissolve_mesh(self, *, wall_ms: int) -> int:
         """Dissolves this node's single-node mesh, so that it can join another mesh as a new node.
 
-        Must be called before a link to the other mesh is up. Calls that wait under a ballot end with `LevelTimeout`.
+        Must be called before a link to the other mesh is up. Pending writes under a ballot end with `LevelTimeout`.
 
         Returns:
-            The number of values that were rewritten without their ballot. They survive where the other mesh has none.
+            The number of values that were rewritten without their ballot. Each survives only if the other mesh has no
+            value for its key.
 
         Raises:
             ReplicationError: the disk refuses writes.
@@ -165,7 +168,7 @@ class Bootstrap:
             self._write(Update(FOUNDED_KEY, [Operation("clear")]))
 
     def _registers_with_ballots(self) -> Iterator[tuple[EntryKey, Entry]]:
-        """Yields the registers that may hold a value with a ballot, or that a running turn has open and may write."""
+        """Yields the registers that may hold a value with a ballot, and the registers that a running turn has open."""
         for name in self._kernel.systems.names:
             for shard in self._kernel.systems.get(name) or ():
                 entries = shard.entries
@@ -195,7 +198,7 @@ class Bootstrap:
         return False
 
     def _write(self, update: Update, entry: Entry | None = None) -> None:
-        """Applies an update even if a turn has the entry open, as happens with a peer's update."""
+        """Applies an update in the same way as a peer's update: even if a turn has the entry open."""
         snapshot = None if entry is None else entry.open_snapshot
         if entry is not None:
             entry.open_snapshot = None

@@ -1,7 +1,7 @@
 """Bootstrap status: says which mesh a node belongs to. Nodes exchange it in a link's hello, before any state.
 
-Until its first link is up, a node cannot know whether a mesh exists. It may bootstrap its own mesh and be the majority
-there, which would endanger the values of an existing mesh:
+Until its first link is up, a node cannot know whether a mesh exists. It may bootstrap a mesh of its own, in which it is
+a majority by itself. Its writes could then replace the values of an existing mesh:
 
     n0 to n2 sold a ticket to anna. n3 is added, and finds no peers yet. It sells it to bert, under a later ballot.
     The links come up, and bert's ballot replaces the value that the three nodes had confirmed.
@@ -20,13 +20,16 @@ SEVERAL: Final = 64
 """The `step` of a mesh that has had several voters."""
 
 LONG_STEP: Final = 25
-"""The `step` of a single node without a bootstrap record, such as an older release: 2**25 s is about a year."""
+"""The `step` of a single-node mesh that has no bootstrap record, for example because an older release created it.
+
+2**25 s is about a year.
+"""
 
 _CAPABILITY: Final = "mesh="
 _NEW: Final = "new"
 _INVITED: Final = "invited"
 
-# With the prefix, the step and the separator, the capability is then at most 32 bytes long.
+# Limit on `first_voter`, so that the whole capability, with its prefix, step and separator, fits in 32 bytes.
 _FIRST_VOTER_BYTES_MAX: Final = 24
 
 DISK_TAG_CHARS: Final = 8

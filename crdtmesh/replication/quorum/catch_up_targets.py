@@ -1,4 +1,7 @@
-"""Catch-up targets: the events and promises that a peer had when it was asked, which this node must obtain."""
+"""Catch-up targets: the events and promises that this node must obtain to have caught up with a peer.
+
+The targets are fixed at the time when the peer responds.
+"""
 
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.replication.quorum.messages import VoterStatus

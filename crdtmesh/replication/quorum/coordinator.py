@@ -6,18 +6,20 @@ Reads. A quorum read asks voters for the entry's events that this node has not a
 each voter the events that the voter lacked (write-back) and waits in a batch for confirmation. Every voter that was
 counted therefore has the state that the read returns.
 
-Widening. A request first goes to as many linked voters as the level needs, preferring voters that were not slow
-recently. After a fifth of the timeout, or two seconds at most, it is *widened*: it goes to all voters, and is repeated
-until they respond. A widened write is marked urgent, so a voter that lacks the events reports that and is sent the
-entries. A read is repeated at doubling intervals.
+Widening. At first a request goes only to as many linked voters as the level needs. Voters that were slow recently are
+chosen last. After a fifth of the timeout, or two seconds at most, the request is *widened*: it goes to all voters, and
+is repeated until they respond. A widened write is marked urgent. A voter that lacks the events of an urgent write says
+so, and the coordinator sends it the entries. A read is repeated at doubling intervals.
 
-Ballots. A voter confirms a write under a ballot unless it has promised a higher ballot. `prepare` asks a majority to
-promise a ballot. After the first refusal it retries at once with a higher ballot. After later refusals it backs off for
-a random time, so that two nodes do not preempt each other forever.
+Ballots. A write under a ballot carries a *claim* for each entry: the entry's name and the ballot. A voter accepts the
+claim unless it has promised a higher ballot. `prepare` asks a majority to promise a ballot. After the first refusal it
+retries at once with a higher ballot. After later refusals it backs off for a random time, so that two nodes do not
+preempt each other forever.
 
-Counting. Responses are counted against the current voter list, once for each voter, by the name that its link
-authenticates. This node is included if it counts toward quorum and has the events on disk. If the list changes, all
-requests are sent again, because responses under two different lists do not form a majority.
+Counting. Only responses from nodes on the current voter list are counted, and each voter is counted once. A voter is
+identified by the authenticated name of its link. This node is included if it counts toward quorum and has the events on
+disk. If the list changes, all requests are sent again, because responses under two different lists do not form a
+majority.
 
 The module is long because reads and writes share their rules: a read ends in a batch, exactly as a write does.
 """
@@ -51,8 +53,8 @@ from crdtmesh.replication.task_kinds import FlushStep, Timer
 # A request is widened to all voters after its timeout divided by this number.
 WIDEN_PART: Final = 5
 
-# Upper bound of the delay before widening. A call may have a timeout of an hour, and a voter reports missing events
-# only when the request is repeated. The value is far above an intercontinental round trip.
+# Upper bound of the delay before widening. It is needed because a call may have a timeout of an hour, and a voter
+# reports missing events only after widening. The value is far above an intercontinental round trip.
 WIDEN_NS_MAX: Final = 2_000_000_000
 
 # Delay before a read is repeated after the voter list has changed. The change reaches all voters in about 30 ms. Until
@@ -93,16 +95,16 @@ class Coordinator:
         self._recovery = recovery
         self._ballots = BallotSelection(kernel, voters, promises, rng=rng)
         self._next = rng.getrandbits(_RANDOM_BITS)
-        # Batches that the next flush will send, by shard, by whether they have claims, and by whether these have no
-        # ballot.
+        # Batches that the next flush will send. The key is (shard, whether the batch has claims, whether the claims are
+        # for `NO_BALLOT`).
         self._open: dict[tuple[Shard, bool, bool], Batch] = {}
         self._batches: dict[int, Batch] = {}
         self._reads: dict[int, QuorumRead] = {}
         self.behind_ms: dict[str, int] = {}
         self._choice = VoterSelection(kernel, voters, recovery)
         self._sender = RequestSender(kernel)
-        # For each system that has had a request: its voters, and whether this node counted toward quorum, as of the
-        # last check.
+        # Snapshot that `_follow_voters` uses to detect changes. For each system that has had a request, it holds the
+        # voters and whether this node counted toward quorum.
         self._voter_views: dict[str, tuple[frozenset[str], bool]] = {}
 
     # --- commands
@@ -244,7 +246,10 @@ class Coordinator:
             self._sender.send_entries(peer, shard, lacks.applied, owners_of(shard, missing))
 
     def on_has(self, peer: str, shard: Shard, has: quorum_wire.Has) -> None:
-        """Handles HAS: records a voter's applied set, provided that the entry's events sent before it were applied."""
+        """Handles HAS: records a voter's applied set as its response to a read.
+
+        The message is ignored unless this node has applied the entry's events, which the voter sent just before it.
+        """
         self._choice.answered(peer)
         read = self._reads.get(has.number)
         if read is None or peer not in read.asked or not has.events.issubset(shard.applied):
@@ -269,7 +274,7 @@ class Coordinator:
             self._kernel.answer(CommitFailed(waiter.ticket, reason))
 
     def peer_up(self, peer: str) -> None:
-        """Sends the open requests that still need more voters, now that another peer is linked."""
+        """Handles a new link: sends out the open requests that still need more voters."""
         for batch in self._batches.values():
             self._ask(batch)
         for read in self._reads.values():
@@ -349,7 +354,7 @@ class Coordinator:
             self._at(waiter.deadline_ns, batch.number)
         self._ask(batch)
         if batch.is_own_done or self._kernel.is_settled:
-            # Repeated when a batch restarts, because this node may have promised a higher ballot since.
+            # This also runs for a restarted batch, because this node may have promised a higher ballot meanwhile.
             self.own_committed(batch.number)
         else:
             self._kernel.wait(OwnCopy(batch.number))
@@ -364,7 +369,8 @@ class Coordinator:
     def _complete_ready(self, batch: Batch) -> None:
         """Completes the calls that have reached their level or have been preempted.
 
-        No call completes before the events are on this node's disk, because the calls have seen this node's state.
+        No call completes before the events are on this node's disk, because its result may depend on local state that
+        is not stored yet.
         """
         if not batch.is_own_done:
             return

@@ -7,14 +7,16 @@ time would remove the content of a live entry:
                                             b: removes milk at 10:00
     after the partition, everywhere: an expiry at 11:00, and no milk
 
-Expired entries are therefore held, hidden from readers, until all members have responded to a poll of their shard that
-began after the expiry. The members are the system's voters and the peers that are about to become voters. A poll is a
-range read at all voters, so it fetches every touch that any of them has applied.
+An expired entry is therefore *held*: it is hidden from readers but not removed. It is released once all members have
+responded to a poll of its shard that began after the expiry. The members are the system's voters and the peers that are
+about to become voters. A *poll* is a range read at all voters, so it fetches every lifetime extension that any voter
+has applied.
 
 Each response includes the voter's wall clock. An entry that is still live by any voter's clock stays held, so a single
-fast clock removes nothing. An unreachable voter or a slow clock delays the removal for `expiry_wait_ms_max`, after
-which the median clock decides, or until memory is short. A node also unhides an entry that is still live by the median
-clock, because a local write would otherwise treat the entry as gone. Driven by `ExpiryRemoval`.
+fast clock removes nothing. An unreachable voter or a slow clock delays the removal by at most `expiry_wait_ms_max`, and
+then the median clock decides. If memory is short, entries are removed without waiting. A node also unhides an entry
+that is still live by the median clock, because a local write would otherwise treat the entry as gone. Driven by
+`ExpiryRemoval`.
 """
 
 from typing import Final, NamedTuple
@@ -32,7 +34,10 @@ POLL_AGAIN_MS: Final = 10_000
 """Delay after a poll that did not reach all members. It lets anti-entropy deliver most of the missing events first."""
 
 FIRST_POLL_MS: Final = 10_000
-"""Delay from the start to the first poll, in which a node that was away or lost its disk learns of other members."""
+"""Delay from the node's start to the first poll.
+
+It gives a node that was away, or that lost its disk, time to learn of the other members.
+"""
 
 HURRY_MS: Final = 15_000
 """How long entries are removed without a poll after memory was reported short."""
@@ -68,8 +73,8 @@ class _Held:
     def __init__(self) -> None:
         # For each entry, the time after which its poll must begin; in insertion order.
         self.entries: dict[EntryKey, int] = {}
-        # The time up to which all members have confirmed expiry, and the earliest start of the next poll. Both are by
-        # this node's wall clock.
+        # `confirmed_ms`: all members have confirmed the expiries up to this time. `next_ms`: the earliest start of the
+        # next poll. Both use this node's wall clock.
         self.confirmed_ms = self.next_ms = 0
         self.is_polled = False
         # Since when a member has been delaying a removal; None if no member is.
@@ -134,7 +139,10 @@ class Polls:
             self._want_tick(held)
 
     def on_result(self, poll: Poll, error: str | None) -> None:
-        """Handles the end of a poll. `error` is None if as many voters responded as the system had when it began."""
+        """Handles the end of a poll.
+
+        `error` is None if the poll got as many responses as there were voters at its start.
+        """
         held = self._held[poll.system, poll.shard]
         held.is_polled = False
         # The read only counts responses, so a voter that joined meanwhile may have replaced an unreachable voter.
@@ -162,11 +170,14 @@ class Polls:
     # --- helpers
 
     def _others(self, system: str) -> frozenset[str]:
-        """Returns the system's voters and the unlisted peers, without this node."""
+        """Returns the other members: the system's voters, and peers that are not yet listed as voters or non-voters."""
         return (self._quorum.voters.of(system) | self._quorum.recovery.unlisted) - {self._kernel.node}
 
     def _is_alone(self, system: str) -> bool:
-        """Returns whether this node is the only member. False without voters, as it may be about to join a mesh."""
+        """Returns whether this node is the only member.
+
+        Returns False if no voters are known, because this node may be about to join a mesh.
+        """
         return self._quorum.voters.of(system) == {self._kernel.node} and not self._others(system)
 
     def _want_tick(self, held: _Held) -> None:
@@ -206,7 +217,10 @@ class Polls:
         return wall_ms - max(0, distances[-1 if by_all else len(distances) // 2] - GRACE_MS)
 
     def _overdue_ms(self, system: str, held: _Held, wall_ms: int) -> int:
-        """Returns the time up to which held entries have waited long enough by the median clock; -1 if none have."""
+        """Returns the cutoff for removal without a successful poll, or -1 if the wait limit has not been reached.
+
+        The cutoff is the voters' median clock minus `expiry_wait_ms_max`.
+        """
         wait_ms = self._kernel.options.expiry_wait_ms_max
         if held.waits_ns is None or self._kernel.now_ns < held.waits_ns + wait_ms * _MS_NS:
             return -1
@@ -217,7 +231,11 @@ class Polls:
         self._release(held, [key for key, since_ms in held.entries.items() if since_ms <= overdue_ms])
 
     def _release(self, held: _Held, keys: list[EntryKey]) -> None:
-        """Returns entries to the expiry queue. After a delay all nodes do so at once, so they are staggered by rank."""
+        """Returns entries to the expiry queue.
+
+        If a member has delayed the removal, all nodes release their entries at about the same time. Each node therefore
+        adds a delay that depends on its rank.
+        """
         expiry, voters = self._expiry, self._quorum.voters
         for key in keys:
             del held.entries[key]

@@ -19,7 +19,7 @@ _PER_TICK_MAX: Final = 256
 
 
 class ExpiryRemoval:
-    """Hides expired entries, and removes them when this node's rank is due.
+    """Hides expired entries, and removes them after a delay that depends on this node's rank.
 
     Args:
         expiry: knows when entries expire.

@@ -1,8 +1,8 @@
-"""The lease that says whether this node's copy of the state is current enough to start durable work.
+"""Lease that says whether this node's state is current enough to start durable work, such as durable calls.
 
-A node is *current* while a majority of the voters has answered it within `FRESH_NS`, and it has caught up with a
-majority since it started or since the lease last expired. Without the catch-up, a node that was paused would run calls
-that other nodes have completed meanwhile.
+A node is *current* if two conditions hold. First, a majority of the voters has answered it within `FRESH_NS`. Second,
+it has caught up with a majority since its start, and again after each expiry of the lease. Without the catch-up, a node
+that was paused would run calls that other nodes have completed meanwhile.
 
     every RENEW_NS     READ of an empty range  ──►  each linked voter
                        ◄── REFUSED, which carries the voter's wall clock (`voter_clock`)
@@ -33,13 +33,16 @@ from crdtmesh.replication.state.systems import System
 from crdtmesh.replication.task_kinds import NEVER_NS, FlushStep, Timer
 
 FRESH_NS: Final = 2_000_000_000
-"""How long a voter's answer counts, from the time of the request. Members are declared dead after 5 s at least."""
+"""How long a voter's answer stays valid, measured from the request. Declaring a member dead takes at least 5 s."""
 
 RENEW_NS: Final = 500_000_000
 """Interval between renewals. The lease stays valid as long as a round trip takes less than 1.5 s."""
 
 GRACE_NS: Final = 10_000_000_000
-"""How long a node waits for a majority, from its start or from the loss, before it runs any work without one."""
+"""How long a node waits for a majority before it runs any work without a majority.
+
+The wait begins when the node starts or loses its majority.
+"""
 
 WANTED_NS: Final = 60_000_000_000
 """How long the lease is renewed after `want`."""
@@ -57,9 +60,9 @@ class LeaseState(enum.Enum):
     CURRENT = enum.auto()
     """The work that this node owns."""
     ISOLATED = enum.auto()
-    """Only work that was submitted at this node, because it has had no majority for the grace period."""
+    """Only work that was submitted at this node, because the node has had no majority for the grace period."""
     SURVIVOR = enum.auto()
-    """All open work: it is one of exactly two voters, and the other has been missing for the grace period."""
+    """All open work, because the mesh has exactly two voters and the other has been missing for the grace period."""
 
 
 class Lease:
@@ -67,15 +70,15 @@ class Lease:
 
     Args:
         next_number: returns a request number that the coordinator does not use.
-        number: random; the numbers of catch-up requests follow it.
+        number: the random base for the numbers of catch-up requests.
 
     Attributes:
-        state: as of the last evaluation. CURRENT holds only before `until_ns`.
+        state: the state at the last `evaluate`. CURRENT is valid only before `until_ns`.
         until_ns: when the majority's answers expire.
         since_ns: when `state` began.
-        whole_ns: since when every voter has had a link; NEVER_NS while one has none.
+        whole_ns: since when this node has been linked to every voter; NEVER_NS while a link is missing.
         version: grows when `state` changes or a catch-up with a peer ends.
-        voters: of the mesh.
+        voters: the voters of the mesh.
         majority: how many voters form a majority.
         clock: the voters' median clock.
     """
@@ -101,10 +104,12 @@ class Lease:
         # When this node noticed that it has no majority, and when a link last went down.
         self._lost_ns = self._unlinked_ns = kernel.now_ns
         self._has_majority = False
-        # Send times: of recent requests by number, and of the latest answered request by voter.
+        # `_requests`: when each recent renewal was sent, by request number. `_answered`: for each voter, when the
+        # latest renewal that it answered was sent.
         self._requests: dict[int, int] = {}
         self._answered: dict[str, int] = {}
-        # Catch-up rounds: the latest one, the one that this lease needs, and by peer the running and finished ones.
+        # Catch-up rounds are numbered. `_round` is the latest round, and `_needed_round` must finish before the state
+        # becomes CURRENT. For each peer, `_pulls` holds the running round and `_reached` the last finished round.
         self._round = self._needed_round = 0
         self._pulls: dict[str, tuple[int, CatchUpTargets]] = {}
         self._reached: dict[str, int] = {}
@@ -119,7 +124,7 @@ class Lease:
     def want(self, now_ns: int) -> None:
         """Renews the lease for the next `WANTED_NS`."""
         if not self._is_wanted(now_ns):
-            # Nobody was asked so far, so only a missing link shows that the majority was lost earlier.
+            # The lease was not being renewed, so a missing link is the only sign that the majority was lost earlier.
             linked = len(self.voters.intersection(self._kernel.outbox.peers)) + (self._kernel.node in self.voters)
             self._lost_ns = now_ns if linked >= self.majority else self._unlinked_ns
             self._kernel.timers.arm_by((Timer.LEASE, None), now_ns)
@@ -263,7 +268,7 @@ class Lease:
     # --- catching up
 
     def _catch_up(self, *, is_repeat: bool) -> None:
-        """Finishes the rounds whose events have arrived, and asks the peers that have not had the latest round."""
+        """Finishes the catch-up with each peer whose events have arrived, and starts the latest round where needed."""
         for peer, (number, targets) in list(self._pulls.items()):
             if targets.are_reached:
                 del self._pulls[peer]

@@ -25,7 +25,7 @@ run of the same node is ignored. A number also contains the configuration id of 
 set nor read the configuration id.
 
 If a TELL has a configuration id, a voter also sends its promises (INHERIT), and TOLD says whether it counts toward
-quorum. A new node that has never counted sends only TOLD.
+quorum. A new node that has never counted toward quorum sends only TOLD.
 """
 
 import enum
@@ -57,15 +57,16 @@ PROMISES_PER_MESSAGE_MAX: Final = 24_576
 # Messages in the response to a TELL: one MARK for each system, and one INHERIT for each part of the promises.
 _RESPONSE_MESSAGES_MAX: Final = SYSTEMS_MAX + PROMISES_MAX // PROMISES_PER_MESSAGE_MAX + 1
 
-# Claims in one request. Each actor that wrote in a flush adds one, and the runtime has the same limit for its calls.
+# Limit on the claims in one request. Each actor that wrote during a flush adds one claim, and the runtime limits its
+# calls to the same number.
 CLAIMS_MAX: Final = 65_536
 
 
 def request_number(configuration_id: int, counter: int, *, has_no_ballot: bool = False) -> int:
     """Returns a request number made of a configuration id and the low bits of a counter.
 
-    `has_no_ballot` marks a request without a ballot for an entry that others may write under a ballot. The flag is part
-    of the number so that older voters, which do not know it, still respond.
+    `has_no_ballot` marks a request that has no ballot, although other nodes may write its entry under a ballot. The
+    flag is part of the number so that older voters, which do not know it, still respond.
     """
     return (
         _HAS_CONFIGURATION_ID
@@ -155,7 +156,7 @@ class VoterStatus(enum.IntEnum):
     UNCOUNTED = 1
     """The voter is still catching up."""
     WHOLE = 2
-    """The voter counts toward quorum, and fetched the events of all voters at a time when none of them counted."""
+    """The voter counts toward quorum. It caught up by fetching the events of all voters, because none counted."""
 
 
 class Told(NamedTuple):
@@ -174,7 +175,10 @@ class Refused(NamedTuple):
 
 
 class Accepted(NamedTuple):
-    """Confirms the events of an ACCEPT. `refused` indexes the claims for which the voter promised a higher ballot."""
+    """Confirms the events of an ACCEPT.
+
+    `refused` lists the indexes of the claims for which the voter has promised a higher ballot.
+    """
 
     number: int
     refused: tuple[int, ...]

@@ -94,7 +94,7 @@ class Quorum:
         now_ns: int,
         ballots: Mapping[EntryKey, Ballot],
     ) -> None:
-        """Waits for a level on behalf of an update; see `Replica.acknowledge`."""
+        """Waits until an update has reached a consistency level; see `Replica.acknowledge`."""
         self.follow()
         shard = self._kernel.systems.find_for(keys[0])
         if run is None and (shard is None or (len(keys) == 1 and not ballots)):
@@ -105,7 +105,8 @@ class Quorum:
             # The update changed nothing, but its result depends on all events of its entries.
             numbers = [number for key in keys for number in asked_for(shard, key[1:], shard.applied)]
             events = events_of(shard, shard.applied, numbers)
-            # The entries of trimmed events are unknown, so all are included. Normally every voter has them.
+            # Include all trimmed events, because it is unknown which entries they touched. Normally every voter has
+            # them.
             events.update(shard.low)
         else:
             replica = shard.table.intern(run.replica_id)

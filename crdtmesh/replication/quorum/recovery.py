@@ -3,28 +3,29 @@
 A node may start with an empty disk under a name that is on the voter list. The writes that it had confirmed are gone,
 so it must neither confirm nor be counted until it has caught up. With N voters, the steps are:
 
-1. *Meet*: fetch the events of *one* other node. A node that still has the disk on which it counted is then done.
-2. *Register*: any other node registers on the list (`quorum.voter_registrations`), replacing the registration of its
-   lost disk, if any.
-3. *Catch up*: fetch the events and promises that `N - N // 2` other voters had after they learned the new list. These
-   voters intersect every majority of a list without the new registration, and they no longer respond to requests under
-   such a list.
+1. *Meet*: fetch the events of *one* other node. If this node has already counted toward quorum with its present disk,
+   it is then done.
+2. *Register*: otherwise the node adds itself to the voter list (`quorum.voter_registrations`), replacing the
+   registration of its lost disk, if any.
+3. *Catch up*: fetch the events and promises that `N - N // 2` other voters had after they learned the new list. Every
+   majority of an older list, without the new registration, includes one of these voters, and they no longer respond to
+   requests under an older list.
 
 To fetch a peer's events, the node asks for the peer's applied set of every shard (TELL), and waits until anti-entropy
 has delivered these *catch-up targets*. `tests/property/voter_list_model.py` shows what fails without each rule.
 
-If *no* voter counts, for example after all nodes were restored from backups, a node needs the events of all other
-voters, because no better source exists. It is then *whole*. Under the same list, other nodes need only the events of
-one whole node.
+Sometimes *no* voter counts toward quorum, for example after all nodes were restored from backups. A node then needs the
+events of all other voters, because no better source exists. A node that has fetched them is called *whole*. While the
+voter list stays the same, the remaining nodes need only the events of one whole node.
 
-A node that is alone on the list counts immediately. When other voters appear, it catches up with them like a new node,
-because they may have been a separate mesh. Voters that are new themselves are left out of N, because they have never
-counted. If `expected_nodes` requires a larger majority, a node that is alone has never counted either.
+A sole voter counts toward quorum immediately. When other voters appear, it catches up with them like a new node,
+because they may have been a separate mesh. A voter is *new* if it has never counted toward quorum on any disk. New
+voters are left out of N. A sole voter also stays new if `expected_nodes` requires a majority of more than one node.
 
-A peer may hold this node's entries before its registration is known here. Until then it is remembered as *unlisted*,
-also on disk. New nodes bootstrap a mesh only if no node can have counted before, so they wait for any peer that may
-belong to another mesh (`quorum.unknown_voters`). For example, if n4 and n5 are partitioned from n1 to n3 before they
-have received the voter list, they wait for these nodes.
+A peer may hold this node's entries before its registration is known here. Until the registration arrives, the peer is
+recorded on disk as *unlisted*. New nodes bootstrap a mesh only if they are sure that no node has counted toward quorum
+before. They therefore wait for any peer that may belong to another mesh (`quorum.unknown_voters`). For example, if n4
+and n5 are partitioned from n1 to n3 before they have received the voter list, n4 and n5 wait for n1 to n3.
 """
 
 from typing import Final
@@ -46,8 +47,8 @@ from crdtmesh.replication.state.systems import System
 from crdtmesh.replication.task_kinds import FlushStep
 from crdtmesh.replication.updates import Updates
 
-# How often one run may replace another disk's registration. Once is normally enough. The limit stops two running nodes
-# that were given the same name by mistake from replacing each other's registration forever.
+# How many times one run of this node may replace another disk's registration. Once is normally enough. The limit stops
+# two running nodes that were given the same name by mistake from replacing each other's registration forever.
 REGISTRATIONS_MAX: Final = 64
 
 # Separates the request number of `UnknownVoters` from those of `Recovery`, which derive from the same random number.
@@ -64,8 +65,9 @@ class Recovery:
 
     Attributes:
         unlisted: peers that have had a link and have not yet appeared as voters or non-voters.
-        handoff_id: configuration id of the voter list from whose majority this node has completed a handoff; 0 if none.
-            Under that list it responds like a counted voter, even if it is not on the list.
+        handoff_id: configuration id of the voter list under which this node completed a voter handoff; 0 if none. After
+            the handoff it has the state of a majority. It therefore answers catch-up requests under that list as a
+            caught-up voter, even if it is not on the list.
     """
 
     def __init__(
@@ -90,15 +92,16 @@ class Recovery:
         # Whether this disk has every write that this node ever confirmed. Having data does not prove that, because a
         # node that crashes while catching up on an empty disk restarts with only part of the data.
         self._has_history = False
-        # Whether this node's registration has never counted and does not replace that of another disk.
+        # Whether this node is new: it has never counted toward quorum, and it does not replace a lost disk.
         self._is_new = False
         self._is_reconciled = False
-        # Whether this node has counted only while it was alone on the list.
+        # Whether this node has counted toward quorum only as the sole voter.
         self._was_alone = False
         self._has_met = False
         self._times_registered = 0
-        # Responses to the current request: the catch-up targets still being fetched; the peers whose targets are
-        # reached, split into those that count toward quorum and those that do not; and the peers that are new.
+        # Responses to the current request. `_targets` holds the catch-up targets that are still being fetched. Once its
+        # targets are reached, a peer moves to `_reached` if it counts toward quorum, and otherwise to `_uncounted`.
+        # `_new` holds the peers that reported being new.
         self._targets: dict[str, CatchUpTargets] = {}
         self._reached: set[str] = set()
         self._uncounted: set[str] = set()
@@ -141,16 +144,16 @@ class Recovery:
 
     @property
     def is_no_majority(self) -> bool:
-        """Whether this node has never counted and cannot form a majority alone, because more nodes are expected."""
+        """Whether this node is new, and `expected_nodes` prevents it from forming a majority by itself."""
         return self._is_new and self._floor > 1
 
     @property
     def lost(self) -> frozenset[str]:
-        """The voters that lost their disks, including this node, if too many did for catch-up to finish; else empty.
+        """The voters that lost their disks, if these losses block catch-up. Empty otherwise.
 
-        All other voters have responded, but too few of them count, so some acknowledged writes may exist only on the
-        lost disks. The disks may reappear, for example if a volume was not mounted, so no node continues without an
-        operator's decision.
+        Catch-up is blocked if all other voters have responded but too few of them count toward quorum. The result then
+        includes this node. Some acknowledged writes may exist only on the lost disks. The disks may reappear, for
+        example if a volume was not mounted, so no node continues without an operator's decision.
         """
         others = self._others()
         if self.is_reconciled or not self._is_catching_up or not others <= self._reached | self._uncounted | self._new:
@@ -161,8 +164,8 @@ class Recovery:
     def awaited(self) -> frozenset[str]:
         """Peers that may be voters on a list that is unknown here. A new node does not bootstrap without them.
 
-        Peers that have not responded are included if any of them is linked, if another peer is known to be such a
-        voter, or if they could form a majority.
+        Peers that have not responded are included in three cases: one of them is linked, another peer is known to be on
+        an unknown list, or they could form a majority.
         """
         if not self._is_new or self._floor == 1:
             return frozenset()
@@ -173,7 +176,7 @@ class Recovery:
         return found - self._voters.non_voters()
 
     def begin_again(self) -> None:
-        """Restarts catch-up after this node was removed in its absence, because it may lack confirmed writes."""
+        """Restarts catch-up after this node was removed as a voter while it was away. It may lack confirmed writes."""
         self.follow()  # peers would never respond to a request under the old list
         if not self._registrations.is_listed:  # its next registration does not replace another disk's
             self._has_history, self._times_registered = False, 0
@@ -182,7 +185,7 @@ class Recovery:
         self._ask_all()
 
     def reset(self) -> None:
-        """Resets recovery after this node has yielded to another mesh, in which it has never counted on any disk."""
+        """Resets recovery to the state of a new node, after this node has dissolved its mesh to join another."""
         self._has_history = self._is_new = self._is_reconciled = self._was_alone = self._has_met = False
         self._times_registered = self.handoff_id = self._whole = 0
         self.unlisted = frozenset()
@@ -228,17 +231,20 @@ class Recovery:
         return (self._is_first(older) or self._is_whole(others)) and (bool(reached) or not self.awaited)
 
     def _is_first(self, older: frozenset[str]) -> bool:
-        """Returns whether no node has ever counted. `older` are the other voters that have not reported being new.
+        """Returns whether the mesh is new, which means that no node has ever counted toward quorum.
 
-        Some of them may have crashed permanently. They are treated as new if they knew no voters that are unknown here
-        and are too few to have formed a majority.
+        `older` are the other voters that have not reported being new, possibly because they crashed permanently. They
+        are treated as new if they are too few to have formed a majority, and knew only voters that are listed here.
         """
         if not older or not self._is_new or self._reached:
             return not older
         return len(older) < self._floor and all(map(self._unknown_voters.was_new, older))
 
     def _is_whole(self, others: frozenset[str]) -> bool:
-        """Returns whether no voter counted and this node has the events of all, directly or through a whole peer."""
+        """Returns whether this node is whole: no voter counted toward quorum, and it has the events of all voters.
+
+        The events may have come from each voter, or from one peer that is whole.
+        """
         return self._has_met_whole or (bool(self._uncounted) and others <= self._uncounted | self._new)
 
     def _settle(self) -> None:
@@ -381,7 +387,8 @@ class Recovery:
     def _meet(self) -> None:
         """Completes step 1: all events of one other node are here.
 
-        If neither node knows any voters and a node can form a mesh alone, both are new, and the step waits for a list.
+        The step is postponed if neither node knows any voters and a single node can form a mesh. Both nodes are then
+        new, and they wait for a voter list.
         """
         if not self._has_met and not self._is_catching_up and (self._registrations.configuration_id or self._floor > 1):
             self._has_met = True

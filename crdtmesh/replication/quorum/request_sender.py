@@ -24,8 +24,8 @@ class RequestSender:
         only if `is_refused`, to learn which claims the voter refuses.
         """
         batch.asked[peer] = None
-        # Pushes that are forwarded between neighbours are slow. In that mode every request is urgent, so that a voter
-        # reports missing events and receives them directly.
+        # With a push interval, pushes are forwarded from neighbour to neighbour, which is slow. Every request is then
+        # urgent, so that a voter reports missing events and receives them directly.
         is_urgent = batch.widen_ns is None or self._kernel.options.push_interval_ns > 0
         request = quorum_wire.Confirm(batch.shard.number, batch.number, is_urgent, batch.events, tuple(batch.claims))
         has_claims = batch.claims and (is_refused or not batch.has_no_ballot)

@@ -12,8 +12,11 @@ from crdtmesh.replication.quorum.messages import Claim
 from crdtmesh.replication.state.shard import Shard
 
 ASK_AGAIN_NS: Final = 10_000_000_000
-"""Interval at which a write's request is repeated. A voter may have lost or ignored the first two, and the write of a
-durable call would otherwise wait for its deadline of ten minutes."""
+"""Interval at which a write request is repeated.
+
+A voter may have lost or ignored both the first request and the widened request. Without repetition, the write of a
+durable call would then wait until its deadline of ten minutes.
+"""
 
 
 class Waiter(NamedTuple):
@@ -45,8 +48,8 @@ class Batch:
         again_ns: when a widened request is next repeated to the voters that have not responded.
         claims: the distinct claims of the waiting calls.
         refused: for each claim, the voters that have promised a higher ballot. This node may be among them.
-        patient_until_ns: until this time, unreachable voters are expected to return and break a tie between confirming
-            and refusing voters.
+        patient_until_ns: the end of the wait for unreachable voters, whose responses could break a tie between
+            confirming and refusing voters.
     """
 
     __slots__ = (
@@ -107,7 +110,7 @@ class Batch:
         return count({peer: None for claim in claims for peer in self.refused.get(claim, ())}, voters)
 
     def unreachable(self, voters: frozenset[str], kernel: Kernel) -> int:
-        """Returns how many voters have neither confirmed nor a link; 0 before `patient_until_ns`.
+        """Returns how many voters are unreachable and have not confirmed. Returns 0 before `patient_until_ns`.
 
         Suppose that one of seven voters is gone permanently, three confirm, and three have promised a higher ballot
         that is never used. If the write waited for the seventh voter, the entry could never be read again.
@@ -128,13 +131,15 @@ class QuorumRead:
         deadline_ns: when the read times out.
         shows_value: whether the result includes the value. False for a write that changed nothing and for a range read,
             which only need the state to be present on this node.
-        responses: the applied set of each peer that has responded. Its events of the entry have been applied here.
+        responses: the applied set of each peer that has responded. This node has applied that peer's events for the
+            entry.
         asked: peers that were sent the request over their current link.
         is_wide: whether the request goes to all voters instead of only as many as the level needs.
         again_ns: when the request is next sent to all voters that have not responded.
         patience_ns: the current interval between repetitions. It doubles each time.
         ballot: the ballot that voters are asked to promise; None for a plain read.
-        has_no_ballot: whether voters that have promised a ballot must refuse the read, which then takes a ballot.
+        has_no_ballot: if True, a voter that has promised any ballot must refuse the read. The read is then retried with
+            a ballot.
         refusals: how often the read was refused because of a higher ballot.
         resume_ns: when the backoff after a refusal ends; 0 if the next tick will choose it, None if not backing off.
     """

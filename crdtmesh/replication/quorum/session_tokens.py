@@ -6,7 +6,7 @@ earlier reply. Driven by `Replica`.
 
 A client receives a token as the text SHARD-DISK.TOKEN. It keeps the latest token for each SHARD-DISK prefix, and
 presents all of them. The applied set of one disk only grows, so a later token from that disk includes the earlier
-tokens. Tokens from two disks do not include each other:
+tokens. A token from one disk need not include a token from another disk:
 
     update x at node a:  3-a.{x}
     update y at node b:  3-b.{y}    node b has not received x yet
@@ -82,7 +82,7 @@ class Tokens:
         return made[1]
 
     def make_own(self, system: str, number: int) -> bytes:
-        """Returns a token of only the events that this run created. It is short enough for an error message."""
+        """Returns a token for only the events that this run created. The token fits in an error message."""
         shard = self._systems.find(system, number)
         replica = None if shard is None else shard.table.find(self._systems.clock.replica_id)
         if shard is None or replica is None:

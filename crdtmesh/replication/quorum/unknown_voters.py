@@ -68,7 +68,10 @@ class UnknownVoters:
         return self._responses.keys()
 
     def voters(self) -> frozenset[str]:
-        """Returns the peers that know other voters that are missing here. Complexity: O(replica ids that they know)."""
+        """Returns the peers whose voter lists have other voters that are unknown here.
+
+        Complexity: O(replica ids that they know).
+        """
         return frozenset(peer for peer, targets in self._responses.items() if self._is_voter(peer, targets))
 
     def was_new(self, peer: str) -> bool:

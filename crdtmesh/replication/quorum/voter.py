@@ -1,8 +1,8 @@
 """The voter's side of the quorum protocol: confirms events, promises ballots, and sends its states of entries.
 
-A response passes the commit barrier, so it means that the state is applied *and on disk*. A request is queued if its
-events have not arrived, if this node does not count toward quorum yet, or if the requester has a different voter list.
-Queued requests are checked again when the applied set grows or the voter list changes.
+A response waits until pending writes are committed, so it means that the state is applied *and on disk*. A request is
+queued if its events have not arrived, if this node does not count toward quorum yet, or if the requester has a
+different voter list. Queued requests are checked again when the applied set grows or the voter list changes.
 
 Nodes of commit a01a7e5 send no configuration id. They get a response only while they are on this node's voter list.
 Without that rule a write could be lost:
@@ -31,8 +31,8 @@ from crdtmesh.replication.quorum.voter_registrations import VoterRegistrations
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.task_kinds import FlushStep
 
-# Queued requests for each peer, about 300 bytes each. A peer sends one for each commit, a few hundred a second, and the
-# limit covers a timeout of 5 s.
+# Limit on the queued requests of one peer, at about 300 bytes each. A peer sends one request per commit, or a few
+# hundred a second, so the limit covers a timeout of 5 s.
 REQUESTS_PER_PEER_MAX: Final = 4_096
 
 
@@ -175,7 +175,10 @@ class Voter:
         self._kernel.tell(peer, wire.Kind.REFUSED, body)
 
     def _may_confirm_removal(self, peer: str, confirm: quorum_wire.Confirm) -> bool:
-        """Returns False if the request is a voter removal whose handoff has not finished, and starts that handoff."""
+        """Returns whether a request may be confirmed.
+
+        A voter removal must wait for its handoff. The first call starts that handoff.
+        """
         is_removal = any(claim.name == REMOVAL_KEY[1:] for claim in confirm.claims)
         return not is_removal or self._handoff.has_all_of(peer, confirm.number)
 
@@ -203,8 +206,8 @@ class Voter:
     def _send_entry(self, peer: str, shard: Shard, read: quorum_wire.Read) -> None:
         """Sends the entry's events that the requester lacks, followed by this node's applied set (HAS).
 
-        If the requester lacks events that were trimmed from the index, it gets no response, because their entries are
-        unknown. Its next round of anti-entropy transfers the whole shard.
+        If the requester lacks events that were trimmed from the index, it gets no response, because it is unknown which
+        entries these events touched. The requester's next round of anti-entropy transfers the whole shard.
         """
         if not shard.reaches(read.applied):
             return

@@ -1,15 +1,16 @@
 """The median of the voters' wall clocks, for steps that cannot be undone, such as running a call that is due.
 
-The readings come with the answers to lease renewals (`lease`), and the monotonic clock advances them. One wrong clock
-among three voters therefore changes nothing. If the number of clocks is even, the middle clock that is closer to the
-previous median wins, so a jump of one of two clocks is ignored too.
+Voters report their clocks when they answer lease renewals (`lease`). Between renewals, this node advances each reading
+by its own monotonic clock. With the median, one wrong clock among three voters changes nothing. An even number of
+clocks has two middle values, and the value closer to the previous median is used. A jump of one clock is therefore
+ignored even with two voters.
 """
 
 from collections.abc import Collection
 from typing import Final
 
 TOLERANCE_MS: Final = 2_000
-"""A node uses its own clock while that is this close to the median. A reading may be 2 s old when it arrives."""
+"""A node uses its own clock if it differs from the median by at most this much. A reading may arrive 2 s late."""
 
 READING_NS: Final = 60_000_000_000
 """How long a reading is used. It must expire, because the monotonic clock stops while a machine is suspended."""
@@ -44,14 +45,18 @@ class VoterClock:
         self._offsets = [offset for offset, _ in self._readings.values()]
 
     def median_ms(self, now_ns: int, wall_ms: int) -> int:
-        """Returns the median in Unix milliseconds, or `wall_ms` if that is close to it or there are no readings."""
+        """Returns the median in Unix milliseconds.
+
+        Returns `wall_ms` if it is close to the median, or if there are no readings.
+        """
         if not self._offsets or self._until_ns <= now_ns:
             self._previous = None
             return wall_ms
         own = wall_ms - now_ns // _MS_NS
         offsets = sorted([*self._offsets, own] if self._is_voter else self._offsets)
         low, high = offsets[(len(offsets) - 1) // 2], offsets[len(offsets) // 2]
-        # Without a previous median the earlier clock wins, because running late can be repaired and running early not.
+        # Without a previous median the earlier clock wins, because work that is late can still run, but work that ran
+        # early cannot be undone.
         previous = low if self._previous is None else self._previous
         self._previous = median = low if abs(low - previous) <= abs(high - previous) else high
         return wall_ms if abs(median - own) <= TOLERANCE_MS else wall_ms + median - own

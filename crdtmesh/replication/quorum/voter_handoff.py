@@ -31,7 +31,8 @@ from crdtmesh.replication.task_kinds import FlushStep, Timer
 class _HandoffRequest:
     """A request for catch-up targets.
 
-    It has a `ticket` if this node performs the removal. If a peer does, `about` is the number of the peer's request.
+    If this node performs the removal, `ticket` identifies the caller. If a peer performs it, `about` is the number of
+    the peer's request.
     """
 
     __slots__ = ("about", "number", "reached", "targets", "ticket")
@@ -94,7 +95,10 @@ class VoterHandoff:
         self._complete_ready()
 
     def has_all_of(self, peer: str, request: int) -> bool:
-        """Returns whether this node has caught up with a peer that requests a removal. The first call starts that."""
+        """Returns whether this node has caught up with a peer that requests a removal.
+
+        The first call for a request starts the catch-up.
+        """
         pull = self._pulls.get(peer)
         if pull is None or pull.about != request:
             pull = self._pulls[peer] = _HandoffRequest(self._next(), about=request)

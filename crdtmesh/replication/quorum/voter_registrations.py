@@ -8,8 +8,8 @@ hash of the requester's list, and a voter responds only once it has the same lis
     a majority of three, while n3 and n4, which caught up with n2's earlier state, form a majority of five with it.
 
 A *registration* is the dot that added a name to the set, and no other disk can have created that dot. A node that
-returns without its disk finds its name under a foreign registration. It must register again before it counts, which
-changes the configuration id.
+returns without its disk finds that its name has a *foreign* registration, made by the lost disk. The node must register
+again before it counts toward quorum, and the new registration changes the configuration id.
 """
 
 import contextlib
@@ -44,8 +44,9 @@ class VoterList(NamedTuple):
         voters: the names, sorted.
         majority: how many voters form a majority.
         registrations: a hash of each voter's registration. It changes if another disk registers under the name.
-        lost: voters that lost their disks, reported once it is certain that no majority can form without these disks.
-        awaited: peers that may be voters on another list. This node is new and does not count without them.
+        lost: voters that lost their disks. Empty until it is certain that no majority can form without these disks.
+        awaited: peers that may be voters on another list. This node is new, and waits for them before it counts toward
+            quorum.
     """
 
     configuration_id: int
@@ -63,7 +64,7 @@ class VoterRegistrations:
         configuration_id: the configuration id; 0 for an empty list.
         length: the number of names.
         is_listed: whether this node's name is on the list.
-        is_foreign: whether another disk has registered this node's name, even if this disk has too.
+        is_foreign: whether another disk has registered this node's name. This disk may also have registered it.
     """
 
     __slots__ = (

@@ -7,7 +7,10 @@ from crdtmesh.replication.state.shard import Shard
 
 
 def stale_peers(read: QuorumRead, shard: Shard) -> dict[str, tuple[CausalContext, list[int]]]:
-    """Returns, for each peer that lacks events of the entries read, these events and the numbers of their entries."""
+    """Finds the responding peers that lack events of the entries that were read.
+
+    Returns the missing events and the numbers of the affected entries, by peer.
+    """
     stale = {}
     for peer in read.responses:
         theirs = applied_at(read, peer, shard)
@@ -15,8 +18,8 @@ def stale_peers(read: QuorumRead, shard: Shard) -> dict[str, tuple[CausalContext
         numbers = asked_for(shard, read.key[1:], missing)
         if read.key.type_name and not numbers:
             continue
-        # If the peer lacks events that were trimmed from the index, their entries are unknown, so all of its missing
-        # events must be confirmed.
+        # It is unknown which entries a trimmed event touched. A peer that lacks trimmed events must therefore confirm
+        # all of its missing events.
         events = events_of(shard, missing, numbers) if shard.reaches(theirs) else missing
         if events:
             stale[peer] = events, numbers

@@ -1,7 +1,8 @@
 """Audit: compares the entries of replicas that have the same applied set, one shard per minute.
 
-Vectors cannot reveal a bug, a flipped bit or an event with two contents, but bucket hashes can. A mismatch should never
-happen. It is counted and reported, and each side recovers the parts that it has lost (`lost_parts`):
+Equal applied sets do not prove equal data: a bug, a flipped bit or two different events with the same dot can make the
+entries differ. Bucket hashes reveal such a difference. A mismatch should never happen. If it does, it is counted and
+reported, and each side recovers the parts that it has lost (`lost_parts`):
 
     A                                                   B
     AUDIT  hashes of applied set and of buckets  ──►
@@ -80,7 +81,10 @@ class Auditor:
         self._unequal = {name: shard for name, shard in self._unequal.items() if name[0] != peer}
 
     def on_audit(self, peer: str, shard: Shard, audit: messages.Audit) -> None:
-        """Queues a peer's AUDIT for `found`. It has the peer's hashes, or reports a mismatch with our hashes."""
+        """Queues a peer's AUDIT for `found` to process.
+
+        The message either carries the peer's hashes, or reports that this node's hashes did not match.
+        """
         if not audit.sums or audit.applied == self._digest(shard):
             self._asked.append((peer, shard, audit))
 

@@ -1,8 +1,9 @@
 """Distinguishes lost elements from removed elements during a shard transfer, and restores the lost elements.
 
 A removal is an event, and an entry is the result of the events that touched it. Two replicas that have applied the same
-events of an entry must therefore hold the same state. If one lacks an element that is live on the other, no event
-removed it: it was lost to a bug or to faulty memory or storage. The element is kept, and restored where it is missing:
+events of an entry must therefore hold the same state. If one replica lacks an element that is live on the other, no
+event can have removed the element. It was lost to a bug or to faulty memory or storage. The element is kept, and
+restored where it is missing:
 
     both have applied events 1 and 2 of a basket      a: {milk: 1, eggs: 2}     b: {milk: 1}
     whichever of them sends its shard                 a keeps the eggs          b gets the eggs back
@@ -81,8 +82,8 @@ def _ahead_of(shard: Shard, applied: CausalContext) -> set[int] | None:
 def united(data_type: AnyType, ours: Any, theirs: Any, table: ReplicaTable) -> Any:
     """Returns a new store with all elements that are live in either store. Both replicas compute the same result.
 
-    If a shared dot has different contents, as after a flipped bit or a duplicated replica id, the store whose shared
-    part has the greater canonical encoding wins.
+    Both stores may have the same dot with different contents, for example after a flipped bit or a duplicated replica
+    id. The parts with shared dots are then compared by their canonical encoding, and the greater part wins.
     """
     held, others = frozenset(data_type.dots(ours)), frozenset(data_type.dots(theirs))
     shared = held & others

@@ -63,8 +63,8 @@ class Stage(NamedTuple):
         done: the requested buckets that this chunk completes.
         grown: in the last chunk, the dots added to the sender's known set since the offer; otherwise None.
         unapplied: in the last chunk, the sender's known dots that it has not applied; otherwise None.
-        rows: entries in their disk format (`state.rows`), whose events are all within the offer's trim point. Used only
-            for a receiver that has no events.
+        rows: entries in their disk format (`state.rows`). All of their events are within the offer's trim point. Used
+            only for a receiver that has no events.
     """
 
     shard: int

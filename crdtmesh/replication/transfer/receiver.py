@@ -113,10 +113,11 @@ class Staging:
         self._bucket_hashes = sums
 
     def resume(self, earlier: "Staging") -> None:
-        """Reuses the chunks of an interrupted transfer whose buckets have the same hashes in the new offer.
+        """Reuses the chunks of an interrupted transfer if their buckets still have the same hashes in the new offer.
 
         A bucket may span several chunks, and is complete only with all of them. Dropping a chunk therefore also drops
-        every chunk that shares a bucket with it. In chunks from earlier releases, nearly all neighbours share one.
+        every chunk that shares a bucket with it. If the sender runs an earlier release, nearly all adjacent chunks
+        share a bucket.
         """
         chunks = [chunk for chunk in earlier._chunks if chunk.stage.buckets]
         holding: dict[int, list[int]] = {}
@@ -153,8 +154,8 @@ class Staging:
             contexts: the contexts of its rows, if a thread has already decoded them.
 
         Raises:
-            CodecError: a row is malformed or has dots above the offer's trim point. Or this is the last chunk and
-                buckets are missing, whose entries would be treated as removed.
+            CodecError: a row is malformed or has dots above the offer's trim point. Also raised if requested buckets
+                are still missing at the last chunk, because their entries would be treated as removed.
             LimitExceeded: the staged chunks exceed STAGED_BYTES_MAX.
         """
         if not self.is_compared or stage.session != self.offer.session or stage.chunk != self._next_chunk:
@@ -171,8 +172,8 @@ class Staging:
         self._next_chunk += 1
         known = self.offer.known
         self._changed.update(bucket_of(each.name) for each in stage.entries if not each.context.issubset(known))
-        # Changed buckets must not be reused by `resume`. If the new entry is removed again, a later offer has the old
-        # hash, but these chunks would still contain the entry.
+        # Changed buckets must not be reused by `resume`. Suppose that an entry is added after the offer and then
+        # removed. A later offer has the old hash again, but these chunks still contain the entry.
         self._done.update({bucket: self._bucket_hashes[bucket] for bucket in stage.done if bucket not in self._changed})
         return True
 
@@ -229,7 +230,7 @@ class Stagings:
                 staging.peer = None
 
     def heard(self, peer: str, now_ns: int) -> None:
-        """Counts a fragment from a peer as progress, because a large chunk can take longer than the timeout."""
+        """Counts a message fragment from a peer as progress, because a large chunk can take longer than the timeout."""
         for staging in self._stagings.values():
             if staging.peer == peer:
                 staging.progress_ns = now_ns
@@ -326,8 +327,8 @@ def take_over(
     offered = Offered(takeover.known, applied, takeover.low, takeover.late)
     found = lost_parts.Compared(tuple(latest.values()), ())
     if lost_parts.can_detect(shard, takeover.low):
-        # Any event that removed an entry at the sender is known here or arrives with that entry's state, so an entry
-        # that the sender did not send must not be treated as removed.
+        # If the sender removed an entry, the removal is either known here or arrives with the entry's state. An entry
+        # that was not sent must therefore not be treated as removed.
         found = lost_parts.compare(shard, applied, found.states)
         offered = offered._replace(late=CausalContext(shard.table))
         buckets = frozenset()
@@ -345,9 +346,9 @@ def _sorted_out(
     """Splits rows into those that can be added packed and those that must be decoded and joined.
 
     A row can be added packed only if its entry is entirely new: no local entry has its name, and none of its dots is
-    known. In the rare case that any dot within the sender's trim point is known here, it could belong to any entry, so
-    all rows are joined. Companion entries are always decoded, because `expiry` needs them. If an entry arrives both as
-    a row and as a state, the state is newer.
+    known. Rarely, this node already knows a dot within the sender's trim point. That dot could belong to any entry, so
+    all rows are then joined. Companion entries are always decoded, because `expiry` needs them. If an entry arrives
+    both as a row and as a state, the state is newer.
     """
     is_new = shard.known.isdisjoint(takeover.low)
     cold: dict[EntryName, bytes] = {}

@@ -7,10 +7,10 @@
     STAGE  entries, in chunks                    ──►     stages each chunk; applies all with the last
                                                  ◄──     ACK of each chunk
 
-A sends three kinds of entries: those in the buckets that differ, those that own a dot above the trim point which B has
-not applied, and finally those that changed since the offer. B thus receives a consistent snapshot of the shard and its
-contexts, as of the last chunk. If an entry of a requested bucket is not sent, it is empty at A. A bucket with equal
-hashes needs no entries, because equal dot stores stay equal under any union of contexts.
+A first sends the entries of the buckets that differ, and the entries with a dot above the trim point that B has not
+applied. It then sends the entries that have changed since the offer. B thus receives a consistent snapshot of the shard
+and its contexts, as of the last chunk. If an entry of a requested bucket is not sent, it is empty at A. A bucket with
+equal hashes needs no entries, because equal dot stores stay equal under any union of contexts.
 
 An interrupted transfer changes nothing. B keeps the chunks for a while, and in the next transfer requests only the
 buckets that it lacks or that have changed.
@@ -213,9 +213,9 @@ class OutgoingTransfer(RepairSession):
     def _collect(self) -> tuple[list[int], list[int], list[int]]:
         """Selects the next chunk. Returns its entries, their buckets, and the buckets that it completes.
 
-        To resume a transfer, the receiver can reuse only complete buckets and whole chunks. A chunk therefore never
-        mixes entries of requested buckets with other entries, a bucket that does not fit starts the next chunk, and a
-        bucket that needs several chunks does not share them.
+        To resume a transfer, the receiver can reuse only complete buckets and whole chunks. Three rules follow. A chunk
+        never mixes entries of requested buckets with other entries. A bucket that does not fit in the current chunk
+        starts the next chunk. A bucket that needs several chunks has these chunks to itself.
         """
         numbers: list[int] = []
         size = self._take(self._queue, numbers, 0)
@@ -277,7 +277,10 @@ class OutgoingTransfers:
         )
 
     def begin(self, peer: str, shard: Shard, theirs: CausalContext, *, wants_return: bool = False) -> None:
-        """Queues a shard for a peer, unless it is queued or too many peers are served; `tick` sends the offer."""
+        """Queues the transfer of a shard to a peer. `tick` sends the offer.
+
+        Does nothing if that transfer is already queued, or if too many peers are being served.
+        """
         queue = self._queues.get(peer)
         if queue is None:
             if len(self._queues) >= self._kernel.options.repair_sessions_max:
@@ -299,7 +302,10 @@ class OutgoingTransfers:
         return any(transfer.shard is shard for transfer in self._queues.get(peer, ()))
 
     def give_up(self, shard: Shard) -> None:
-        """Aborts the running transfers of a shard that an incoming transfer has changed. Later rounds restart them."""
+        """Aborts the outgoing transfers of a shard, because an incoming transfer has changed the shard.
+
+        Later anti-entropy rounds restart them.
+        """
         for peer, queue in list(self._queues.items()):
             kept = [
                 transfer

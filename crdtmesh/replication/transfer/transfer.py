@@ -91,7 +91,7 @@ class Transfer:
     # --- maintenance tasks
 
     def _audit(self) -> None:
-        """Advances this node's audit and those of peers by one slice, and handles mismatches."""
+        """Runs one slice of hashing for this node's audit and for the audits of peers, and handles mismatches."""
         kernel = self._kernel
         for peer, shard, body in self.auditor.tick(kernel.outbox.peers, kernel.systems, now_ns=kernel.now_ns):
             kernel.tell(peer, wire.Kind.AUDIT, body, shard.system)

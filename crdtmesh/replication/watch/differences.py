@@ -65,7 +65,9 @@ class DocumentDifference:
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """The old and new value of an entry, whose difference is not computed yet. None means that it had no state.
+    """The old and new value of an entry, whose difference is not computed yet.
+
+    A value of None means that the entry had no state.
 
     For a large entry, a worker thread computes the difference. If `is_latest` is set, only the new value is wanted.
     """

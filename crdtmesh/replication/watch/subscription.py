@@ -167,13 +167,14 @@ class Watch:
         begins: if set, the next batch starts a snapshot for this reason.
         is_complete: whether the whole snapshot has been put into batches.
         snapshot: the keys of the snapshot that are not in a batch yet, in order.
-        dirty: the keys that changed since the reader last saw them, each with whether the reader missed changes.
+        dirty: the keys that changed since the reader last saw them, each with a flag that is True if the reader was too
+            slow to see every change.
         expired: the dirty keys whose entries have expired.
         own: for a single-key watch, the versions that the reader wrote itself. They are not reported to it.
         is_early: whether changes from peers are delivered before they are on the local disk. This is safe because they
             are already on the peer's disk.
-        noted: for a single-key watch, the latest version that was reported to the watch.
-        awaits_disk: whether a reported change may not be on any disk yet.
+        noted: for a single-key watch, the latest version that `Watches.changed` was notified of.
+        awaits_disk: True if a pending change is possibly not on any disk yet.
         shown: the values that the reader has seen or is about to see.
         committing: the batch that waits for the disk, if any.
         queue: the batches that wait for the reader.
@@ -230,7 +231,7 @@ class Watch:
 
     @property
     def is_on_disks(self) -> bool:
-        """Whether all states in the latest batch are on a peer's disk, so it need not wait for the local disk."""
+        """Whether the latest batch can skip the wait for the local disk, because its states are on a peer's disk."""
         return (
             self.is_early and not self.awaits_disk and all(each.version <= self.noted for each in self.shown.values())
         )
@@ -251,7 +252,10 @@ class Watch:
         self.dirty[key] = self.dirty.get(key, False) or (was_marked and is_late)
 
     def taken(self, events: list[WatchEvent], size_bytes: int, now_ns: int) -> WatchBatch | None:
-        """Makes events the next batch, which then waits for the disk. Returns None if there is nothing to deliver."""
+        """Builds and returns the next batch, which then waits for the disk.
+
+        Returns None if there is nothing to send.
+        """
         completes = not self.is_complete and not self.snapshot
         self._is_truncated = self.is_complete and bool(self.dirty)
         self.is_complete = self.is_complete or completes

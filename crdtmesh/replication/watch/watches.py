@@ -33,8 +33,9 @@ from crdtmesh.replication.watch.subscription import (
     told,
 )
 
-# A batch is one message, and ends when it reaches either limit, far below the endpoint's 16 MiB. Batches should not be
-# much smaller, because each waits for a commit and a busy disk does only four commits per second.
+# A batch is sent as one message, and is closed when it reaches either limit. The limits keep it far below the
+# endpoint's maximum of 16 MiB. Batches should not be much smaller, because each waits for a commit and a busy disk does
+# only four commits per second.
 BATCH_EVENTS_MAX: Final = 1_024
 BATCH_SIZE_BYTES_MAX: Final = 512 * 1024
 
@@ -389,7 +390,7 @@ class Watches:
 
     def _read(self, key: EntryKey) -> Shown | None:
         """Returns the current value of an entry. Watches that read the same version share one object."""
-        # Unpack documents permanently: each decoding has a new `edition`, which would be reported as a change.
+        # Keep Yjs documents unpacked. Each decoding would create a new `edition`, which would be reported as a change.
         view = self._source.read(key) if key.type_name == Y_DOCUMENT.name else self._source.peek(key)
         if view is None:
             return None
