@@ -23,6 +23,7 @@ EXTRAS = st.none() | st.builds(
     scheduled_ms=st.just(0),
     by=st.just(""),
     is_kept=st.just(False),
+    guard=st.none(),  # stays on its node, like the three fields before it
 )
 CALLS = st.tuples(
     NUMBERS, ADDRESSES, NAMES, NAMES, st.binary(max_size=16), st.integers(min_value=0, max_value=(1 << 32) - 1), EXTRAS

@@ -46,6 +46,8 @@ class Server:
         self.certificate, self.key = self.folder / "server.pem", self.folder / "server.key"
         [self.port] = free_ports(1)
         self.has_tls = True
+        # A starting MariaDB deletes the temporary tables that it finds, also those of another server.
+        self._options = {"cwd": self.folder, "env": {**os.environ, "TMPDIR": str(self.folder)}, **AS_USER}
         self._process = None
 
     def __enter__(self):
@@ -69,14 +71,14 @@ class Server:
         shutil.rmtree(self.folder, ignore_errors=True)
 
     def run(self, name, *arguments):
-        done = subprocess.run([program(name), *arguments], capture_output=True, cwd=self.folder, check=False, **AS_USER)
+        done = subprocess.run([program(name), *arguments], capture_output=True, check=False, **self._options)
         assert 0 == done.returncode, done.stderr
         return done.stdout
 
     def start(self):
         log = self.folder / "server.log"
         with log.open("ab") as output:
-            self._process = subprocess.Popen(self._command(), stdout=output, stderr=output, cwd=self.folder, **AS_USER)
+            self._process = subprocess.Popen(self._command(), stdout=output, stderr=output, **self._options)
         deadline = time.monotonic() + 60
         while self._process.poll() is None and time.monotonic() < deadline:
             with contextlib.suppress(StoreUnreachable):
