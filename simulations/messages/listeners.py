@@ -47,6 +47,9 @@ SET: Final = "ORSet"
 # Every so many messages is rejected by a listener, once. In order that holds up those behind it for a second.
 REJECTED_EVERY: Final = {BILLS: 50, POST: 5}
 
+# Rejections of one message on all nodes together. Their backoffs add up to 31 s, which ends within the settle time.
+REJECTIONS_MAX: Final = 5
+
 LOOK_NS: Final = 200 * MILLISECOND_NS
 
 # How long a message waits for an earlier one at least, at a node whose clock runs fast.
@@ -95,6 +98,7 @@ class MessageWork(Workload):
         self._scheduler = scheduler
         self._history = history
         self._rejected: Counter[tuple[str, int, str]] = Counter()
+        self._rejected_in_all: Counter[tuple[str, int]] = Counter()
         self._runs: Counter[str] = Counter()
         # Operation ids: those that a node has, and by its runs those that it had.
         self._there: dict[str, set[bytes]] = {}
@@ -149,7 +153,9 @@ class MessageWork(Workload):
         """
         if number % REJECTED_EVERY[actor] == 0:
             self._rejected[actor, number, node] += 1
-            if self._rejected[actor, number, node] <= (self._plan.rejections if actor == POST else 1):
+            is_due = self._rejected[actor, number, node] <= (self._plan.rejections if actor == POST else 1)
+            if is_due and self._rejected_in_all[actor, number] < REJECTIONS_MAX:
+                self._rejected_in_all[actor, number] += 1
                 raise HandlerFailed("drawn")
         self.note(actor, number, node)
 

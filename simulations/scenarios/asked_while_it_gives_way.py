@@ -28,7 +28,7 @@ def run() -> list[str]:
         cluster.restart(last)
         mesh.advance(5)
         cluster.network.mend(split)
-        mesh.advance(2)  # they find each other after three
+        mesh.advance(1)  # they find each other while the write waits for the disk
         disk = cluster.disk_of(last)
         shape, disk.shape = disk.shape, replace(disk.shape, sync_ns_min=2 * SECOND_NS, sync_ns_max=2 * SECOND_NS)
         mesh.scheduler.after(SECOND_NS, lambda: setattr(disk, "shape", shape))
