@@ -13,6 +13,6 @@ through these packages:
 Invariants: each call gets exactly one reply, unless its caller cancels it or disconnects. A successful reply is sent
 only after the state that its turn could have seen is on disk.
 
-The components share a `Kernel` and receive their dependencies as constructor arguments. Calls in the opposite direction
-go through one table of callbacks, which `wiring` fills.
+The components share a `Kernel` and receive their dependencies as constructor arguments. To call a component that is
+constructed later, they use a table of callbacks, which `wiring` fills.
 """

@@ -17,9 +17,9 @@ class Ability(enum.Enum):
     CALLS = "calls"
     """The node understands durable calls that are stored with states (`crdtmesh.runtime.state.durable_calls`)."""
     WORK = "work"
-    """The node supports all other durable work: schedules, jobs, durable messages and histories."""
+    """The node supports schedules, jobs, durable messages and histories."""
     OWNERSHIP = "ownership"
-    """The node honours the recorded owners of queues and jobs, and pinned task ids (`crdtmesh.runtime.durable`)."""
+    """The node honours the stored owners of queues and jobs (`durable`), and the task ids in states (`task_pins`)."""
 
 
 ABILITIES: Final = frozenset(Ability)

@@ -1,12 +1,12 @@
 """Announcements: which actors each live node offers, and which topics its clients subscribe to.
 
-Each node has one entry in the system `_mesh`, which only that node writes. The entry contains the start id of its
-writer, and its offers are ignored unless a live member has that start id. Offers therefore lapse when their node stops
-or restarts, without a coordinator or an expiry time.
+Each node has one entry in the system `_mesh`, which only that node writes. The entry contains the writer's start id,
+which is new each time the node starts. Its offers are ignored unless a live member has that start id. Offers therefore
+lapse when their node stops or restarts, without a coordinator or an expiry time.
 
-An entry also lists its writer's `abilities`. They are used while the writer is absent; a live member's abilities come
-from its gossip tag. Older nodes list no abilities, and have no entry if they have no actors. An absent node that never
-listed an ability is therefore assumed to lack it.
+An entry also lists its writer's `abilities`. This list is used while the writer is absent; a live member's abilities
+come from its gossip tag. Older nodes list no abilities, and have no entry if they have no actors. An absent node that
+never listed an ability is therefore assumed to lack it.
 """
 
 from __future__ import annotations
@@ -112,7 +112,7 @@ class Announcements:
             self._entries[node] = entry
 
     def start_of(self, node: str) -> str | None:
-        """Returns the hex start id of the run, live or not, that wrote a node's entry; None if it has no entry."""
+        """Returns the hex start id in a node's entry, even if that run has ended; None if there is no entry."""
         entry = self._entries.get(node)
         return None if entry is None else entry.start
 
@@ -126,9 +126,10 @@ class Announcements:
         return sorted(node for node in nodes if not self._is_able(node, Ability.BALLOTS))
 
     def without(self, ability: Ability, voters: Collection[str], abstaining: Collection[str]) -> list[str]:
-        """Returns the other nodes that lack an ability, and so might drop or misread data that needs it, sorted.
+        """Returns the sorted names of the other nodes that lack an ability.
 
-        Live nodes, absent voters, and absent non-voters that have offered actors are considered.
+        Such nodes might drop or misread data that needs the ability. The check covers live nodes, absent voters, and
+        absent non-voters that have offered actors.
         """
         offering = {node for node, entry in self._entries.items() if entry.offers}
         concerned = {*self._live, *voters, *offering.intersection(abstaining)} - {self._node}

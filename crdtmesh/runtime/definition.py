@@ -41,7 +41,7 @@ READ_ACTIONS: Final = frozenset({"get", "Get", "get_state", "getState", "GetStat
 """Actions that the node answers itself, with the state. If an actor declares any of them, all five go to its host."""
 
 FOLD_ACTION: Final = "crdtmesh.fold"
-"""The action by which an event-sourced actor computes a base snapshot, before its oldest events are truncated."""
+"""The action that folds an actor's oldest events into a base snapshot, so that they can be truncated."""
 
 INIT_ACTIONS: Final = ("init", "Init", "setup", "Setup")
 """The first of these actions that an actor declares is called on each activation, without a payload.
@@ -50,9 +50,10 @@ Only its change to the state is used, and a failure is not reported to any calle
 """
 
 RESOLVE_ACTION: Final = "resolve"
-"""Called with each losing sibling of an opaque state, except siblings that lost to a higher ballot.
+"""The action that merges concurrent writes of an opaque state.
 
-The handler sees the winning value as its state, and the state that it returns is stored.
+It is called with each value that lost (a losing sibling), unless that value lost to a higher ballot. The handler sees
+the winning value as its state, and the state that it returns is stored.
 """
 
 OPAQUE_TYPE: Final = "LWWRegister"
@@ -122,7 +123,8 @@ class Follow(NamedTuple):
         routes: (source's action, projection's action) pairs that replace `action`. If there are any, the events of
             other source actions are skipped.
         since_ms: with `from_start`, events before this time are left out.
-        track: the name under which the node stores the offsets, if it has assigned one (`durable.projection_tracks`).
+        track: the stable name under which the offsets are stored, so that they survive a renaming of the action
+            (`durable.projection_tracks`). Empty until the node assigns it.
     """
 
     action: str
@@ -138,7 +140,7 @@ class Follow(NamedTuple):
 
 
 class Handler(NamedTuple):
-    """What identifies an action that follows events, besides its name.
+    """Details by which a projection's action is recognized after it has been renamed.
 
     Attributes:
         events: the names of the event classes that it takes, sorted; empty if it takes all, or if that is unknown.
@@ -277,7 +279,7 @@ class ActorDefinition:
 
     @property
     def answers_reads(self) -> bool:
-        """Whether the read actions go to the host."""
+        """Whether the actor declares any of `READ_ACTIONS`, which disables all built-in reads."""
         return not READ_ACTIONS.isdisjoint(self.actions)
 
 

@@ -1,4 +1,4 @@
-"""Error codes of calls: a closed set, each with its outcome (`not_applied` or `unknown`).
+"""Error codes of calls: a closed set, each with its outcomes (`not_applied`, `unknown` or both).
 
 RuntimeRefusal               a command was rejected, and nothing was changed
     ├── RegistrationRefused      a definition is unsupported or has an invalid name
@@ -15,18 +15,26 @@ the numbers of `crdtmesh.v1.ErrorCode` and `crdtmesh.v1.Outcome`, so the edge fo
 | unknown_actor | not_applied | no live node hosts an actor with this name |
 | unknown_action | not_applied | the actor has no such action |
 | no_host | not_applied | no host for the actor is connected, its node is unreachable, or --actors is still loading |
-| handler_error | not_applied | the action raised an exception or got invalid arguments; its turn was rolled back |
+| handler_error | not_applied or unknown | the action raised an exception or got bad arguments, or a job was cancelled |
 | invalid_operation | not_applied | the operation doesn't exist for the type, or its arguments are invalid |
-| invalid_request | not_applied | the request is malformed, or this version does not support it |
+| invalid_request | not_applied or unknown | the request is malformed, or this version does not support it |
 | forbidden | not_applied | the caller's role or a policy doesn't allow it |
-| limit_reached | not_applied | too many watches, or `activations_max` actors in memory, all busy |
+| limit_reached | not_applied or unknown | too many watches, calls, jobs, messages or actors, or too large a result |
 | undone | not_applied | the call was rolled back because an earlier call was rejected; retry |
 | mailbox_full | not_applied | 1,024 calls wait for the actor, or too many are in flight; retry later |
-| draining | not_applied | the node is shutting down; use another node |
+| draining | not_applied or unknown | the node is shutting down; use another node |
 | timeout | not_applied or unknown | the deadline passed; `not_applied` if the call had not reached a host |
 | host_lost | unknown | the host disconnected while it had the call |
 | peer_lost | not_applied or unknown | the actor moved to another node during the call, or its node became unreachable |
 | storage_failed | not_applied or unknown | the node is read-only, or its disk failed during the call |
+
+Three codes are normally `not_applied`, and `unknown` only in these cases:
+
+- `handler_error`: a job was cancelled or dropped, or the edge could not convert the action's result. If the action
+  itself fails, its turn is rolled back.
+- `invalid_request`: the action ran, but its pipe or forward exceeded the hop limit, or its reply is too large to send
+  between nodes.
+- `limit_reached`: a job ran, but its result is too large to store.
 """
 
 import enum

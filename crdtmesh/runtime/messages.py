@@ -1,8 +1,8 @@
 """The values that go into a `Runtime` and come out of it.
 
-Per-call values are plain tuples or columns, so that the hot path calls no constructors. `Call` and `TurnAnswer` only
-*name* the fields of a tuple: the edge may pass `zip(ids, addresses, actions, ...)` straight from a batch's columns. The
-outputs are columns that it can pass to protobuf unchanged.
+Per-call values are plain tuples or columns (parallel lists), so that the hot path calls no constructors. `Call` and
+`TurnAnswer` only *name* the fields of a tuple: the edge may pass `zip(ids, addresses, actions, ...)` straight from a
+batch's columns. The outputs are columns that it can pass to protobuf unchanged.
 """
 
 from collections.abc import Callable, Sequence
@@ -28,7 +28,7 @@ CallerId = NewType("CallerId", int)
 """One open `InvokeStream`, or one unary call; numbered by the edge, never used again."""
 
 LOCAL_CALLER: Final = "local"
-"""The name of a client that presented no identity, and so is on the node's own machine."""
+"""The caller name of a client without an identity. Such a client is always on the node's own machine."""
 
 ONE_WAY_TIMEOUT_MS: Final = (1 << 32) - 1
 """A special timeout that marks a one-way call, also between nodes.
@@ -64,7 +64,7 @@ RESTORE: Final = "\x1frestore"
 """Restores a revision of an actor. It is routed like a call, and its payload is the revision number in decimal."""
 
 CALLS: Final = "\x1fcalls"
-"""Requests the details of durable calls that only the receiving node knows."""
+"""Asks a node for those details of its durable calls that are not replicated."""
 
 CONFIRM: Final = "\x1fconfirm"
 """Asks an actor's owner to confirm the opaque state under the activation's ballot. The reply is the state's value."""
@@ -77,10 +77,12 @@ COMMANDS: Final = frozenset({SUBSCRIBED, STOP, MESSAGE, CONFLICT, CALLS, CONFIRM
 
 
 class TaskGuard(NamedTuple):
-    """What an opaque state needs to apply a durable task exactly once (`turns.task_pins`). It never leaves the node.
+    """Lets an opaque state apply a durable call or message (a *task*) exactly once.
+
+    A guard is never sent to another node. See `turns.task_pins`.
 
     Attributes:
-        pin: identifies the task in the state.
+        pin: a hash of the task's key. It is stored in the state to record that the task was applied.
         is_open: whether the task is still stored at this node.
         is_only_task: whether its actor has no other task that is due.
     """
@@ -148,7 +150,7 @@ class TurnEffects(NamedTuple):
         workflow: the side effects, broadcast and route that the turn requested, or None.
         is_checkpoint: the turn asks that the state be on disk before the reply, which is always the case anyway.
         events: the events that the turn emitted, for the history of its actor.
-        beginning: a base snapshot. The events that it covers are to be truncated.
+        beginning: a base snapshot: the state after some event. The history is then truncated up to that event.
     """
 
     operations: Sequence[Operation] | InvalidOperation = ()
@@ -185,8 +187,8 @@ class TurnFailure(NamedTuple):
 
     - HANDLER_ERROR: the handler raised an exception, whose text is `message`.
     - UNKNOWN_ACTION: the host has no such action.
-    - INVALID_OPERATION: its mutations cannot be decoded, and no other result of its actor precedes it. The host is sent
-      the whole state again.
+    - INVALID_OPERATION: the turn's mutations cannot be decoded. Use this only if no other result of the same actor
+      precedes the turn. The host is sent the whole state again.
     - NO_HOST: the host was unreachable, so it did nothing.
     - INVALID_REQUEST: the call cannot be encoded for this host, so it did nothing.
     - HOST_LOST or TIMEOUT: the host got the call and did not respond, so the outcome is unknown.
@@ -200,9 +202,11 @@ class TurnFailure(NamedTuple):
 class StateUpdate(NamedTuple):
     """Brings a host's copy of one actor's state up to date, before the turns of the same batch.
 
-    It has one of three forms: the whole `value`, with `is_whole` set; the elements that others have `added` to and
-    `removed` from a set; or an `opaque` state. A large state has a `copy` instead of a `value`, so that it can be read
-    in a worker thread.
+    The update has one of three forms:
+
+    - The whole `value`, with `is_whole` set. A large state has a `copy` instead, which a worker thread can read.
+    - The elements that other writers have `added` to a set and `removed` from it.
+    - An `opaque` state.
     """
 
     actor: ActorAddress
@@ -220,7 +224,7 @@ class StateUpdate(NamedTuple):
 
 
 class TurnColumns:
-    """The batch for one host: states first, then turns, item i of every column being the i-th turn.
+    """The state updates and turns for one host. Item i of each column belongs to turn i.
 
     Attributes:
         states: updates to the host's copies of states. The host applies them in order, before the turns.
@@ -303,11 +307,11 @@ class ActorOffer:
         actions: names of its actions, sorted.
         kind: Spawn's kind of the actor.
         state: the kind of its state, which decides where it runs.
-        is_available: see `placement.where`.
+        is_available: another node may serve its opaque state while the owner is unreachable.
         channels: its subscriptions.
         consumers: (action, host) for each host that shares the messages of an action; see `messaging.consumers`.
         job_hosts: how many of its hosts accept jobs; None if the node does not announce that.
-        retries: the retry policies of its actions, for a node that dispatches its tasks without a host.
+        retries: the retry policies of its actions. Nodes that have no host for the actor need them to retry its tasks.
         limits: (action, how many jobs one host runs at once), where that is not the default.
     """
 

@@ -16,8 +16,8 @@ class RuntimeOptions:
         mailbox_max: calls that may wait for one actor; further calls are refused. A small value refuses bursts. With a
             large value, the callers of a slow actor time out instead of being refused at once.
         one_way_max: the mailbox limit for one-way calls (side effects and messages). It is higher because no caller can
-            retry, so a refused call is lost. Unless they are durable, they are dispatched one at a time, about 1,000
-            per second. Each takes 600 bytes plus its payload.
+            retry, so a refused call is lost. One-way calls that are not durable are dispatched one at a time, about
+            1,000 per second. Each takes 600 bytes plus its payload.
         window_max: turns of one actor that may be in flight at its host. A small value costs a round trip to the host
             every few turns. With a large value, more turns fail with `host_lost` when a host dies, and the host sees
             remote changes later.

@@ -18,7 +18,7 @@ HANDLER_MESSAGE_CHARS_MAX: Final = 2_000
 REFUSAL_CHARS_MAX: Final = 1_024
 """The longest refusal, as ASCII JSON. It is also sent in gRPC trailers, which clients limit to 8 KiB in all."""
 
-# Ends the text of a failure that its retry policy excludes. Callers never see it.
+# Appended to the message of a failure that must not be retried. Callers never see this marker.
 _FINAL: Final = "\x1e"
 
 _NO_RIGHTS: Final = "insufficient_rights"
@@ -34,7 +34,7 @@ def with_refusal(message: str, refusal: str) -> str:
 
 
 def as_final(message: str) -> str:
-    """Marks the text of a handler's failure as excluded from its action's retry policy."""
+    """Returns a handler's error message with a marker that prevents retries."""
     return f"{message[: HANDLER_MESSAGE_CHARS_MAX - len(_FINAL)]}{_FINAL}"
 
 

@@ -51,8 +51,8 @@ class Runtime:
 
     Args of the constructor:
         placement: where actors run, as this node sees it.
-        replica: the replicated state. The runtime reads it, updates it and requests commit barriers; the driver does
-            the rest.
+        replica: the replicated state. The runtime reads it, updates it and requests commit barriers. The driver handles
+            the replica's other inputs and its outputs.
         encode_state: encodes `(type name, plain value)` as a `crdtmesh.v1.Value`, for replies that the node makes
             itself.
 
@@ -190,7 +190,7 @@ class Runtime:
             self.publishing.host_answered(record, answers, failures)
 
     def long_update(self, answer: tuple[int, str, bytes, Operations]) -> Update | None:
-        """Returns the update that a result would make if it is large enough to offload, otherwise None."""
+        """Returns a result's state update if it is large enough to compute in a worker thread; otherwise None."""
         turn = self._kernel.live.get(answer[0])
         if turn is None or self.publishing.has_to_wait(answer[3]):
             return None
@@ -199,7 +199,7 @@ class Runtime:
         return self._turns.results.long_update(turn, answer[3])
 
     def host_finishing(self, host: HostId) -> None:
-        """The host is shutting down: it gets no new jobs, and other turns only if no other host here can run them."""
+        """Marks a host as shutting down: it gets no new jobs, and only turns that no other local host can run."""
         if (record := self._hosts.get(host)) is not None:
             record.is_finishing = True
             self._retire_replaced()
@@ -512,12 +512,17 @@ class Runtime:
             self._lifecycle.ask_again()
 
     def give_way(self) -> None:
-        """Releases all ballots and fails in-doubt writes, because this node is about to yield to another mesh."""
+        """Prepares this node to join another mesh: fails in-doubt writes, and makes activations reload their state."""
         self._in_doubt_writes.fail_all()
         self._lifecycle.ask_again()
 
     def keep_calls(self, *, are_kept: bool, is_work_kept: bool) -> None:
-        """Sets whether all nodes support durable calls, which older nodes would drop, and all other durable work."""
+        """Sets which durable features all nodes support. Older nodes would drop their data.
+
+        Args:
+            are_kept: all nodes support durable calls.
+            is_work_kept: all nodes support schedules, jobs, durable messages and histories.
+        """
         self._outbox.are_kept = are_kept
         if self._kernel.keeps_work is not is_work_kept:
             self._kernel.keeps_work = is_work_kept
@@ -525,14 +530,14 @@ class Runtime:
             self._scheduler.owners_changed()
 
     def record_owners(self, *, is_enabled: bool) -> None:
-        """Turns recorded ownership on when all nodes have `Ability.OWNERSHIP`, and off when one lacks it."""
+        """Sets whether the owners of queues and jobs are stored, which needs `Ability.OWNERSHIP` on all nodes."""
         if self._kernel.records_owners is not is_enabled:
             self._kernel.records_owners = is_enabled
             self._scheduler.owners_changed()
             self.jobs.owners_changed()
 
     def remember_runs(self, replica_ids: Iterable[bytes]) -> None:
-        """Records replica ids that this node has used before. Their tasks are its own, and run without a majority."""
+        """Records this node's earlier replica ids. It may run the tasks written under them without a majority."""
         self._kernel.earlier_runs.update(replica_ids)
 
     def name_callers(self, name_of: Callable[[Cause], str]) -> None:
@@ -540,9 +545,10 @@ class Runtime:
         self._kernel.name_of = lambda turn: name_of(cause_of(turn))
 
     def await_rights(self, counters: Iterable[EntryKey]) -> None:
-        """Sets the bounded counters whose rights this node is still reclaiming from its earlier runs; empty when done.
+        """Sets the bounded counters whose rights this node held before a restart and has not reclaimed yet.
 
-        Updates that need these rights wait, and so do calls to the actors that own these counters.
+        Updates that need these rights wait, and so do calls to the actors that own these counters. Pass an empty
+        collection to end the wait.
         """
         self._kernel.awaited_rights = frozenset(counters)
         self._router.hurry(now_ns=self._kernel.now_ns)

@@ -39,7 +39,7 @@ class TimedTasks:
 
     Args:
         timers: the deadlines, which the components also set themselves.
-        parts: for each task, the function that runs it and the function that returns its next deadline.
+        parts: two functions for each task. The first runs the task, and the second returns its next deadline.
     """
 
     def __init__(

@@ -43,7 +43,7 @@ class Broadcast(NamedTuple):
         action: if not empty, it is called instead of each subscriber's own action.
         type_url, payload: the parts of an Any.
         is_kept: the message is durable. It is stored for absent subscribers, and redelivered until acknowledged.
-        answers: the reply action: the publisher's action that receives each subscriber's result. Empty for none.
+        answers: the publisher's action that receives each subscriber's result. Empty for none.
     """
 
     channel: str
@@ -64,7 +64,7 @@ class RouteKind(enum.Enum):
 
 
 class Route(NamedTuple):
-    """A pipe or forward: the caller gets this actor's reply instead. `templates` is as in `Invocation`."""
+    """A pipe or forward: `actor` is called next, and replies to the caller. `templates` is as in `Invocation`."""
 
     kind: RouteKind
     actor: str

@@ -35,8 +35,8 @@ class Claim:
         is_agreed: writes use a ballot, so they are totally ordered with the writes of other activations.
         stamp: identifies the latest write under this ballot; empty if there was none.
         write_count: number of writes under this ballot.
-        needs_reload: the activation must ask a majority before its next turn. Either another writer has changed the
-            state, possibly under a higher ballot, or the ballot's write numbers are used up.
+        needs_reload: the activation must reload the state from a majority before its next turn. Either another writer
+            has changed the state, possibly under a higher ballot, or the ballot's write numbers are used up.
         preemptions: number of this activation's ballots that were preempted since the last confirmation.
         is_refused: the current ballot has been preempted, and is already counted in `preemptions`.
         fresh_until_ns: until when turns may run without a new majority confirmation.
@@ -101,8 +101,8 @@ class Claim:
     def refused(self) -> None:
         """Records that a write was preempted by a higher ballot.
 
-        This forces a reload even though no change may follow, because the other activation's write may already have
-        arrived.
+        This forces a reload. Waiting for the entry to change would not be enough, because the other activation's write
+        may already have arrived.
         """
         self.preemptions += not self.is_refused
         self.is_refused = self.needs_reload = True
@@ -110,8 +110,8 @@ class Claim:
     def confirm(self, asked_ns: int, at_ns: int = 0) -> None:
         """Records that a majority had this state, and no newer one, at some time after `asked_ns`.
 
-        If `at_ns`, the arrival of the response, is given, the time for running turns counts from then. The time for
-        read-only calls always counts from the request.
+        Turns may then run for `REVALIDATE_NS`, counted from the arrival of the response (`at_ns`), or from `asked_ns`
+        if `at_ns` is 0. Read-only calls may be answered for `READ_STALENESS_NS`, always counted from `asked_ns`.
         """
         self.fresh_until_ns = max(self.fresh_until_ns, (at_ns or asked_ns) + REVALIDATE_NS)
         self.seen_until_ns = max(self.seen_until_ns, asked_ns + READ_STALENESS_NS)

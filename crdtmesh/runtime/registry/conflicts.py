@@ -17,7 +17,7 @@ from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 
 Conflict = tuple[ActorAddress, str]
-"""An actor that both a host here and another node offer, and that node."""
+"""An actor, and the other node whose definition of it conflicts with the local definition."""
 
 
 class Conflicts:

@@ -83,15 +83,16 @@ class Hosts:
         return host
 
     def finish_all(self) -> None:
-        """Marks all hosts as finishing, including those that connect later."""
+        """Marks all hosts as shutting down, including those that connect later."""
         self._are_finishing = True
         for host in self._by_id.values():
             host.is_finishing = True
 
     def retire_replaced(self) -> list[Host]:
-        """Takes from each finishing host the actors that another host can run. Returns the hosts that lost an actor.
+        """Withdraws an actor from hosts that are shutting down, if a host that stays declares it too.
 
-        After a reload, calls must reach the new code at once, while the old host finishes its jobs.
+        After a reload, calls must reach the new code at once, while the old host finishes its jobs. Returns the hosts
+        that lost an actor.
         """
         changed = []
         for host in self._by_id.values():
@@ -130,9 +131,9 @@ class Hosts:
         return declared_as(address) in self._hosts_of
 
     def choose(self, address: ActorAddress) -> Host | None:
-        """Returns the host for a new activation: among `equals`, the host with the fewest activations.
+        """Chooses the host for a new activation: the least loaded of the hosts that have the latest definition.
 
-        Ties go to the earlier registration. Complexity: O(hosts of this actor).
+        Load is the number of activations. Ties go to the earlier registration. Complexity: O(hosts of this actor).
         """
         return min(self.equals(address), key=lambda host: len(host.activations), default=None)
 

@@ -114,7 +114,10 @@ class Instances:
         return self.kind(address) is not None
 
     def namesake(self, instance: ActorAddress) -> str:
-        """Describes the other actor that a call reaches if it omits the instance's parent; empty if there is none."""
+        """Describes the other actor that has this instance's name; empty if there is none.
+
+        A call that omits the instance's parent reaches that other actor.
+        """
         if self.kind(instance._replace(parent="")) is not None:
             return "an actor of its own"
         template = self._template(instance.system, instance.name)

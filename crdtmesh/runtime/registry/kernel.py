@@ -24,7 +24,7 @@ from gossip.timers import Timers
 
 
 class Need(enum.Enum):
-    """A request to a component that is constructed later. Each member describes the subject that is passed."""
+    """A kind of callback to a component that is constructed later. Each member's docstring describes the argument."""
 
     PLACE = enum.auto()
     """A turn that lost its target before it was dispatched, and must be placed again."""
@@ -37,13 +37,13 @@ class Need(enum.Enum):
     CONFIRM = enum.auto()
     """The key of an entry whose value must be confirmed under a new ballot."""
     UNROUTE = enum.auto()
-    """A turn whose caller has stopped waiting for the reply, which may be due from a pipe or a forward."""
+    """A turn whose caller has stopped waiting. It may still have a pipe or a forward in flight."""
     RIGHTS = enum.auto()
     """An update that lacks rights of a bounded counter, which this node is about to reclaim."""
     EVENTS_LOST = enum.auto()
-    """Events are about to be truncated or deleted, and projections may not have applied them."""
+    """A notice of events that are about to be truncated or deleted. Projections may not have applied them."""
     VIEW = enum.auto()
-    """The turn is a call of a projection's view, which this node answers from its own copy of the rows."""
+    """A turn that calls a projection's view, which this node answers from its own copy of the rows."""
     ACTIVATED = enum.auto()
     """The definition of an actor that has just been activated."""
 
@@ -65,11 +65,12 @@ class Kernel:
         view_tables: the projections for which this node's contracts declare views.
         name_of: returns the display name of a turn's caller.
         lease: says which durable work this node may start.
-        is_missing: whether a majority has no link to a node, which a takeover requires (`durable.witnesses`).
+        is_missing: returns True if a majority has no link to the given node. Only then may that node's work be taken
+            over (`durable.witnesses`).
         earlier_runs: the replica ids under which this node wrote before.
         records_owners: all nodes have `Ability.OWNERSHIP`. Until then, owners are computed from the members.
-        keeps_work: all nodes that could drop or misread schedules, jobs, durable messages and histories support them
-            (`abilities`). Until then, requests for these features are refused or wait.
+        keeps_work: all known nodes support schedules, jobs, durable messages and histories (`abilities`). While it is
+            False, requests for these features are refused or wait.
     """
 
     def __init__(self, options: RuntimeOptions, *, placement: Placement, replica: Replica, now_ns: int) -> None:

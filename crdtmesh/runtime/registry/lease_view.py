@@ -1,4 +1,8 @@
-"""The runtime's view of the node's lease (`crdtmesh.replication.quorum.lease`): which durable work may start now."""
+"""The runtime's view of the node's lease (`crdtmesh.replication.quorum.lease`): which durable work may start now.
+
+A node is *current* if a majority has answered it recently and it has caught up with a majority. A node without a
+majority starts no work during a *grace period*, and afterwards only the work that `LeaseState` allows.
+"""
 
 from collections.abc import Callable, Collection
 from typing import Final
@@ -41,7 +45,7 @@ class LeaseView:
 
     @property
     def is_survivor(self) -> bool:
-        """Whether this node is one of exactly two voters, and has missed the other for the grace period."""
+        """Whether this node is one of exactly two voters, and the other has been unreachable for the grace period."""
         return self.state is LeaseState.SURVIVOR
 
     @property
@@ -79,7 +83,7 @@ class LeaseView:
         self._lease.hold(is_held=is_held, now_ns=self._now_ns())
 
     def begin_catch_up(self) -> int:
-        """Starts to fetch the events that the linked peers have now. Returns the round for the next two methods."""
+        """Starts to fetch the events that the linked peers have now. Returns a round number for `has_caught_up`."""
         self._lease.want(self._now_ns())
         return self._lease.begin_catch_up()
 

@@ -98,7 +98,7 @@ class TimedTask(enum.IntEnum):
     DECIDE = enum.auto()
     """Repeats the confirmation requests for in-doubt writes."""
     SCHEDULE = enum.auto()
-    """Starts timer occurrences and delayed calls that are due."""
+    """Starts the timer calls and delayed calls that are due."""
     JOBS = enum.auto()
     """Runs the job work that is due, such as storing progress."""
     PUBLISH = enum.auto()

@@ -27,7 +27,7 @@ class Site(enum.Enum):
 
 
 class Place(NamedTuple):
-    """The target of a call. `peer` names the node for PEER, and for NOWHERE the unavailable owner, if any."""
+    """The target of a call. For PEER, `peer` is the target node; for NOWHERE, the unreachable owner, if any."""
 
     site: Site
     peer: str = ""

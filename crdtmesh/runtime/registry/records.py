@@ -75,7 +75,7 @@ class Turn:
         activation: the local activation at which it runs or waits, if any.
         peer: the peer to which it was routed, if any.
         is_one_way: no client waits for its outcome. Its timeout restarts when it is dispatched.
-        is_void: the host's result will be discarded, because the turn ran on a wrong copy of the state.
+        is_void: the host's result will be discarded, because the turn saw changes that the node has refused.
         has_written: it changed the state. The change is not necessarily committed yet.
         type_url, payload, failure: the reply, while it is held.
         update: the update of an UPDATE turn; None otherwise.
@@ -87,13 +87,14 @@ class Turn:
         tried: the peers that declined the call without running it.
         place_until_ns: until when it may wait for a target; 0 if it has not had to wait.
         stamp: identifies the latest write under a ballot that its reply depends on; empty if there is none.
-        read_check_ns: when a majority was asked to confirm the state that it read without writing; 0 if never.
+        read_check_ns: for a read-only turn, when a majority was asked to confirm the state; 0 if it was not asked.
         ballots: for a multi-entry UPDATE, the ballot under which it wrote each opaque state.
         outbox_calls: the durable calls that are written atomically with its changes.
-        carried: the outbox calls that are still embedded in the opaque state that its reply depends on.
+        carried: the outbox calls that must be relayed out of the opaque state before the reply is sent.
         answer: the result that is stored with the operation id, for retries.
         large_update: its update of a CRDT state, if that is large enough to be offloaded; None otherwise.
-        shown: the events, offsets and rows that are confirmed once a majority has the write that its reply depends on.
+        shown: the history events, projection offsets and view rows in the write that the reply waits for. They are
+            marked as confirmed once a majority has that write.
     """
 
     # Defaults are class attributes instead of slots. Most calls set none of them, so this saves a tenth of a call's
@@ -167,7 +168,7 @@ class Activation:
         in_flight: the turns at the host and the reads that are pending after them, in order.
         view: the snapshot of the state on which the turns in flight run; None while there are none.
         copy_version: the entry version that the host's copy equals while no turn is in flight, or STALE.
-        seen_version: the highest entry version that is reflected in `touched` or in the host's copy.
+        seen_version: the entry version up to which all changes are in the host's copy or listed in `touched`.
         touched: the elements that other writers have changed since the host's copy was updated. None means that the
             whole state must be sent.
         is_blocked: it waits because its host has `host_turns_max` turns in flight.
@@ -300,14 +301,14 @@ class Activation:
 
     @property
     def shown(self) -> "tuple[UnconfirmedEvents | UnconfirmedOffsets | UnconfirmedRows, ...]":
-        """The progress of its history, offsets and rows as of its latest write; see `Turn.shown`."""
+        """The events, offsets and rows in its latest write, which are confirmed once a majority has that write."""
         if self.offsets is None and self.rows is None:
             return () if self.archive is None else (self.archive.latest,)
         return tuple([each.latest for each in (self.archive, self.offsets, self.rows) if each is not None])
 
     @property
     def is_preempted(self) -> bool:
-        """Whether another writer has changed the opaque state under the turns that are in flight."""
+        """Whether another writer has changed the opaque state since the turns in flight started."""
         return self.claim.is_agreed and self.view is not None and self.view.is_detached
 
     def is_ready(self, now_ns: int) -> bool:

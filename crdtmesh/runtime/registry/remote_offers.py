@@ -55,11 +55,11 @@ class RemoteOffers:
         return self._nodes.get(declared_as(address), ())
 
     def by_node(self, address: ActorAddress) -> Mapping[str, ActorOffer]:
-        """Returns the offer of each of the `nodes` of an actor."""
+        """Returns each other live node's offer of an actor, by node name."""
         return self._by_actor.get(declared_as(address), {})
 
     def consumers(self, actor: ActorAddress, action: str) -> list[tuple[str, int]]:
-        """Returns the node and the host of each remote consumer of a shared group."""
+        """Returns (node, host) for each remote host that shares the messages of an actor's action."""
         return self._consumers.get((actor, action), [])
 
     def actions(self, actor: ActorAddress) -> list[tuple[str, ...]]:
@@ -77,7 +77,7 @@ class RemoteOffers:
         return node in self._live
 
     def offer(self, address: ActorAddress) -> ActorOffer | None:
-        """Returns the offer of an actor by the first of its `nodes`; None if no other node offers it."""
+        """Returns one remote offer of an actor, from the node whose name sorts first; None if there is no offer."""
         return self._offers.get(declared_as(address))
 
     def channels(self) -> Iterator[tuple[ActorAddress, tuple[Channel, ...]]]:

@@ -98,9 +98,10 @@ class Lifecycle:
         return activation
 
     def consumer(self, definition: ActorDefinition, host: Host, *, now_ns: int) -> Activation | None:
-        """Returns the activation that runs a stateless actor's shared messages on one host; None at the node's bound.
+        """Returns the activation through which one host consumes its share of a stateless actor's messages.
 
-        Unless it is the actor's ordinary activation, only the host lists it, and other calls do not reach it.
+        This may be the actor's ordinary activation. Otherwise it is listed only in `Host.activations`, so ordinary
+        calls do not reach it. Returns None if an ordinary activation is needed and the node is at `activations_max`.
         """
         address = definition.address
         if (activation := host.activations.get(address)) is not None:
@@ -240,7 +241,7 @@ class Lifecycle:
             self._kernel.timers.arm(TimedTask.MOVE, 0)
 
     def ask_again(self) -> None:
-        """Expires all claims, so that each activation that needs a majority asks for it before its next turn."""
+        """Expires all majority confirmations, so that activations reload their opaque state before their next turn."""
         for activation in self.by_key.values():
             if activation.asks_majority:
                 activation.claim.fresh_until_ns = activation.claim.seen_until_ns = 0
@@ -320,7 +321,7 @@ class Lifecycle:
             self._place_again(waiting, now_ns)
 
     def _place_again(self, turns: Iterable[Turn], now_ns: int) -> None:
-        """Asks the router to place calls again that lost their target before they were dispatched."""
+        """Asks the router to choose new targets for calls that were not dispatched yet."""
         for turn in turns:
             self._kernel.pass_on(Need.PLACE, turn, now_ns)
 

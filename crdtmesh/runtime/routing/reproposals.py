@@ -1,4 +1,4 @@
-"""Reproposals: a write without a ballot to a register that has become linearizable is repeated under a ballot.
+"""Reproposals: repeats under a ballot the writes of nodes that did not know that a register is linearizable.
 
     n0 is partitioned. At n1, a majority confirms the value "anna" under a ballot.
     n0 still sees a plain register, and acknowledges a write of "bert".

@@ -177,7 +177,7 @@ class Router:
             self.place_update(turn, update, now_ns=now_ns)
 
     def place_update(self, turn: Turn, update: Update, *, now_ns: int) -> None:
-        """Queues an update from the state API at the entry's activation, or applies it at once if none is needed."""
+        """Queues a state API update in the mailbox of its entry's activation. Without one, applies it at once."""
         activation = self._lifecycle.by_key.get(update.key)
         for other, _ in update.others:
             busy = self._lifecycle.by_key.get(other)
@@ -205,8 +205,8 @@ class Router:
         """Sends a request to confirm an opaque state to the actor's owner. Returns False if this node must serve it.
 
         Readers make this request if a value is unconfirmed, usually because a new activation has not written yet.
-        Taking a ballot here would preempt that activation and fail its call. If the request came from a peer and this
-        node lacks the state, the request is failed.
+        Taking a ballot here would preempt that activation and fail its call. A request from a peer is never forwarded:
+        if this node lacks the state, it fails the request and returns True.
         """
         caller, address = turn.caller, turn.call[1]
         if caller is not None and caller.peer is not None:
@@ -275,7 +275,7 @@ class Router:
                     self._lifecycle.settle_drained(now_ns=now_ns)
 
     def _place_consumer(self, turn: Turn, now_ns: int) -> bool:
-        """Places a message for one host of a shared group (`messaging.consumers`). Returns False for other calls."""
+        """Places a message that is addressed to one host (`messaging.consumers`). Returns False for other calls."""
         address, extra = turn.call[1], turn.call[6]
         number = None if extra is None else extra.metadata.get(CONSUMER_METADATA)
         if number is None or self._instances.has_state(address):
@@ -298,7 +298,10 @@ class Router:
         return True
 
     def _holds_or_refuses(self, turn: Turn, address: ActorAddress, now_ns: int) -> bool:
-        """Returns True if the turn is for a view, waits for the node's own host, or was refused as unknown."""
+        """Returns True, after handling the turn, if it must not be placed now.
+
+        Such a turn calls a view, has to wait for the node's own host to connect, or is refused by `refuses_unknown`.
+        """
         if self._kernel.view_tables and self._is_view(turn, address):
             self._kernel.pass_on(Need.VIEW, turn, now_ns)
             return True
@@ -320,7 +323,7 @@ class Router:
         return self._hosts.definition(address) is not None or self._remote_offers.offer(address) is not None
 
     def refuses_unknown(self, turn: Turn, address: ActorAddress) -> bool:
-        """Fails a turn if its actor is unknown, or its name, node or operation id is invalid. Returns True if so."""
+        """Fails a turn that has an unknown actor, or an invalid name, node or operation id. Returns True if it did."""
         if not self._is_known(address):
             if self.awaits_host:
                 message = (
@@ -395,7 +398,8 @@ class Router:
             offering=[name for name in offering if name not in turn.tried] if turn.tried else offering,
             reachable=self._routes.reachable,
         )
-        # Only this node can check that a guarded task is still open. The actor's new node dispatches it by itself.
+        # A task with a `TaskGuard` is never forwarded, because the guard works only on this node. If the actor has
+        # moved, its new node dispatches the task.
         is_guarded = turn.call[6] is not None and turn.call[6].guard is not None
         return NOWHERE if (is_routed and place.site is Site.PEER) or (is_guarded and place != LOCAL) else place
 
@@ -468,7 +472,7 @@ class Router:
         self._replies.fail(turn, ErrorCode.NO_HOST, Outcome.NOT_APPLIED, message)
 
     def place_again(self, turns: Iterable[Turn], *, now_ns: int) -> None:
-        """Places turns again that lost their target before they were dispatched."""
+        """Chooses new targets for turns that lost their target before they were dispatched."""
         for turn in turns:
             self.place_one_again(turn, now_ns)
 
@@ -599,7 +603,7 @@ class Router:
 
 
 def _is_durable_effect(turn: Turn) -> bool:
-    """Returns whether a call is a durable effect that bypassed the outbox because of an older node.
+    """Returns True for a turn's durable call that skipped the outbox, because an older node does not support it.
 
     It is stored even if its actor is unknown, because the actor may have a host by the due time.
     """
@@ -608,7 +612,10 @@ def _is_durable_effect(turn: Turn) -> bool:
 
 
 def _is_refusal_silent(turn: Turn) -> bool:
-    """Returns True if no client would learn of a refusal: the call is an effect, a message, or already accepted."""
+    """Returns True if no client would learn that this call was refused.
+
+    This holds for side effects, messages, and one-way calls that the node has already accepted.
+    """
     return turn.is_one_way and (turn.caller is None or turn.caller.id is None or turn.place_until_ns > 0)
 
 
@@ -616,8 +623,8 @@ def _may_wait(turn: Turn, place: Place) -> bool:
     """Returns True if a call that has no target should wait for one instead of failing.
 
     A call waits if the node that should run it is known. An accepted one-way call also waits for a host to return,
-    because nobody else would retry it. Any other caller or peer gets an error and decides for itself. A guarded task
-    never waits.
+    because nobody else would retry it. Any other caller or peer gets an error and decides for itself. A durable task
+    that has a `TaskGuard` never waits.
     """
     caller, extra = turn.caller, turn.call[6]
     if extra is not None and extra.guard is not None:

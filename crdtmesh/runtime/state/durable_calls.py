@@ -10,12 +10,12 @@ operation id, and the call would never run. The rules are:
 2. An embedded call is relayed only after a majority has confirmed the value.
 3. One replication event removes the call from the value and creates its companion entry, from which `durable.scheduler`
    runs it.
-4. Replies wait for that event, including replies to deduplicated retries. An actor whose node has died therefore need
-   not be woken: its next activation relays the calls that it finds.
+4. Replies wait for that event, including replies to deduplicated retries. If a node dies before it relays a call, no
+   reply has promised that call, so the actor need not be woken. Its next activation relays the calls that it finds.
 5. Each call has an operation id, derived from its turn and its content. A call that is relayed twice or run twice
    therefore takes effect once.
 
-`tests/property/kept_call_model.py` checks these rules in all interleavings, and shows the failure without each.
+`tests/property/kept_call_model.py` checks these rules in all interleavings, and shows what fails if a rule is dropped.
 
 A call's *kind* says where it came from and what its completion means. To add a kind, add a name to `CallKind` and put
 its data in `CallDetails`. `durable.scheduled_calls` stores calls, `durable.scheduler` runs them, and
@@ -42,7 +42,7 @@ _CALL_BYTES = 8
 DELAY_MS_MAX: Final = 100 * 366 * 24 * 3_600_000
 
 CANCEL_COMMAND: Final = "\x1fcancel"
-"""The action of the outbox call by which a turn cancels calls. Its payload lists their keys."""
+"""The action of a special outbox call that cancels other durable calls. Its payload lists their keys."""
 
 
 class CallKind(enum.StrEnum):
@@ -59,7 +59,7 @@ class CallKind(enum.StrEnum):
 
 
 ASKED_NOTE: Final = "asked_ms"
-"""The note that holds a job's submission time, in Unix milliseconds. A job's key has no real due time."""
+"""The key in `CallDetails.notes` for a job's submission time (Unix milliseconds). A job's key has no real due time."""
 
 
 class CallDetails(NamedTuple):
@@ -79,7 +79,7 @@ class CallDetails(NamedTuple):
 NOTHING: Final = CallDetails()
 
 ANSWERS: Final = "answers"
-"""The note that names a message's reply action, which receives the subscriber's result."""
+"""The key in `CallDetails.notes` for a message's reply action, which receives the subscriber's result."""
 
 
 class DurableCall(NamedTuple):
@@ -155,7 +155,7 @@ def problem_of(at_ms: int, metadata: Mapping[str, str], *, wall_ms: int) -> str:
 
 
 def is_named(call: DurableCall, system: str, call_id: str) -> bool:
-    """Whether an outbox call goes to an actor of this system, and has this id from its caller."""
+    """Whether an outbox call targets an actor of `system`, and its caller gave it the id `call_id`."""
     match call.call[:5] if isinstance(call.call, list | tuple) else None:
         case ((str(target), _, _), _, _, _, Mapping() as metadata):
             return target == system and metadata.get(CALL_ID_METADATA) == call_id

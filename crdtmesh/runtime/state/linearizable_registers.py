@@ -6,8 +6,8 @@ removal is a stamped write of None, so that an older write that arrives late can
     register    [LINEARIZABLE_URL, version and canonical bytes of the value, tags with stamps and operation ids]
 
 A *version* combines the counter of the write's ballot with the write's number under that ballot. It increases with
-every write, regardless of clocks. It also increases across a removal or expiry that leaves nothing stored, because
-voters keep their promises.
+every write, regardless of clocks. It keeps increasing even after a removal or expiry has erased the entry, because
+voters remember the ballots that they promised.
 """
 
 from collections.abc import Mapping
@@ -39,7 +39,7 @@ class RegisterValue(NamedTuple):
 
 
 def state_of(value: PlainValue, version: int) -> OpaqueState:
-    """Returns the stored form of a register's value. A value in the format of an actor's state is stored as such.
+    """Returns the stored form of a register's value. A value that is already an opaque state is not wrapped.
 
     Raises:
         InvalidValue: the value is not a plain value.

@@ -1,9 +1,10 @@
 """Opaque state: a protobuf Any and its tags, stored as bytes in a register.
 
-The register (`LWWRegister`) keeps concurrent values until a write has seen them all. They arise only if two nodes ran
-the actor at once, because their membership views differed or during a partition. The value with the greatest stamp
-(`state_lineage`), and then the greatest hybrid time, is the state. The others are *losing siblings*. Before the next
-write supersedes them, they are saved for inspection in a map under the same key, indexed by hybrid time.
+The register (`LWWRegister`) keeps concurrent values until a write has seen them all. Concurrent values arise only if
+two nodes ran the actor at once, during a partition or while their membership views differed. The value with the
+greatest stamp (`state_lineage`), and then the greatest hybrid time, is the state. The others are *losing siblings*.
+Before the next write supersedes them, they are saved for inspection in a map under the same key, indexed by hybrid
+time.
 
     register    [type_url, data, {tag: text, "crdtmesh.stamps": bytes, "crdtmesh.operations": bytes,
                  "crdtmesh.calls": [[due, name, call]], "crdtmesh.events": bytes,
@@ -172,10 +173,10 @@ def undecided(store: RegisterStore) -> list[OpaqueState]:
 
 
 def yielded_values(store: RegisterStore) -> list[tuple[str, Any]]:
-    """Returns the unstamped siblings that lost to a stamped value, as (hybrid time and writer, stored value).
+    """Returns the siblings without a ballot that lost to a value with a ballot, as (hybrid time and writer, value).
 
-    A node wrote these on its own, before it yielded to this mesh. The latest comes first. Values with an expiry time
-    are left out, because they were not meant to last.
+    A node wrote these values while it was a single-node mesh, before it joined this mesh. The latest comes first.
+    Values with an expiry time are left out, because they were not meant to last.
     """
     if len(store) < 2 or not lineage_in(store).stamps:
         return []

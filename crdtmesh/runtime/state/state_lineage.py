@@ -5,9 +5,9 @@ The lineage is embedded in the value, so that it is discarded if the value loses
     Call 7 writes at n0 and loses to a write of n1. If its id were stored outside the value, a retry of call 7 would
     be deduplicated, although its effect is lost.
 
-A stamp is an activation's ballot followed by the number of its write, encoded so that byte order is write order. The
-first stamp is the value's own. The others, latest first, are the last writes of earlier activations that the value
-builds on. From them, a preempted activation learns whether its in-doubt writes took effect.
+A stamp is an activation's ballot followed by the number of its write, encoded so that byte order is write order. A
+lineage starts with the stamp of the value itself. Then comes, latest first, the last stamp of each earlier activation
+that the value builds on. A preempted activation reads these stamps to learn whether its unconfirmed writes took effect.
 """
 
 from hashlib import blake2b
@@ -37,7 +37,8 @@ Two ballots of one entry have different counters, so no two writes have the same
 for an update that must repropose another write before its own.
 """
 
-# Stamps in a lineage. A preempted activation checks within seconds, when it has only one or two successors.
+# The most stamps in a lineage. A few are enough, because a preempted activation checks its writes within seconds, and
+# only one or two activations can have followed it by then.
 _STAMPS_MAX: Final = 4
 
 # Each operation is stored as the Unix second at which its id expires, followed by a hash of the id.
@@ -62,8 +63,8 @@ class Lineage(NamedTuple):
         calls: the outbox calls that have not been relayed yet.
         events: the tail of the actor's history.
         places: a projection's most recent offsets (`history.offsets`).
-        rows: the latest rows of its views; None if it has no table.
-        pins: the durable tasks that it has applied and that may still be stored (`turns.task_pins`).
+        rows: the latest rows of a projection's views; None if the actor has no table.
+        pins: hashes of the durable tasks that were applied to the state and may still be stored (`turns.task_pins`).
     """
 
     stamps: bytes = b""
@@ -133,7 +134,7 @@ class Lineage(NamedTuple):
         return self._replace(until_ms=0, events=NO_EVENTS, places=b"", rows=None)
 
     def noting(self, operation_id: str, *, wall_ms: int, until_ms: int) -> "Lineage":
-        """Returns the lineage with one more operation id. Expired ids are dropped, and the oldest if it is full.
+        """Returns the lineage with one more operation id. Drops expired ids, and the oldest id if the list is full.
 
         The id of an event delivery advances the projection's offset instead.
         """

@@ -111,7 +111,7 @@ def write_state(  # noqa: PLR0913 - options by name
 
 
 def is_newest(activations: Mapping[EntryKey, Activation], activation: Activation, lineage: Lineage) -> bool:
-    """Returns True if an activation made the latest write and has no successor on this node.
+    """Returns True if an activation made the latest write, and no other local activation has replaced it.
 
     Such an activation may still write, even if it has just ended.
     """
@@ -132,7 +132,7 @@ def write_calls_out(replica: Replica, activation: Activation, calls: Sequence[Du
 
 
 def write_adopted(replica: Replica, activation: Activation, *, wall_ms: int) -> None:
-    """Rewrites the state that an activation loaded under its own ballot, before any reply reveals that state.
+    """Writes a loaded state back under the activation's own ballot, before any reply reveals that state.
 
     Does nothing if the activation has already written under this ballot. Without this write-back, a value that a caller
     has seen could be lost:

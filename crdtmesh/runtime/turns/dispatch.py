@@ -15,9 +15,9 @@
 7. If the claim on an opaque state has expired (`registry.claims`), no turn is dispatched and no result is applied until
    a majority has been asked again. A turn that ran while another node changed the state is refused, because opaque
    states cannot be merged.
-8. A turn with an operation id waits until no turn with the same id is in flight; for an opaque state, until no turn at
-   all is in flight. Any earlier attempt has then been applied, and an operation that is already recorded is not
-   dispatched again. The id is recorded in the same replication event as the turn's changes.
+8. A turn with an operation id waits until no turn with the same id is in flight. If the state is opaque, it waits until
+   no turn at all is in flight. Any earlier attempt has then been applied, and an operation that is already recorded is
+   not dispatched again. The id is recorded in the same replication event as the turn's changes.
 
 `runtime.Runtime` drives this module, and `routing` handles placement and expired deadlines. The module is long because
 these rules depend on each other.
@@ -86,7 +86,7 @@ class Turns:
         drained: draining activations that have no turn in flight any more. `Lifecycle` ends them.
         answers_unasked: number of results for turns that the host did not have, such as duplicates from a faulty host.
         results: applies the results of hosts to the state.
-        overdue: when to abandon turns that have no caller and that their hosts have not finished; see `Lifecycle`.
+        overdue: deadlines for turns that nobody waits for. `Lifecycle` abandons a turn that is still running by then.
         own_work: the reads, updates and loads that the node performs itself.
     """
 
@@ -256,7 +256,7 @@ class Turns:
         return turn
 
     def watch(self, turn: Turn) -> None:
-        """Schedules a turn that has no caller to be abandoned if its host does not finish it."""
+        """Sets a deadline for a turn that nobody waits for. The turn is abandoned if it is still running then."""
         self.overdue.add(turn.deadline_ns + self._overdue_ns, turn.number)
 
     def _has_capacity(self, activation: Activation, now_ns: int) -> bool:
@@ -538,6 +538,6 @@ class Turns:
 
 
 def _is_kept(turn: Turn) -> bool:
-    """Returns True if the sender retries this one-way call, so it can be pipelined and lost with its host."""
+    """Returns True if the sender retries this one-way call. Only then is it safe to pipeline, as its host may die."""
     extra = turn.call[6]
     return extra is not None and (extra.is_kept or CONSUMER_METADATA in extra.metadata)

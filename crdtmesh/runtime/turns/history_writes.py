@@ -62,12 +62,15 @@ def history_time_ms(kernel: Kernel) -> int:
 
 
 def may_truncate(kernel: Kernel) -> bool:
-    """Returns True if this node is current. Otherwise it may lack the voters' clock readings, or a base snapshot."""
+    """Returns True if this node may truncate histories, because it has recently caught up with a majority.
+
+    Otherwise it may lack the voters' clock readings, or a base snapshot.
+    """
     return kernel.lease.is_current
 
 
 def progress_of(kernel: Kernel, activation: Activation, life: int) -> ArchiveProgress:
-    """Returns an activation's progress in the history of this generation."""
+    """Returns an activation's archiving progress for the history generation `life`, creating it if needed."""
     archive = activation.archive
     if archive is None or archive.life != life:
         archive = activation.archive = ArchiveProgress(life)
@@ -118,9 +121,10 @@ def record_turn(
 def state_events(
     kernel: Kernel, activation: Activation, turn: Turn, states: tuple[OpaqueState, OpaqueState]
 ) -> Sequence[Emitted]:
-    """Returns the event of a turn of Spawn's sourceable actors: the whole state, whether it changed or not.
+    """Returns the event that records the whole state after a turn, for Spawn's sourceable actors.
 
-    Such an actor knows nothing about histories, so it runs without events while they cannot be stored.
+    A handler's turn gets this event even if the state is unchanged. A sourceable actor knows nothing about histories,
+    so if events cannot be stored yet, the turn runs without an event instead of failing.
     """
     before, after = states
     is_stored = activation.claim.is_agreed and kernel.keeps_work
@@ -144,7 +148,7 @@ def record_row(
 ) -> Lineage:
     """Returns the lineage with the row for a state that a projection has returned.
 
-    If this node cannot store the row, or earlier states have none, the table is marked as partial.
+    If this node cannot store the row, or rows are missing for earlier states, the table is marked as partial.
 
     Raises:
         TailFull: the caller may retry.
@@ -168,7 +172,7 @@ def record_row(
 
 
 def skip_event(kernel: Kernel, activation: Activation, turn: Turn) -> None:
-    """Writes a projection's unchanged state with the offset of the event that a turn delivers.
+    """Advances a projection's offset past the event that a turn delivers, without changing the state.
 
     Raises:
         CrdtError, ReplicationError: nothing was changed.
@@ -199,7 +203,10 @@ def _archive_large_tail(kernel: Kernel, activation: Activation, lineage: Lineage
 
 
 def storable(base: BaseSnapshot, value_bytes: int) -> BaseSnapshot:
-    """Returns the snapshot, or a marker that makes rebuilds refuse if it is too large to be written with the state."""
+    """Returns the snapshot if it fits into one write with the state. Otherwise returns an `INEXACT_BASE` marker.
+
+    A rebuild that finds this marker is refused.
+    """
     if len(base.data) > min(BASE_BYTES_MAX, 2 * BASE_BYTES_MAX - value_bytes):
         return BaseSnapshot(base.place, INEXACT_BASE, b"")
     return base
@@ -240,8 +247,8 @@ def needs_truncation(kernel: Kernel, activation: Activation, lineage: Lineage) -
 def end_generation(activation: Activation, deleted: Lineage) -> None:
     """Makes an activation take a new ballot after its state was deleted.
 
-    The ballot names the generation of a history and of a projection's offsets. Under the same ballot, projections
-    would mistake the events of the recreated actor for events that they have already applied.
+    The ballot's counter becomes the generation of a history and of a projection's offsets. Under the same ballot,
+    projections would mistake the events of the recreated actor for events that they have already applied.
     """
     if deleted.events.last or deleted.places or deleted.rows is not None:
         activation.claim.write_count = max(activation.claim.write_count, WRITES_MAX)

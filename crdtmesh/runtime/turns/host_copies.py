@@ -34,14 +34,17 @@ _REMOVING_OPERATIONS: Final = frozenset({"clear", "delete", "disable", "discard"
 
 
 def is_foreseen(type_name: str, operations: Sequence[Operation]) -> bool:
-    """Returns True if a host that applied these operations to its copy is sure to have the node's value."""
+    """Returns True if a host that applied these operations to its copy is sure to have the same value as the node."""
     if type_name in MIXED_MAPS:
         return all(_stays(each.arguments) for each in operations if each.name == "update")
     return not operations or type_name not in _UNPREDICTABLE_TYPES
 
 
 def _stays(arguments: Sequence[PlainValue]) -> bool:
-    """Returns True if a map's key surely exists after this update. A copy cannot tell empty from absent."""
+    """Returns True if a map's key is sure to exist after this update.
+
+    An update that empties a value may also remove its key, and the host cannot tell from its copy whether it does.
+    """
     kind, name, *rest = arguments[1:]
     if kind in MIXED_MAPS:
         return name == "update" and _stays(rest)

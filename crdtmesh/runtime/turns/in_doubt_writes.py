@@ -24,8 +24,8 @@ A confirmed value with the same ballot does not prove that a write is lost:
 The activation with the higher ballot may never write, which would leave the caller waiting until its deadline. So while
 no other activation has written, this node takes an even higher ballot and confirms its value under that.
 
-A read-only turn has nothing to lose: a handler's call fails with `not_applied`, and a read by the node is retried. A
-single-entry update by the node is also retried if its write was lost, without the caller noticing.
+A read-only turn has no write that could be in doubt: a handler's call fails with `not_applied`, and a read by the node
+is retried. A single-entry update by the node is also retried if its write was lost, without the caller noticing.
 """
 
 from collections.abc import Hashable, Mapping

@@ -1,8 +1,8 @@
-"""Transactional outbox: finds and names the durable effects and the durable message of a turn.
+"""Transactional outbox: converts a turn's durable effects and durable message into outbox calls with operation ids.
 
-A stateful actor's outbox calls are written with its state (`state.durable_calls`). Those of a stateless actor, and a
-client's message, are written by `store`. In both cases they are stored before their targets are resolved, because a
-target may have no host for a while, and the turn fails if they cannot be stored.
+A stateful actor's outbox calls are written with its state (`state.durable_calls`). `store` writes the outbox calls of a
+stateless actor, and the messages that clients publish. In both cases the calls are stored before their targets are
+resolved, because a target may have no host for a while. If the calls cannot be stored, the turn fails.
 """
 
 from collections.abc import Callable, Iterable
@@ -67,8 +67,8 @@ class OutboxCalls:
     """Builds the durable calls that a turn requests, so that they can be written atomically with its changes.
 
     Attributes:
-        are_kept: all nodes that could drop outbox calls support them.
-        calls_named: returns the stored calls that have a caller's id, given the system and the id.
+        are_kept: all known nodes support outbox calls.
+        calls_named: takes a system and a caller-chosen call id, and returns the keys of the stored calls with that id.
     """
 
     def __init__(self, kernel: Kernel, instances: Instances, messages: Publisher) -> None:
@@ -141,7 +141,11 @@ class OutboxCalls:
     def _cancelling(
         self, turn: Turn, number: int, effect: Invocation, calls: list[DurableCall], state: EntryKey
     ) -> list[DurableCall]:
-        """Returns the turn's calls so far without those that have the effect's call id, and cancels earlier ones."""
+        """Cancels all calls that have the effect's call id, and returns the turn's updated outbox calls.
+
+        Matching calls of this turn are removed from `calls`. If matching calls are already stored, a `CANCEL_COMMAND`
+        for them is appended.
+        """
         system, call_id = effect.actor.system or turn.call[1].system, effect.metadata[CALL_ID_METADATA]
         calls = [call for call in calls if not is_named(call, system, call_id)]
         keys = self.calls_named(system, call_id)
@@ -149,7 +153,7 @@ class OutboxCalls:
         if entry is not None:  # calls that are still inside the value are relayed before the cancellation
             keys += [call.part(state)[0] for call in lineage_in(entry.store).calls if is_named(call, system, call_id)]
         extra = turn.call[6]
-        if extra is not None and extra.guard is not None:  # its own completion must remove it, to release its pin
+        if extra is not None and extra.guard is not None:  # spare the running task: only completion frees its pin
             keys = [key for key in keys if pin_of(key) != extra.guard.pin]
         if not keys:
             return calls

@@ -115,7 +115,7 @@ class RegisterUpdates:
         self._hold(activation, turn, kind, payload, now_ns=now_ns)
 
     def _repropose(self, activation: Activation, wall_ms: int) -> None:
-        """Rewrites under the ballot a value that was acknowledged by a node that saw only a plain register."""
+        """Rewrites a value under the ballot if its writer did not know that the register is linearizable."""
         assert activation.key is not None
         entry = self._replica.written(activation.key)
         cell = None if entry is None else unheard(entry.store)
@@ -130,7 +130,7 @@ class RegisterUpdates:
     def write_beside(
         self, activation: Activation, update: Update, operations: Sequence[Operation], *, wall_ms: int
     ) -> tuple[Operation, int]:
-        """Returns the write of an opaque state within a multi-entry update, and its expiry time (0 for never).
+        """Returns the `set` operation for an opaque state in a multi-entry update, and its expiry time (0: never).
 
         Raises:
             InvalidOperation: an operation is not `set` or `clear`, or the entry holds a value of `compare_and_set`.
@@ -161,7 +161,7 @@ class RegisterUpdates:
         The entry must stay empty, because a new node may get a request before it has received the voter list:
 
             Node d receives the push of a held lock, but not the voter list. A client asks d for the lock.
-            If d wrote a lasting value, that value would replace the value that the voters had confirmed.
+            If d created the entry with a value, that value would replace the value that the voters had confirmed.
 
         Raises:
             CrdtError, ReplicationError: nothing was changed.

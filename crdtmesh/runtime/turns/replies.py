@@ -1,9 +1,9 @@
 """Tracks callers, and holds each reply until the writes that it depends on are committed.
 
 A reply that could reveal uncommitted state is *held*. `seal` puts the held replies of one loop iteration under one
-commit ticket, and the replica's `Committed` event releases them. This includes the reads and failures of stateful
-actors. A stateless actor has seen only what its callers got after a commit, so its replies are sent at once, unless the
-turn stored outbox calls.
+commit ticket, and the replica's `Committed` event releases them. Reads and failures of stateful actors are held too. A
+stateless actor's replies are sent at once, unless the turn stored outbox calls. That is safe because such an actor sees
+only its arguments, which cannot contain uncommitted state.
 """
 
 from collections.abc import Hashable, Iterable
@@ -206,7 +206,7 @@ class Replies:
     def hold_seen_failure(
         self, activation: Activation, turn: Turn, code: ErrorCode, message: str, *, now_ns: int
     ) -> None:
-        """Holds the error of a turn that changed nothing like a reply, because the message may reveal state."""
+        """Holds a failed turn's error until the state that it read is confirmed, because the message may reveal it."""
         if not activation.claim.is_agreed:
             self.hold_failure(turn, code, message)
             return

@@ -201,7 +201,7 @@ class Results:
                 wall_ms=wall_ms,
             )
         except TailFull as full:
-            # This waits for a majority to confirm the state, so the earlier events can be archived by the next call.
+            # The error is held until a majority confirms the state, so a retry can archive the earlier events.
             self.show_failure(
                 activation, turn, ErrorCode.MAILBOX_FULL, str(full), now_ns=self._kernel.now_ns, wall_ms=wall_ms
             )
@@ -217,7 +217,7 @@ class Results:
         return True
 
     def _with_tasks(self, activation: Activation, turn: Turn, lineage: Lineage) -> Lineage:
-        """Returns the lineage with the turn's outbox calls, and with a pin if the turn runs a durable task."""
+        """Adds the turn's outbox calls to the lineage. If the turn runs a durable task, also records it as applied."""
         if turn.outbox_calls:
             lineage = lineage._replace(calls=(*lineage.calls, *turn.outbox_calls))
         extra, claim = turn.call[6], activation.claim
@@ -228,7 +228,7 @@ class Results:
         return lineage._replace(pins=self.pins.updated(activation.key, extra.guard, lineage.pins, written))
 
     def _revise(self, activation: Activation, is_written: bool, before: OpaqueState, wall_ms: int) -> None:
-        """Saves the state that a turn replaces as a revision, if a revision is due and the state had been written."""
+        """Saves the replaced state as a revision, if a revision is due. An unstored initial state is not saved."""
         interval_ms, due_ms = activation.definition.revision_interval_ms, activation.revised_ms
         # The lower bound keeps a clock that was set back from postponing the next revision.
         if due_ms - interval_ms <= wall_ms < due_ms:

@@ -182,7 +182,7 @@ class StateAccess:
         return self._encode_state(entry.key.type_name, entry.value())
 
     def apply(self, turn: Turn, update: Update, activation: Activation | None, *, now_ns: int, wall_ms: int) -> None:
-        """Applies an update from the state API. If the entry has an activation, that must have no turn in flight."""
+        """Applies an update from the state API. The entry's activation, if any, must have no turn in flight."""
         key = update.key
         self._replica.recent.cause = cause_of(turn)
         try:
@@ -251,7 +251,7 @@ class StateAccess:
         return True
 
     def admit_task(self, activation: Activation, turn: Turn, guard: TaskGuard, *, now_ns: int) -> Admission:
-        """Checks a durable task against the pins of an opaque state, and ends its turn if it must not run."""
+        """Decides whether a durable task may run (`task_pins`). Ends its turn if it was already applied or removed."""
         assert activation.key is not None
         admission = self._results.pins.admission(activation, guard, self._lineage(activation.key).pins)
         wall_ms = self._kernel.wall_ms
@@ -392,7 +392,7 @@ class StateAccess:
                     turn.stamp = activation.claim.stamp
 
     def _stamped(self, key: EntryKey, operations: Sequence[Operation]) -> Sequence[Operation]:
-        """Makes writes without a ballot inherit the lineage, because otherwise the old value would hide them."""
+        """Adds the current lineage to writes that have no ballot. Otherwise they would lose to the old value."""
         if key.type_name != OPAQUE_TYPE or not (lineage := self._lineage(key)).stamps:
             return operations
         following = lineage.following()

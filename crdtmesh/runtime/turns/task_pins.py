@@ -1,18 +1,20 @@
-"""Pins: how an opaque state applies a durable call or message exactly once, regardless of counts and clocks.
+"""Pins: deduplication records by which an opaque state applies a durable call or message (a *task*) exactly once.
 
-An operation id is forgotten after ten minutes or 1,024 later ids, but a node that was away may hold its task for
-longer. So a turn also *pins* its task in the value that it writes:
+Operation ids are not enough. An id is forgotten after ten minutes or 1,024 later ids, but a node that was offline may
+still hold the task after that. So a turn also stores a hash of its task's key, the *pin*, in the value that it writes:
 
 1. A pinned task is not run again.
-2. A later write drops the pin once a majority has the task's removal, and sets a new *mark* in the value.
-3. A node that finds a mark which it has not seen catches up with a majority before it starts a task. It then has the
-   removal of every task whose pin was dropped.
+2. A completed task is removed. Once a majority has that removal, a later write drops the pin. That write also changes
+   the value's *mark*, a token that signals that pins were dropped.
+3. A node that finds a new mark catches up with a majority before it starts a task. It then has the removal of every
+   task whose pin was dropped.
 4. A turn starts only if its task is still stored at this node.
 
     "crdtmesh.pins": mark (8 bytes), then for each task the second when it was pinned (4) and a hash of its key (8)
 
-A node that stops between a removal and the next write leaves an *orphan* pin. Orphans are dropped once all voters
-have been linked for `ORPHAN_S` and the actor has no other open task, because all copies of their tasks are then gone.
+If a node stops after it removes a task but before it drops the pin, the pin becomes an *orphan*. Orphans are dropped
+once all voters have been linked for `ORPHAN_S` and the actor has no other open task, because all copies of their tasks
+are then gone.
 """
 
 import enum
@@ -31,7 +33,7 @@ PINS_MAX: Final = 4_096
 """Pins per state; beyond this, the oldest are dropped. A node leaves at most a few hundred orphans when it stops."""
 
 STATES_MAX: Final = 65_536
-"""States whose marks and released pins a node remembers. Forgetting one costs a catch-up, and leaves orphans."""
+"""The most states that `TaskPins` tracks. Forgetting a state costs a catch-up, and orphans its released pins."""
 
 _MARK_BYTES: Final = 8
 _SECOND_BYTES: Final = 4
@@ -55,9 +57,10 @@ class _Known:
     """What this node knows about one state.
 
     Attributes:
-        mark: the latest mark that it has seen.
-        catch_up: the round that began after it saw the mark; 0 once that has ended, or if it wrote the mark.
-        released: hashes of the tasks whose removal a majority has.
+        mark: the latest mark that this node has seen in the state.
+        catch_up: the number of the catch-up round that this node began when it saw the mark. 0 if that round has ended,
+            or if this node wrote the mark.
+        released: the pins that may be dropped, because a majority has the removal of their tasks.
     """
 
     __slots__ = ("catch_up", "mark", "released")
@@ -77,7 +80,7 @@ class TaskPins:
         self._waiting: dict[Activation, None] = {}
 
     def admission(self, activation: Activation, guard: TaskGuard, pins: bytes) -> Admission:
-        """Decides about the next turn of an activation that has its ballot; `pins` are those of its state."""
+        """Decides whether a task may run. The activation must have a ballot, and `pins` must come from its state."""
         assert activation.key is not None
         if _contains(pins, guard.pin):
             return Admission.SKIP
@@ -92,14 +95,14 @@ class TaskPins:
         return list(waiting)
 
     def release(self, state: EntryKey, pin: bytes) -> None:
-        """Lets the next task of a state drop this pin."""
+        """Marks a pin as no longer needed. The write of the state's next task drops it."""
         self._of(state).released.add(pin)
 
     def updated(self, state: EntryKey, guard: TaskGuard, pins: bytes, stamp: bytes) -> bytes:
-        """Returns the pins for the write of a task's turn, which `admission` has let run.
+        """Returns the pins to write after a task has run: adds its pin, and drops released and old orphan pins.
 
         Args:
-            stamp: the stamp of that write; the new mark is derived from it.
+            stamp: the stamp of the write. If pins are dropped, the new mark is derived from it.
         """
         known, now_s = self._of(state), self._kernel.wall_ms // 1_000
         mark = pins[:_MARK_BYTES] or _NO_MARK

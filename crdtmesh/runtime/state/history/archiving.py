@@ -7,8 +7,8 @@
 
 3. An event leaves the value in the replication event that archives it, so every node has it in one of the two places.
 
-Archiving needs no write of its own, because a later write takes the full parts along. Archiving a part twice is
-harmless, because parts have fixed sequence numbers.
+Events are archived in *parts* of `PART` consecutive events. Archiving needs no separate write, because a later write of
+the state also stores the full parts. Archiving a part twice is harmless, because parts have fixed sequence numbers.
 
 Retention works in the same way. The write that truncates a history also stores the base snapshot. The truncated events
 are removed only after a majority has confirmed that write, because another activation might not build on it.
@@ -30,11 +30,11 @@ CHECKS_PER_RETENTION: Final = 64
 CHECK_MS_MIN: Final = 1_000
 CHECK_MS_MAX: Final = 3_600_000
 
-# Events that are folded in one turn. The actor's other calls wait for about 50 ms.
+# The most events that one turn folds into a base snapshot. The actor's other calls wait for about 50 ms.
 FOLDED_MAX: Final = 4_096
 
-# Above this tail size an actor runs one turn at a time. A full window of the largest events is 2 MiB, and must still
-# fit into the 3 MiB of the value while a majority confirms the earlier events.
+# Above this tail size an actor runs one turn at a time. The pipelined turns of one actor can add 2 MiB of events. These
+# must fit into the value's 3 MiB, along with the earlier events that a majority has yet to confirm.
 LARGE_TAIL_BYTES: Final = 128 * 1024
 
 
@@ -54,7 +54,7 @@ class ArchiveProgress:
         cut: the next write truncates the history up to this sequence number.
         begun: a majority has confirmed the truncation up to this sequence number.
         check_ns: the monotonic time of the next check for expired events.
-        unfolded: the host is to fold the events up to this sequence number; 0 for none.
+        unfolded: the host must fold the events up to this sequence number into a base snapshot; 0 for none.
         is_large: the tail of the latest write exceeds LARGE_TAIL_BYTES.
         may_split: all nodes can read parts that have an entry of their own.
     """
@@ -85,7 +85,7 @@ class ArchiveProgress:
     def step(self, replica: Replica, state: EntryKey, tail: Tail) -> tuple[Tail, list[Part]]:
         """Returns the tail for the next write of a state, and that write's changes to companion entries.
 
-        Complexity: O(1) for most writes. One in PART archives a part, and one in BLOCK packs a block.
+        Complexity: O(1) for most writes. Archives a part every PART events, and packs a block every BLOCK events.
         """
         beside: list[Part] = []
         if self.beginning is not None:
@@ -108,7 +108,7 @@ class ArchiveProgress:
         return tail, beside
 
     def expire(self, replica: Replica, state: EntryKey, history_ms: int, *, is_folded: bool, now_ms: int) -> int:
-        """Schedules the truncation of expired events. Returns the last of them, or 0 if there are none.
+        """Schedules the truncation of expired events. Returns the last one's sequence number; 0 if none expired.
 
         Args:
             history_ms: the retention time.
@@ -137,7 +137,7 @@ class ArchiveProgress:
 
 
 class UnconfirmedEvents(NamedTuple):
-    """The extent of a history in one write, which takes effect when a majority confirms the write.
+    """The range of events that one write contains. It is recorded as confirmed once a majority has the write.
 
     Attributes:
         progress: the progress of the activation that wrote.

@@ -5,11 +5,12 @@
     LIFE part NUMBER   one part of a block that is too large for one entry
     LIFE@              base snapshots: {sequence number: type URL and bytes of the state after that event}
 
-Parts and blocks have fixed sequence numbers and hold only events that a majority has confirmed. Every node therefore
-writes the same content, and needs no ballot for it.
+LIFE is the history's generation. A *part* is `PART` consecutive events, and a *block* is `BLOCK` consecutive events.
+The block that is not full yet is the *open block*. Parts and blocks have fixed sequence numbers and hold only events
+that a majority has confirmed. Every node therefore writes the same content, and needs no ballot for it.
 
-A full block takes 12 bytes for an event of 138 characters of JSON, because it is compressed column by column. One block
-for each part would take ten times as much.
+A full block is compressed column by column, so an event with 138 characters of JSON takes 12 bytes. Storing each part
+as a separate block would take ten times as much.
 """
 
 import zlib
@@ -77,7 +78,7 @@ def part_key(state: EntryKey, life: int, number: int) -> EntryKey:
 
 
 def entries_of_block(replica: Replica, state: EntryKey, life: int, number: int) -> list[EntryKey]:
-    """Returns the existing entries of a block, not including the open block."""
+    """Returns the entries that store a block or its separate parts. The open block's entry is not included."""
     parts = [part_key(state, life, part) for part in range(number * PARTS, (number + 1) * PARTS)]
     return [key for key in (block_key(state, life, number), *parts) if replica.peek(key) is not None]
 
@@ -149,7 +150,7 @@ def keeping(
 
     Args:
         entry: the open block.
-        may_split: False while some node cannot read such entries.
+        may_split: whether parts may get their own entries. False while an older node cannot read them.
     """
     held = {number: kept for number, kept in numbered(entry).items() if isinstance(kept, bytes)}
     new = {number: _compressed(part) for number, part in parts}
@@ -174,7 +175,7 @@ def keeping(
 
 
 def clearing(replica: Replica, state: EntryKey, life: int, begin: int) -> list[Part]:
-    """Returns changes that remove some of the data before a truncation point, or none if all of it is gone."""
+    """Returns the next batch of changes that remove data before a truncation point; empty if no such data is left."""
     changes: list[Part] = []
     over = [place for place in numbered(replica.read(beginnings_key(state, life))) if place < begin]
     cut = [number for number in numbered(replica.read(open_key(state, life))) if (number + 1) * PART <= begin]

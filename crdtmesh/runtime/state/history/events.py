@@ -7,7 +7,7 @@ from crdtmesh.crdts.core.scalars import Scalar, pack_flat, unpack_scalars
 from crdtmesh.crdts.errors import CodecError
 
 METADATA_SEPARATOR: Final = "\0"
-"""Separates the caller from the call's metadata, a JSON object, in the `caller` field of a sourceable actor's event."""
+"""In `Event.caller`, separates the caller's name from the call's metadata (JSON), which sourceable actors store."""
 
 
 class Event(NamedTuple):

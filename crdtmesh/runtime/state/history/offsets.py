@@ -8,10 +8,11 @@ skipped, and an event that arrives too early is refused. A separate write would 
 Each delivery has an operation id that identifies its event. Ordinary operation ids are kept for ten minutes
 (`operation_ids`), but one offset deduplicates all earlier events of a source permanently.
 
-A projection may have a million sources, so only the most recently updated offsets are embedded, as numbered *notes*.
-The others are in companion entries, one for each source. As with events (`archiving`), only confirmed data is moved,
-here in two steps. A later write copies the offsets that a majority has confirmed. Once that copy is confirmed too, the
-next write drops them from the value.
+A projection may have a million sources, so only the most recently updated offsets are embedded. An embedded offset is
+called a *note*, and each update of an offset gives its note the next note number. The other offsets are in companion
+entries, one for each source. As with events (`archiving`), only confirmed data is moved, here in two steps. A later
+write copies the offsets that a majority has confirmed. Once that copy is confirmed too, the next write drops them from
+the value.
 
     LIFE.SOURCE.LIFE   the offset; the key has the generations of the offsets and of the source's history, in hex
 
@@ -30,10 +31,13 @@ from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.replication.update import Part
 
 INSIDE_MAX: Final = 64
-"""Embedded offsets (2 kB) above which moving starts. A projection with fewer sources never moves an offset."""
+"""The number of embedded offsets (2 kB) above which the oldest are moved to companion entries."""
 
 MOVED_AT_ONCE: Final = 32
-"""Offsets that one write copies. An unconfirmed copy is repeated after the same number of further notes."""
+"""The most offsets that one write copies to companion entries.
+
+If a copy is still unconfirmed after this many further offset updates, it is written again.
+"""
 
 SOURCE_BYTES: Final = 12
 """The size of the hash that identifies a source."""
@@ -158,7 +162,7 @@ class OffsetProgress:
     Attributes:
         confirmed: notes up to this number are in a value that a majority has confirmed.
         kept: notes up to this number are in companion entries at a majority.
-        latest: what the activation's latest write contains.
+        latest: the note numbers that the activation's latest write covers.
     """
 
     __slots__ = ("_copied", "_tried", "confirmed", "kept", "latest")
@@ -182,7 +186,7 @@ class OffsetProgress:
         return places, parts
 
     def _without_kept(self, places: bytes) -> bytes:
-        """Returns the embedded offsets without the notes that a majority has in companion entries."""
+        """Returns the embedded offsets, minus those whose copies in companion entries a majority has confirmed."""
         life, left_out = _HEAD.unpack_from(places)
         at = _HEAD.size
         while at < len(places) and (number := _NOTE.unpack_from(places, at)[3]) <= self.kept:
@@ -199,7 +203,7 @@ class OffsetProgress:
 
 
 class UnconfirmedOffsets(NamedTuple):
-    """The progress of the offsets in one write, which takes effect when a majority confirms the write.
+    """The offsets that one write embeds and copies. They are recorded as confirmed once a majority has the write.
 
     Attributes:
         progress: the progress of the activation that wrote.

@@ -9,8 +9,9 @@ Events are read from the node's own replica. Events up to `settled` are final, a
 exist only in the state's value, and are final once a majority has confirmed that value under its ballot
 (`Engine.confirm`). A reader that uses them earlier may later find a different event at the same sequence number.
 
-A part that another node has archived may arrive after the value that no longer embeds it. The page then ends before the
-gap, with `is_behind` set. Read again after the next change of the state or of its companion entries.
+When another node archives events, the state's new value may reach this node before the archived events do. The page
+then ends before the gap, with `is_behind` set. Read again after the next change of the state or of its companion
+entries.
 """
 
 from typing import Final, NamedTuple
@@ -123,7 +124,7 @@ def entries_of(replica: Replica, state: EntryKey) -> list[EntryKey]:
 
 
 def has_events_before(replica: Replica, state: EntryKey, at_ms: int) -> bool:
-    """Whether events from before a time, or leftovers of truncated events, are stored. Complexity: O(1) blocks."""
+    """Whether a history has events older than `at_ms`, or truncated data left to remove. Complexity: O(1) blocks."""
     view = replica.peek(state)
     tail = NO_EVENTS if view is None else opaque.lineage_in(view.store).events
     if not tail.last:

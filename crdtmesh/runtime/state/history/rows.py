@@ -1,14 +1,14 @@
-"""Rows of a projection's views: each state that the projection returns, under the id that the state contains.
+"""Rows of a projection's views. Each state that the projection returns becomes a row, keyed by one of its fields.
 
-Rows are stored like events (`archiving`). A new row is embedded in the value of the projection's state, so it takes
-effect exactly if that write does. After a majority has confirmed the write, a later write moves the row to a companion
+Rows are stored like events (`archiving`). A new row is embedded in the value of the projection's state, so the row and
+the state take effect atomically. After a majority has confirmed the write, a later write moves the row to a companion
 entry:
 
     EPOCH.ID   [id, revision, serial number, created, updated, type URL, state]
 
-A row's revision counts the projection's writes, so no clock decides which of two versions is later. The table is the
-companion entries of the current epoch, overlaid with the embedded rows. Deleting the state starts a new epoch, which
-empties the table at once.
+A row's revision counts the projection's writes, so no clock decides which of two versions is later. The table consists
+of the companion entries of the current epoch (the table's generation) and the embedded rows, which take precedence.
+Deleting the state starts a new epoch, which empties the table at once.
 """
 
 from collections.abc import Callable
@@ -139,7 +139,7 @@ def _moved_row(replica: Replica, key: EntryKey) -> Row | None:
 def upserted(
     replica: Replica, state: EntryKey, log: RowLog, table: ViewTable, value: tuple[str, bytes], now_ms: int
 ) -> RowLog:
-    """Returns the log with a new version of the row that a state (type URL and bytes) belongs to."""
+    """Inserts or updates the row for a state (`value`: type URL and bytes), and returns the new log."""
     revision = log.revision + 1
     key = table.key_of(*value) if table.key_field else revision.to_bytes(8, "big")
     row_id = blake2b(key, digest_size=_ID_BYTES).hexdigest()
@@ -179,7 +179,7 @@ class RowProgress:
 
 
 class UnconfirmedRows(NamedTuple):
-    """The latest revision in one write, which takes effect when a majority confirms the write."""
+    """The latest row revision in one write. It is recorded as confirmed once a majority has the write."""
 
     progress: RowProgress
     revision: int

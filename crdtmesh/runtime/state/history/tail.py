@@ -1,7 +1,7 @@
 """Tail: an actor's latest events, which are embedded in the value of its state.
 
-An event therefore takes effect exactly if its write does, and an activation that adopts a value also adopts its events.
-Two different events with the same sequence number can never both take effect.
+An event therefore takes effect if and only if its write does, and an activation that adopts a value also adopts its
+events. Two different events with the same sequence number can never both take effect.
 
 Events are grouped in parts that end at multiples of PART, so that a part can be archived or dropped without decoding.
 """
